@@ -25,7 +25,9 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Box<dyn Error>> {
-    let config = match Config::load(std::env::args_os().skip(1), std::env::vars_os())? {
+    let (checks, arguments): (Vec<_>, Vec<_>) =
+        (std::env::args_os().skip(1)).partition(|it| it == "--check-config");
+    let config = match Config::load(arguments, std::env::vars_os())? {
         Loaded::Run(config) => *config,
         Loaded::Print(text) => {
             // The reader may have closed the pipe, as `head` does.
@@ -33,6 +35,13 @@ fn run() -> Result<(), Box<dyn Error>> {
             return Ok(());
         }
     };
+    if !checks.is_empty() {
+        for warning in restart::check_config(config)? {
+            eprintln!("warning: {warning}");
+        }
+        let _ = writeln!(std::io::stdout(), "the configuration is valid");
+        return Ok(());
+    }
     let stays =
         service::is_supervised(&config) || service::is_detached() || service::is_restarted();
     if config.daemonize && !stays {
@@ -64,6 +73,17 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     // Handled from here on, as recovery may take a while: closing the terminal does not stop the
     // server.
     let mut hangup = signal(SignalKind::hangup())?;
+    // The first process of a container ignores signals without a handler, and a start may wait long for other nodes.
+    let is_starting = Arc::new(AtomicBool::new(std::process::id() == 1));
+    if is_starting.load(SeqCst) {
+        for number in [SIGTERM, SIGINT] {
+            signal_hook::flag::register_conditional_shutdown(
+                number,
+                128 + number,
+                is_starting.clone(),
+            )?;
+        }
+    }
     let prepared = restart::prepare(config)?;
     // Before the first client is served: a signal must not end the process with a write that the log has not synced.
     let node = prepared.node().clone();
@@ -78,6 +98,7 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
         signal_hook::flag::register(number, was_signalled.clone())?;
         signal_hook::flag::register_conditional_default(number, has_stopped.clone())?;
     }
+    is_starting.store(false, SeqCst);
     let running = prepared.serve()?;
     let _pid_file = service::tell_ready(&node.config.load());
     let signalled = node.clone();

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use super::Site;
 use crate::executor::readiness::obstacles;
 use crate::node::cluster_view::ClusterView;
+use crate::node::leads::leads;
 
 /// `/health/live`: the process runs. What makes it not ready is no reason for a restart.
 pub async fn live() -> &'static str {
@@ -22,4 +23,16 @@ pub async fn ready(State(site): State<Arc<Site>>) -> (StatusCode, String) {
     }
     let text = format!("not ready\n{}\n", obstacles.join("\n"));
     (StatusCode::SERVICE_UNAVAILABLE, text)
+}
+
+/// `/health/leader`: the node is ready, and leads all partitions or its share of them.
+pub async fn leader(State(site): State<Arc<Site>>) -> (StatusCode, &'static str) {
+    let view = ClusterView::of(&site.node);
+    let is_leader = leads(&site.node, &view)
+        .iter()
+        .any(|it| it.leader == Some(view.own));
+    match is_leader && obstacles(&site.node, &view).is_empty() {
+        true => (StatusCode::OK, "leader\n"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "not the leader\n"),
+    }
 }

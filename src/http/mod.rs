@@ -105,6 +105,7 @@ fn routes(site: Arc<Site>) -> Router {
     Router::new()
         .route("/health/live", get(health::live))
         .route("/health/ready", get(health::ready))
+        .route("/health/leader", get(health::leader))
         .route("/metrics", get(metrics::metrics))
         .merge(page::routes(&site))
         .layer(map_response(confine))

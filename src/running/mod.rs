@@ -107,7 +107,9 @@ impl Prepared {
         if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
-        tell_ineffective(&configured.config);
+        for warning in warnings(&configured.config) {
+            tracing::warn!("{warning}");
+        }
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
@@ -152,6 +154,7 @@ impl Prepared {
                 control::users::load(&node)?;
             }
         }
+        crate::node::last_backup::load(&node);
         commands::open_functions(&node)?;
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
@@ -355,20 +358,21 @@ fn settle_repair(engine: &Engine) {
     }
 }
 
-/// Warns about settings of redis-server that have no effect.
-fn tell_ineffective(config: &Config) {
-    let mut names = config.without_effect();
+/// Returns warnings about variables and settings that have no effect.
+fn warnings(config: &Config) -> Vec<String> {
+    let (mut found, mut names) = (config.warnings().to_vec(), config.without_effect());
     names.retain(|name| !redis_files::SETTINGS.contains(name));
     if !names.is_empty() {
         let names = names.join(", ");
-        tracing::warn!("these Redis settings have no effect here: {names}");
+        found.push(format!("these Redis settings have no effect here: {names}"));
     }
     if config.aclfile.is_some() && !config.requirepass.is_empty() {
-        tracing::warn!("requirepass is ignored because aclfile is set, unless it is changed later");
+        found.push(
+            "requirepass is ignored because aclfile is set, unless it is changed later".to_owned(),
+        );
     }
-    for substitute in config.substitutes() {
-        tracing::warn!("{substitute}");
-    }
+    found.extend(config.substitutes());
+    found
 }
 
 fn engine_options(config: &Config) -> Result<EngineOptions, NodeError> {

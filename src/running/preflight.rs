@@ -12,7 +12,7 @@ use crate::config::doors::{self, Door};
 use crate::config::logging::{self, LoggingError};
 use crate::config::{Config, ConfigError};
 use crate::engine::tiering::{TierRefusal, TierSettings};
-use crate::engine::{RecoveryError, check_databases};
+use crate::engine::{EngineOptions, RecoveryError, check_databases};
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, internal_port};
 use crate::node::configured::Configured;
@@ -56,11 +56,8 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let files = reread(&now)?;
     let next = Unsaved::of(node, Some(&files)).settings_over(&files.config);
     check_data(node, &now, &next)?;
-    TierSettings::of(&next).check()?;
+    check_settings(&next)?;
     node.engine.check_fit(&next, 0)?;
-    if next.uses_tls() {
-        Certificates::open(&next)?;
-    }
     logging::check_file(&next)?;
     check_cluster(node, &now, &next)?;
     check_ports(node, &now, &next)?;
@@ -69,6 +66,17 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
             .map_err(|error| Obstacle::Listen(path.display().to_string(), error))?;
     }
     service::check_program().map_err(Obstacle::Program)
+}
+
+/// Checks what needs neither the data nor a port, and creates no file.
+pub(super) fn check_settings(config: &Config) -> Result<(), Obstacle> {
+    EngineOptions::of(config).ok_or(NodeError::Partitions)?;
+    TierSettings::of(config).check()?;
+    cluster::check_size(config)?;
+    if config.uses_tls() {
+        Certificates::open(config)?;
+    }
+    Ok(())
 }
 
 /// Reads the settings and users as the next start will.
@@ -111,7 +119,7 @@ fn check_cluster(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacl
         return Ok(());
     };
     let (view, transport) = (ClusterView::of(node), &replication.transport);
-    if !next.join.is_empty() && !view.topology.has_grown() {
+    if cluster::is_occupied(next, &view.topology) {
         return Err(ClusterError::Occupied(next.dir.clone()).into());
     }
     // For a node that is cut off already, the change may be the remedy.

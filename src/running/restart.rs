@@ -27,6 +27,16 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
     Ok(prepared)
 }
 
+/// Checks settings and the files that they name, as a restart does beforehand. Returns their warnings.
+///
+/// # Errors
+/// A node would not start with them.
+pub fn check_config(config: Config) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+    preflight::check_settings(&config)?;
+    super::cluster::read_secrets(&config)?;
+    Ok(super::warnings(&configured(config)?.config))
+}
+
 fn handed_over(config: &Config) -> io::Result<Unsaved> {
     match service::take_handover(config)?.as_slice() {
         [] => Ok(Unsaved::default()),

@@ -1,6 +1,5 @@
 //! Runs the commands of `docs/guides/cluster-setup.md`, on loopback addresses and a free port.
 
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
@@ -38,11 +37,7 @@ fn the_guide_leads_to_three_nodes_with_tls() {
     let start = format!("exec {start} --failure-timeout-ms 20000 --partitions 16 --logfile log");
     let _nodes = [1, 2, 3].map(|host| {
         let home = directory.path().join(format!("node{host}"));
-        let node = Node(bash(&home, &start).spawn().expect("bash"));
-        wait_until("the node listens", || {
-            TcpStream::connect(format!("127.0.0.{host}:{port}")).is_ok()
-        });
-        node
+        Node(bash(&home, &start).spawn().expect("bash"))
     });
     wait_until("the cluster is healthy", || {
         let status = run(&format!("{check} --json")).stdout;

@@ -94,6 +94,11 @@ fn members_change() {
 }
 
 #[test]
+fn the_cluster_heals() {
+    survive("lose-disk,long-outage", "--nodes 3");
+}
+
+#[test]
 fn faults_overlap() {
     survive("mixed,catch-up", "--nodes 3");
 }

@@ -11,7 +11,7 @@ use coterie_protocol::internal::{
 use coterie_protocol::{ClusterId, NodeId};
 
 use super::start::topology_directory;
-use super::{ClusterNode, agreement, ports, recovery, restore, search};
+use super::{ClusterNode, agreement, healing, ports, recovery, restore, search};
 use crate::changes;
 use crate::commands;
 use crate::http::answer_survey;
@@ -21,6 +21,7 @@ use crate::node::cluster_view::own_id;
 use crate::replication::ordered::wire::LEASE;
 use crate::server::forwarded::Executors;
 use crate::server::native::NativeClients;
+use crate::topology::bootstrap::{Answer, Bootstrap, Question};
 use crate::topology::{
     BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
 };
@@ -32,6 +33,8 @@ pub(super) struct Dispatch {
     pub(super) node: Arc<Node>,
     /// Members that have called while this node was starting, and their addresses.
     pub(super) early_callers: Mutex<BTreeMap<NodeId, SocketAddr>>,
+    /// Set if the node has started empty, with a `cluster-size`.
+    pub(super) bootstrap: OnceLock<Mutex<Bootstrap>>,
     executors: Executors,
     clients: NativeClients,
     /// The node's place in the cluster. Until this is set, the node executes nothing for others, since it could not
@@ -46,10 +49,20 @@ impl Dispatch {
         Arc::new(Dispatch {
             node,
             early_callers: Mutex::default(),
+            bootstrap: OnceLock::new(),
             executors: Executors::default(),
             clients: NativeClients::new(tokio::runtime::Handle::current()),
             cluster: OnceLock::new(),
         })
+    }
+
+    /// Returns `None` for another request, and while a node starts that may have data.
+    fn answer_bootstrap(&self, request: &[u8]) -> Option<Answer> {
+        let question = Question::decode(request)?;
+        match self.cluster.get() {
+            Some(cluster) => Some(Answer::Member(Some(cluster.topology.current().cluster))),
+            None => Some(self.bootstrap.get()?.lock().answer(question)),
+        }
     }
 }
 
@@ -88,6 +101,13 @@ impl Handler for Dispatch {
             (Service::Membership, Some(call), _) if body.starts_with(ports::PREFIX) => {
                 ports::record(&self.node, from.node(), &body);
                 from.reply(call, &[]);
+            }
+            (Service::Membership, Some(call), _) if body == healing::QUESTION => {
+                let (node, from) = (self.node.clone(), from.clone());
+                tokio::spawn(async move { from.reply(call, &healing::answer(node).await) });
+            }
+            (Service::Join, Some(call), _) if let Some(answer) = self.answer_bootstrap(&body) => {
+                from.reply(call, &answer.encode());
             }
             (Service::Membership, Some(call), _) => {
                 from.reply(call, &search::answer(cluster.map(|it| &*it.transport)));

@@ -4,7 +4,9 @@
 //! requests never involve other nodes.
 
 mod agreement;
+mod filling;
 mod handler;
+mod healing;
 mod introduction;
 mod layout;
 pub(crate) mod plane;
@@ -21,20 +23,23 @@ mod stretch;
 mod upkeep;
 mod view;
 
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
 
+use crate::lock::Mutex;
 use crate::membership::{Liveness, Membership};
 use crate::node::Node;
 use crate::replication::Replication;
+use crate::topology::healing::Blocked;
 use crate::topology::{Description, TopologyHandle};
 use crate::transport::Transport;
 
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
-pub(super) use start::{internal_bind, internal_doors, wait};
+pub(super) use start::{check_size, internal_bind, internal_doors, is_occupied, wait};
 
 /// Longest time that a stopping node waits for the delivery of its pub/sub messages.
 const DELIVERY_WAIT: Duration = Duration::from_secs(5);
@@ -51,6 +56,11 @@ pub struct ClusterNode {
     topology: TopologyHandle,
     replication: Arc<Replication>,
     membership: Arc<Membership>,
+    /// Whether the node has joined in this run, and has not yet been seen with all of its first partitions.
+    is_new: Arc<AtomicBool>,
+    /// For each partition, how many more checks may find its replica out of sync before the node is not ready. 0 at the start.
+    in_sync_credit: Arc<[AtomicU8]>,
+    healing_blocked: Arc<Mutex<Option<Blocked>>>,
 }
 
 impl ClusterNode {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
+use futures_util::future::join_all;
 
 use super::seed::Seed;
 use super::upkeep::Upkeep;
@@ -72,28 +73,26 @@ fn take_in(transport: &Transport, answer: &[u8]) {
     }
 }
 
-/// Asks a node in `join`. The handshake alone tells both sides each other's address.
+/// Asks the nodes with a name in `join`. The handshake alone tells both sides each other's address.
 async fn ask(transport: &Arc<Transport>, name: &str, node: &Node) {
-    for address in places(name, node).await {
-        if address == transport.advertised() {
-            continue;
-        }
-        let deadline = Instant::now() + ANSWER;
+    let mut places = places(name, node).await;
+    places.retain(|address| *address != transport.advertised());
+    let deadline = Instant::now() + ANSWER;
+    let ask = async |address| {
         let called = transport.call_address(address, Service::Membership, &[], deadline);
         match called.await {
-            Ok(answer) => return take_in(transport, &answer),
+            Ok(answer) => take_in(transport, &answer),
             Err(error) => tracing::debug!(name, %address, %error, "member search got no answer"),
         }
-    }
+    };
+    join_all(places.into_iter().map(ask)).await;
 }
 
-/// Returns the addresses where a node may listen for others: the one that it reports, which may be outdated, and the
-/// default one.
+/// Returns the addresses where the nodes with a name may listen for others: the one that each reports, which may be
+/// outdated, and the usual one.
 pub(super) async fn places(name: &str, node: &Node) -> Vec<SocketAddr> {
-    let Ok(seed) = Seed::find(name, node).await else {
-        return Vec::new();
-    };
-    let mut places = vec![seed.internal, seed.usual()];
+    let seeds = Seed::find(name, node).await.unwrap_or_default();
+    let mut places = Vec::from_iter(seeds.iter().flat_map(|seed| [seed.internal, seed.usual]));
     places.dedup();
     places
 }

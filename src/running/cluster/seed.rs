@@ -1,18 +1,22 @@
 //! A node to join, given by its address for clients. Finds its address for other nodes, and whether it is a Coterie
 //! node.
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use coterie_protocol::remote::{self, Reply, Resp2Frame, field};
+use futures_util::future::join_all;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::ClusterError;
+use crate::config::Config;
 use crate::config::doors::connect;
 use crate::node::Node;
-use crate::node::cluster_view::INTERNAL_PORT_DISTANCE;
+use crate::node::cluster_view::{INTERNAL_PORT_DISTANCE, internal_port};
 use crate::tls::Failure;
 
 /// Timeout of one question.
@@ -26,7 +30,10 @@ const QUESTION: &[&str] = &["COTERIE.TOPOLOGY"];
 
 /// A node to join, with its address for clients and the one for other nodes.
 pub(super) struct Seed {
+    name: String,
     clients: SocketAddr,
+    /// Address where it would listen for other nodes if it had this node's settings, or else the default ones.
+    pub usual: SocketAddr,
     /// Whether a server answered at the address for clients.
     pub answers: bool,
     /// Address where it listens for other nodes.
@@ -34,25 +41,26 @@ pub(super) struct Seed {
 }
 
 impl Seed {
-    /// Finds the node whose clients connect to `name`, by asking it. If it can't be asked, for example because it needs
-    /// a password, its port for nodes is assumed to be the one for clients + 10000.
-    pub(super) async fn find(name: &str, node: &Node) -> Result<Seed, ClusterError> {
-        let unresolved = || ClusterError::Address(name.to_owned());
-        let mut addresses = lookup_host(name).await.map_err(|_| unresolved())?;
-        let clients = addresses.next().ok_or_else(unresolved)?;
-        let answer = ask(node, clients, QUESTION).await;
-        let answers = answer.is_some();
-        let told = answer.and_then(|answer| parse(&answer, clients));
-        Ok(Seed {
-            clients,
-            answers,
-            internal: told.unwrap_or(usual(clients)),
-        })
-    }
-
-    /// Returns its default address for other nodes.
-    pub(super) fn usual(&self) -> SocketAddr {
-        usual(self.clients)
+    /// Finds the nodes at all addresses of `name`, by asking them. One that can't be asked, for example because it needs
+    /// a password or is starting, is assumed to be at its usual address.
+    pub(super) async fn find(name: &str, node: &Node) -> Result<Vec<Seed>, ClusterError> {
+        let addresses = lookup_host(name).await.into_iter().flatten();
+        let addresses = BTreeSet::from_iter(addresses);
+        if addresses.is_empty() {
+            return Err(ClusterError::Address(name.to_owned()));
+        }
+        let seed = async |clients| {
+            let answer = ask(node, clients, QUESTION).await;
+            let usual = usual(clients, &node.config.load());
+            Seed {
+                name: name.to_owned(),
+                clients,
+                usual,
+                answers: answer.is_some(),
+                internal: answer.and_then(|it| parse(&it, clients)).unwrap_or(usual),
+            }
+        };
+        Ok(join_all(addresses.into_iter().map(seed)).await)
     }
 
     /// Returns the name and version of the server if it is not a Coterie node and reports them.
@@ -61,8 +69,20 @@ impl Seed {
     }
 }
 
-fn usual(clients: SocketAddr) -> SocketAddr {
-    let port = clients.port().checked_add(INTERNAL_PORT_DISTANCE);
+impl fmt::Display for Seed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name == self.clients.to_string() {
+            true => write!(formatter, "{}", self.name),
+            false => write!(formatter, "{} ({})", self.name, self.clients.ip()),
+        }
+    }
+}
+
+fn usual(clients: SocketAddr, config: &Config) -> SocketAddr {
+    let port = match config.cluster_size > 0 && clients.port() == config.client_port() {
+        true => internal_port(config, clients.port()),
+        false => clients.port().checked_add(INTERNAL_PORT_DISTANCE),
+    };
     // Connecting to port 0 always fails; the caller then finds out what is there.
     SocketAddr::new(clients.ip(), port.unwrap_or(0))
 }

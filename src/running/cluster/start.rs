@@ -1,6 +1,7 @@
 //! Starts a node in its cluster: the one that its data directory belongs to, the one that it is told to join, or a new
 //! one of its own.
 
+mod bootstrap;
 mod join;
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -26,7 +27,7 @@ use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
 use crate::replication::Replication;
 use crate::topology::{
-    self, Description, JoinError, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
+    self, Description, JoinError, Joined, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
 };
 use crate::transport::{self, CallError, Secrets, Transport};
 use crate::wal;
@@ -48,6 +49,14 @@ pub enum ClusterError {
     /// An address in `join` can't be resolved.
     #[error("'{0}' in 'join' can't be resolved")]
     Address(String),
+    /// An address in `join` leads only to this node.
+    #[error(
+        "'{0}' in 'join' is this node itself. To give all nodes the same list, set 'cluster-size'"
+    )]
+    Itself(String),
+    /// The node could not find the others.
+    #[error("'cluster-size' needs 'join', with the addresses of all nodes")]
+    NoJoinList,
     /// The cluster refused the node.
     #[error("can't join the cluster: {0}")]
     Join(#[from] JoinError),
@@ -128,6 +137,7 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
 /// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster.
 pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
+    check_size(&config)?;
     let directory = topology_directory(&config);
     if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
         wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
@@ -144,10 +154,10 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         return Ok(None);
     }
     let is_member = TopologyHandle::exists(&directory);
-    let must = is_member || !config.join.is_empty() || config.cluster_port != 0;
+    let must = is_member || config.joins() || config.cluster_port != 0;
     let client_port = config.client_port();
     if client_port == 0 && config.cluster_port == 0 {
-        if !config.join.is_empty() {
+        if config.joins() {
             return Err(ClusterError::Port);
         }
         if is_member {
@@ -169,6 +179,22 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         }
         Err(error) => Err(error),
     }
+}
+
+/// Refuses settings with which each node would create a cluster of its own.
+pub fn check_size(config: &Config) -> Result<(), ClusterError> {
+    match config.cluster_size > 1 && config.join.is_empty() {
+        true => Err(ClusterError::NoJoinList),
+        false => Ok(()),
+    }
+}
+
+/// Returns whether a server that has always been alone is told to join others, which it can't do with its directory.
+pub fn is_occupied(config: &Config, topology: &topology::Topology) -> bool {
+    let awaits_others =
+        config.cluster_size > 0 && TopologyHandle::is_founder(&topology_directory(config));
+    // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
+    config.joins() && !topology.has_grown() && !awaits_others
 }
 
 /// Reads the latest topology from the disk, without the consensus.
@@ -392,7 +418,13 @@ impl Begin {
         {
             tracing::warn!(%error, "can't record that this node is the only member");
         }
+        if self.config.cluster_size == 1
+            && let Err(error) = TopologyHandle::note_founder(&self.directory)
+        {
+            tracing::warn!(%error, "can't record that other nodes may join this one");
+        }
         self.transport.set_cluster(current.cluster);
+        let is_new = self.config.joins() && (!is_back || !current.has_grown());
         let node = &self.dispatch.node;
         let replication = self.replication(current, is_back).await?;
         let life = topology.begin_life(self.latest_ms()).await;
@@ -416,6 +448,9 @@ impl Begin {
             topology: topology.clone(),
             replication: replication.clone(),
             membership: membership.clone(),
+            is_new: Arc::new(is_new.into()),
+            in_sync_credit: members.placements.iter().map(|_| 0.into()).collect(),
+            healing_blocked: Arc::default(),
         });
         // From here on the node replicates what it executes: for other nodes at once, and for clients, which are
         // accepted later.
@@ -510,15 +545,14 @@ impl Begin {
             let stored = aside(move || stored_topology(&directory).ok()).await;
             options.timing = stretch::timing(&self.config, stored.as_ref());
             let handle = TopologyHandle::restart(options, calls).await?;
-            // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
-            if !self.config.join.is_empty() && !handle.current().has_grown() {
+            if is_occupied(&self.config, &handle.current()) {
                 handle.shutdown().await;
                 return Err(ClusterError::Occupied(self.config.dir.clone()));
             }
             self.transport.set_cluster(handle.current().cluster);
             return Ok(handle);
         }
-        if self.config.join.is_empty() {
+        let Some(joined) = self.admission().await? else {
             let partitions = self.dispatch.node.engine.store().layout().count();
             let description = self.description.clone();
             let seed = self.dispatch.node.engine.store().seed();
@@ -527,15 +561,34 @@ impl Begin {
             let founded =
                 TopologyHandle::create(options, calls, id, partitions, description, policy);
             return Ok(founded.await?);
-        }
-        if self.dispatch.node.engine.store().has_keys() {
-            return Err(ClusterError::Occupied(self.config.dir.clone()));
-        }
-        let joined = self.join().await?;
+        };
         options.timing = stretch::timing(&self.config, Some(&joined.topology));
         let id = joined.topology.cluster;
         self.transport.set_cluster(id);
         self.dispatch.node.engine.store().reseed(id.seed());
         Ok(TopologyHandle::join(options, calls, joined).await?)
+    }
+
+    /// Has a cluster admit this node, which belongs to none. Returns `None` if it is to create one.
+    async fn admission(&self) -> Result<Option<Joined>, ClusterError> {
+        if !self.config.joins() {
+            return Ok(None);
+        }
+        if self.dispatch.node.engine.store().has_keys() {
+            return Err(ClusterError::Occupied(self.config.dir.clone()));
+        }
+        if self.config.cluster_size == 0 {
+            return self.join().await.map(Some);
+        }
+        // An earlier start has won the votes, and was interrupted.
+        if TopologyHandle::is_founder(&self.directory) {
+            return Ok(None);
+        }
+        let joined = self.bootstrap().await?;
+        if joined.is_none() {
+            tracing::info!("all nodes are new, so this one creates the cluster");
+            TopologyHandle::note_founder(&self.directory).map_err(topology::StartError::from)?;
+        }
+        Ok(joined)
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, sharding,
-    stretch,
+    ClusterNode, agreement, filling, healing, introduction, layout, ports, removal, search,
+    secrets, sharding, stretch,
 };
 use crate::aside::aside;
 use crate::executor::distributed;
@@ -39,6 +39,8 @@ impl Upkeep {
         self.keep("first-agreement", agreement::begin);
         self.keep("first-layout", layout::store_after_upgrade);
         self.keep("room", sharding::watch_room);
+        self.keep("healing", healing::heal);
+        self.keep("replica-sync", filling::watch_replicas);
         self.keep("layout-log", sharding::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);

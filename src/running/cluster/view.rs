@@ -58,6 +58,14 @@ impl cluster_view::Cluster for ClusterNode {
         })
     }
 
+    fn awaited_data(&self, view: &ClusterView) -> Option<String> {
+        self.lacking(view)
+    }
+
+    fn healing_blocked(&self) -> Option<crate::topology::healing::Blocked> {
+        *self.healing_blocked.lock()
+    }
+
     fn topology_failure(&self) -> Option<String> {
         let lag = || {
             let (own, latest) = (
@@ -75,8 +83,14 @@ impl cluster_view::Cluster for ClusterNode {
         proposal: Proposal,
     ) -> Answer<Result<coterie_protocol::Epoch, ProposalError>> {
         let (topology, replication) = (self.topology.clone(), self.replication.clone());
-        let runtime = self.transport.runtime();
+        let (runtime, cluster) = (self.transport.runtime(), self.clone());
         Box::pin(async move {
+            if let Proposal::Drain(node) | Proposal::Replace { old: node, .. } = proposal {
+                let operator = cluster.clone();
+                cluster
+                    .on_own_thread(async move { operator.take_from_healing(node).await })
+                    .await?;
+            }
             let change = match proposal {
                 Proposal::SetPolicy(database, policy) => Change::SetPolicy { database, policy },
                 Proposal::SetDefaultPolicy(policy) => Change::SetDefaultPolicy { policy },
@@ -186,8 +200,14 @@ impl ClusterNode {
 
     fn peer(&self, id: NodeId) -> cluster_view::PeerView {
         let Some(link) = self.transport.link(id) else {
+            // A member is not dialled any more once another node has joined at its address.
+            let is_down = self.membership.state(id) == membership::Liveness::Down;
             return cluster_view::PeerView {
-                liveness: Liveness::Suspect,
+                liveness: if is_down {
+                    Liveness::Down
+                } else {
+                    Liveness::Suspect
+                },
                 ..Default::default()
             };
         };

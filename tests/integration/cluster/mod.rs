@@ -9,6 +9,7 @@ mod fields;
 mod followers;
 mod group;
 mod guarantees;
+mod healing;
 mod intersections;
 mod large_changes;
 mod layouts;

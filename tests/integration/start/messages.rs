@@ -46,3 +46,35 @@ fn a_join_goes_on_past_a_name_that_does_not_resolve() {
     );
     assert!(log.contains("joined the cluster"), "{log}");
 }
+
+#[test]
+fn a_node_passes_over_its_own_address_in_the_join_list() {
+    let first = Process::start("--port {port} --partitions 4", &[], "");
+    let seeds = format!("127.0.0.1:{{port}} 127.0.0.1:{}", first.port);
+    let words = format!("--port {{port}} --partitions 4 --join {seeds}");
+    let log = Process::start(&words, &[], "").log();
+    assert!(log.contains("joined the cluster"), "{log}");
+}
+
+#[test]
+fn check_config_finds_what_would_stop_a_start_and_creates_nothing() {
+    let files = [
+        ("redis.conf", "hz 20\nlogfile log"),
+        ("users", "user a wrong"),
+    ];
+    let mut valid = Process::spawn("--check-config redis.conf", &files, "");
+    assert!(valid.wait().success(), "{}", valid.log());
+    assert!(valid.log().ends_with("the configuration is valid\n"));
+    let entries = valid.directory.path().read_dir().expect("a directory");
+    assert_eq!(entries.count(), 3, "the two files, and the output");
+    for (words, expected) in [
+        ("--maxmemory much", "maxmemory"),
+        ("--aclfile users", "users can't be loaded"),
+        ("--cluster-secret-file missing", "cluster-secret-file"),
+        ("--tls-port {port}", "tls-cert-file"),
+        ("--cluster-size 3", "needs 'join'"),
+    ] {
+        let said = failure(&format!("{words} --check-config"), &files);
+        assert!(said.contains(expected), "{said}");
+    }
+}

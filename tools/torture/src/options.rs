@@ -124,6 +124,10 @@ pub enum Fault {
     Remove,
     /// A new node replaces a live or dead one
     Replace,
+    /// A node comes back with an empty disk, and the cluster refills it
+    LoseDisk,
+    /// A node is killed or cut off until the cluster has moved its partitions to others, and then returns
+    LongOutage,
     /// All nodes come back at other addresses
     Readdress,
     /// A machine loses power, and may again while it recovers
@@ -216,6 +220,9 @@ impl Options {
         self.watch |= self.standby;
         let lacks = |fault: &Fault| match fault {
             Fault::Upgrade if self.older.is_none() => Some("--older"),
+            Fault::LoseDisk | Fault::LongOutage if self.older.is_some() => {
+                Some("a run without --older")
+            }
             _ if fault.needs_standby() => (!self.standby).then_some("--standby"),
             _ if self.nodes == 1 && fault.needs_cluster() => Some("3 nodes or more"),
             _ => None,

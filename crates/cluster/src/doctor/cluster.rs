@@ -7,13 +7,13 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use super::{Answers, layout, region, stretch};
+use super::{Answers, healing, layout, region, stretch};
 use crate::topology::Wait;
 
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
 const LAG_MS_MAX: usize = 30_000;
 
-const REGAIN_QUORUM: &str = "Start the nodes that are down, or repair the network. If they are permanently lost, run: coterie-ctl cluster recover";
+pub(super) const REGAIN_QUORUM: &str = "Start the nodes that are down, or repair the network. If they are permanently lost, run: coterie-ctl cluster recover";
 
 /// The members that have answered, each with its answer.
 pub(super) type Heard<'a> = [(&'a Member, &'a Facts)];
@@ -32,6 +32,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     findings.extend(majority(topology));
     findings.extend(under_replicated(&heard));
     findings.extend(moves(topology));
+    findings.extend(healing::examine(&heard));
     findings.extend(
         heard
             .iter()

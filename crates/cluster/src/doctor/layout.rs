@@ -79,7 +79,7 @@ fn spare_nodes(topology: &Topology) -> Option<Finding> {
         Note.of(
             "spare-nodes",
             format!("In the single layout, these nodes hold no data and only forward requests: {ids}."),
-            "They take over when you remove or replace a replica. To use their capacity, run: coterie-ctl cluster layout sharded",
+            "They take over when a replica is lost or removed. To use their capacity, run: coterie-ctl cluster layout sharded",
         )
     })
 }

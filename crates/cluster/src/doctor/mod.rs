@@ -5,6 +5,7 @@
 mod cluster;
 mod facts;
 mod finding;
+mod healing;
 pub mod info;
 mod layout;
 mod node;

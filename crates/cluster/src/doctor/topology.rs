@@ -33,6 +33,8 @@ pub struct Topology {
 pub struct Member {
     pub id: String,
     pub address: String,
+    /// Its announced hostname and port, or else its address.
+    pub name: String,
     pub zone: String,
     pub weight: i64,
     pub state: String,
@@ -61,9 +63,16 @@ impl Topology {
     pub fn read(frame: &Frame) -> Option<Topology> {
         let numbers = |frame: &Frame| list(frame)?.iter().map(integer).collect();
         let member = |frame: &Frame| {
+            let address = text(field(frame, "address")?)?;
+            let hostname = field(frame, "hostname").and_then(text).unwrap_or_default();
+            let name = match address.rsplit_once(':') {
+                Some((_, port)) if !hostname.is_empty() => format!("{hostname}:{port}"),
+                _ => address.clone(),
+            };
             Some(Member {
                 id: text(field(frame, "id")?)?,
-                address: text(field(frame, "address")?)?,
+                address,
+                name,
                 zone: text(field(frame, "zone")?)?,
                 weight: integer(field(frame, "weight")?)?,
                 state: text(field(frame, "state")?)?,
@@ -138,6 +147,13 @@ impl Topology {
     pub fn first_of(&self, index: usize) -> usize {
         let firsts = self.partitions.iter().filter_map(|holders| holders.first());
         firsts.filter(|first| **first == index as i64).count()
+    }
+
+    /// Returns whether the member at this index leads all data.
+    pub fn is_led_by(&self, index: usize) -> bool {
+        self.is_single
+            && self.members[index].liveness != "down"
+            && self.first_of(index) == self.partitions.len()
     }
 
     /// Returns the reasons for which moves are blocked, each with the number of moves.

@@ -1,12 +1,14 @@
 //! The topology: which nodes hold which partition, versioned by epoch.
 
 pub mod assignment;
+pub mod bootstrap;
 mod change;
 mod common;
 pub mod conflicts;
 mod consensus;
 mod encoding;
 mod flow;
+pub mod healing;
 mod join;
 pub mod layout;
 pub mod leader_zone;

@@ -88,7 +88,7 @@ impl FirstStart {
         if !is_due() {
             return Ok(None);
         }
-        let is_wanted = config.import_at_start && config.join.is_empty() && !has_served(path);
+        let is_wanted = config.import_at_start && !config.joins() && !has_served(path);
         let found = is_wanted.then(|| redis_files::find(config)).flatten();
         let source = found.map(|it| choose(it, config)).transpose()?.flatten();
         if source.is_none() && !mark.exists() {

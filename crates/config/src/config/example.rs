@@ -26,6 +26,8 @@ pub(super) fn help() -> String {
          \x20       As first or last argument, - reads the standard input after it.\n\
          \x20 --include FILE\n\
          \x20       An additional file, applied at its position among the flags.\n\
+         \x20 --check-config\n\
+         \x20       Check the settings and the files that they name, without opening the data or a port.\n\
          \x20 --print-default-config\n\
          \x20       Print a TOML file with all settings, their documentation and defaults.\n\
          \x20 --version, -v\n\

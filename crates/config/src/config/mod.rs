@@ -115,6 +115,8 @@ struct Sources {
     log_filter: Option<String>,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
     disables_cluster: bool,
+    /// Warnings about environment variables that were ignored.
+    warnings: Vec<String>,
 }
 
 /// Spelling out a default value leaves two configurations equal.
@@ -130,12 +132,25 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// An unknown name or a bad value in any source, with its place; a file that can't be read.
+    /// An unknown name or a bad value in any source, with its place; a file that can't be read. An unknown environment
+    /// variable is an error only if it may be meant for a security setting, `dir` or `join`.
     pub fn load(
         args: impl IntoIterator<Item = OsString>,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Loaded, ConfigError> {
         Config::load_with(args, environment, std::io::stdin())
+    }
+
+    /// Returns the warnings about environment variables that were ignored.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> &[String] {
+        &self.origin.warnings
+    }
+
+    /// Returns whether the node is meant to share a cluster with those in `join`.
+    #[doc(hidden)]
+    pub fn joins(&self) -> bool {
+        !self.join.is_empty() && self.cluster_size != 1
     }
 
     /// Checks these settings, whose fields a program may have set to values that no source could give.
@@ -175,6 +190,7 @@ impl Config {
             loading.config.origin.input = bytes;
         }
         loading.config.origin.log_filter = environment.log_filter;
+        loading.config.origin.warnings = environment.warnings;
         for assignment in &environment.assignments {
             loading.set(assignment)?;
         }

@@ -179,31 +179,20 @@ impl Assignment {
     pub(super) fn apply(&self, config: &mut Config) -> Result<(), ConfigError> {
         self.entry
             .assign(config, &self.text)
-            .map_err(|reason| value_error(self.entry, self.place.clone(), reason, &self.text))
+            .map_err(|reason| value_error(self.entry, self.place.clone(), reason))
     }
 }
 
 /// Returns the error for a value that was refused.
-pub(super) fn value_error(
-    entry: NamedParameter,
-    place: Place,
-    reason: ValueError,
-    text: &str,
-) -> ConfigError {
-    // A service named `coterie` makes Kubernetes set COTERIE_PORT=tcp://… in every container of its namespace.
-    let injected = matches!(place, Place::Environment(_)) && text.starts_with("tcp://");
+pub(super) fn value_error(entry: NamedParameter, place: Place, reason: ValueError) -> ConfigError {
     ConfigError::Value {
         place,
         name: entry.name(),
         reason,
         accepted: entry.accepted(),
-        hint: if injected { SERVICE_LINKS } else { "" },
+        hint: "",
     }
 }
-
-/// Hint for variables that Kubernetes sets by itself.
-pub(super) const SERVICE_LINKS: &str = "; this looks like a variable that Kubernetes sets for a service \
-     named coterie: set enableServiceLinks to false in the pod's specification";
 
 /// Returns the error for an unknown name; `spell` turns a parameter's name into this source's form.
 pub(super) fn unknown_error(

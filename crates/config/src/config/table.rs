@@ -282,9 +282,17 @@ parameters! {
         shutdown_timeout: u32 = "10", natural(), Live;
     }
     "Cluster" {
-        /// Client addresses of nodes whose cluster to join. The first one that responds is used. After joining, a node
-        /// uses these addresses only if it cannot find the members at their last known ones.
+        /// Client addresses of nodes whose cluster to join. A name may have several addresses, and the node's own is
+        /// skipped. After joining, a node uses them only if it cannot find the members at their last known ones.
         join: Vec<String> = "", Kind::Endpoints, AtStart;
+        /// Total number of nodes, so that all can have the same join list. They create a cluster once exactly this many
+        /// have found each other with empty data directories, and otherwise wait until they can join one. With 0, only
+        /// a node without a join list creates a cluster.
+        cluster_size: u16 = "0", integer(0, 128), AtStart;
+        /// Refill a node that comes back empty under its name, and move the partitions of one that stays down.
+        auto_heal: bool = "yes", Kind::Bool, ClusterWide;
+        /// Seconds that a node must be down before its partitions move to others, and up again before it is used again.
+        heal_after: u32 = "300", integer(1, i32::MAX as i64), ClusterWide;
         /// Tell clients that this is a cluster even while it has only this node. Otherwise, a single node reports that
         /// cluster mode is off and refuses CLUSTER, as Redis does. If no is given explicitly, so does a member of a
         /// cluster with the layout single or auto, unless redirect is moved.
@@ -302,7 +310,8 @@ parameters! {
         cluster_announce_tls_port: u16 = "0", integer(0, 65_535), Live;
         /// Port announced to other nodes; 0 is the listening port.
         cluster_announce_bus_port: u16 = "0", integer(0, 65_535), AtStart;
-        /// Host name announced to clients along with the address; empty for none.
+        /// Host name announced to clients along with the address; empty for none. A node that has lost its data is
+        /// recognized by this name and its port, which no other node may share, or else by its address.
         cluster_announce_hostname: String = "", Kind::Hostname, AtStart;
         /// How MOVED, CLUSTER and SENTINEL name a node: by its address, by its cluster-announce-hostname, or by its port
         /// alone. Clients that check names in certificates need hostname.

@@ -19,7 +19,7 @@ pub(super) fn apply(path: &Path, text: &str, config: &mut Config) -> Result<(), 
         let entry = named.add(&item.name, place(path, text, item.key_span.start))?;
         item.assign(entry, config).map_err(|reason| {
             let place = place(path, text, item.value_span.start);
-            value_error(entry, place, reason, "")
+            value_error(entry, place, reason)
         })?;
     }
     Ok(())

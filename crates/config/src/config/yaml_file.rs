@@ -16,7 +16,7 @@ use super::table::Config;
 /// Applies the settings in the text of a file.
 pub(super) fn apply(path: &Path, text: &str, config: &mut Config) -> Result<(), ConfigError> {
     for item in items(path, text)? {
-        let invalid = |reason| value_error(item.entry, place(path, item.start), reason, "");
+        let invalid = |reason| value_error(item.entry, place(path, item.start), reason);
         item.assign(config).map_err(invalid)?;
     }
     Ok(())

@@ -45,6 +45,7 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
             "The replicas that answer can't elect a leader for {stalled} of {all} partitions."
         ));
     }
+    found.extend(node.cluster().and_then(|it| it.awaited_data(view)));
     found
 }
 

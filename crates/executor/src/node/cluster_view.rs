@@ -62,6 +62,16 @@ pub trait Cluster: Send + Sync {
         None
     }
 
+    /// Returns a sentence about the data that this node still waits for; `None` if it has all.
+    fn awaited_data(&self, _view: &ClusterView) -> Option<String> {
+        None
+    }
+
+    /// Returns why a lost member is not replaced. Only the metadata leader knows.
+    fn healing_blocked(&self) -> Option<crate::topology::healing::Blocked> {
+        None
+    }
+
     /// Proposes a change of the topology. Resolves once the cluster has agreed on it.
     fn propose(&self, change: Proposal) -> Answer<Result<Epoch, ProposalError>>;
 
@@ -353,7 +363,7 @@ pub fn log_failure(log: &Log) -> Option<String> {
 pub fn is_cluster(node: &Node) -> bool {
     let config = node.config.load();
     let has_grown = |cluster: &Arc<dyn Cluster>| cluster.topology().has_grown();
-    let is_member = !config.join.is_empty() || node.cluster().is_some_and(has_grown);
+    let is_member = config.joins() || node.cluster().is_some_and(has_grown);
     config.cluster_enabled || is_member && !poses_as_standalone(node)
 }
 

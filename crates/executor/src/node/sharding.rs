@@ -23,6 +23,8 @@ struct Period {
 #[derive(Clone, Copy)]
 pub struct Fullness {
     pub percent: u64,
+    pub used_bytes: u64,
+    pub limit_bytes: u64,
     /// The limit that it is nearest to.
     pub limit: &'static str,
 }
@@ -96,6 +98,8 @@ impl Node {
         let percent = u128::from(used) * 100 / u128::from(all.max(1));
         Fullness {
             percent: percent.min(100) as u64,
+            used_bytes: used,
+            limit_bytes: all,
             limit,
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_protocol::internal::Reason;
 use tokio::time::Instant;
 
 use super::{Begin, ClusterError};
@@ -11,36 +12,20 @@ use crate::transport::{CallError, Service};
 
 /// How long a node tries to join before it gives up.
 const JOIN_WITHIN: Duration = Duration::from_secs(30);
-/// Timeout of one attempt.
-const JOIN_ATTEMPT: Duration = Duration::from_secs(10);
+/// Timeout of one attempt. A member without a quorum says so after 10 seconds.
+const JOIN_ATTEMPT: Duration = Duration::from_secs(12);
 /// Pause between attempts.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 
 impl Begin {
     /// Asks the nodes in `join`, one after the other, to admit this node.
     pub(super) async fn join(&self) -> Result<Joined, ClusterError> {
-        let request = JoinRequest {
-            version: JOIN_VERSION,
-            node: self.own,
-            description: self.description.clone(),
-            partitions: self.dispatch.node.engine.store().layout().count(),
-        };
-        let body = request.encode();
         let give_up = Instant::now() + JOIN_WITHIN;
         let mut all_told = vec![String::new(); self.config.join.len()];
         loop {
             for (name, told) in self.config.join.iter().zip(&mut all_told) {
-                let error = match self.ask_to_join(name, &body).await {
-                    Ok(joined) => {
-                        tracing::info!(cluster = %joined.topology.cluster, seed = name, "joined the cluster");
-                        return Ok(joined);
-                    }
-                    // Containers have a name only while they run.
-                    Err(error @ ClusterError::Address(_))
-                        if self.config.join.len() > 1 && Instant::now() < give_up =>
-                    {
-                        error.to_string()
-                    }
+                let error = match self.join_through(name).await {
+                    Ok(joined) => return Ok(joined),
                     Err(error) if error.is_final() || Instant::now() >= give_up => {
                         return Err(error);
                     }
@@ -56,16 +41,44 @@ impl Begin {
         }
     }
 
+    /// Makes one attempt at each address of a name, other than this node's own.
+    async fn join_through(&self, name: &str) -> Result<Joined, ClusterError> {
+        let mut failure = ClusterError::Itself(name.to_owned());
+        let seeds = Seed::find(name, &self.dispatch.node).await?;
+        let is_own = |it: &&Seed| it.internal == self.description.internal;
+        for seed in seeds.iter().filter(|it| !is_own(it)) {
+            match self.ask_to_join(seed).await {
+                Err(ClusterError::Unreachable {
+                    error: CallError::Refused(refusal),
+                    ..
+                }) if refusal.reason == Reason::Duplicate => {}
+                Err(error) if !error.is_final() => failure = error,
+                ended => return ended,
+            }
+        }
+        Err(failure)
+    }
+
     /// Makes one attempt to join through one node.
-    async fn ask_to_join(&self, name: &str, body: &[u8]) -> Result<Joined, ClusterError> {
+    pub(super) async fn ask_to_join(&self, seed: &Seed) -> Result<Joined, ClusterError> {
         let node = &self.dispatch.node;
-        let seed = Seed::find(name, node).await?;
+        let request = JoinRequest {
+            version: JOIN_VERSION,
+            node: self.own,
+            description: self.description.clone(),
+            partitions: node.engine.store().layout().count(),
+        };
+        let body = request.encode();
         let deadline = std::time::Instant::now() + JOIN_ATTEMPT;
         let transport = &self.transport;
-        let called = transport.call_address(seed.internal, Service::Join, body, deadline);
-        let address = name.to_owned();
+        let called = transport.call_address(seed.internal, Service::Join, &body, deadline);
+        let address = seed.to_string();
         match called.await {
-            Ok(answer) => Ok(topology::decode_answer(&answer)?),
+            Ok(answer) => {
+                let joined = topology::decode_answer(&answer)?;
+                tracing::info!(cluster = %joined.topology.cluster, seed = address, "joined the cluster");
+                Ok(joined)
+            }
             Err(error) if !seed.answers || matches!(error, CallError::Refused(_)) => {
                 Err(ClusterError::Unreachable { address, error })
             }
@@ -83,11 +96,13 @@ impl Begin {
 
 impl ClusterError {
     /// Returns whether another attempt to join would fail the same way.
-    fn is_final(&self) -> bool {
+    pub(super) fn is_final(&self) -> bool {
         match self {
             ClusterError::Unreachable { error, .. } => matches!(error, CallError::Refused(_)),
             ClusterError::Join(JoinError::Unavailable(_) | JoinError::Unreadable)
             | ClusterError::Silent { .. } => false,
+            // Containers have a name only while they run.
+            ClusterError::Address(_) | ClusterError::Itself(_) => false,
             _ => true,
         }
     }

@@ -123,7 +123,11 @@ impl<'r> Cluster<'r> {
 
     /// Starts a node with an empty disk on a free host, and waits until it is a member.
     pub fn add(&mut self, program: &Path) -> Result<usize> {
-        let new = self.free_host().expect("a host is free");
+        self.add_on(self.free_host().expect("a host is free"), program)
+    }
+
+    /// As [`add`](Self::add), on a host that has no node, or one that was killed.
+    pub fn add_on(&mut self, new: usize, program: &Path) -> Result<usize> {
         self.disks_made += 1;
         let disk = Disk::new(self.directory.join(format!("disk{}", self.disks_made)))?;
         self.nodes.insert(new, Node::new(disk, program.to_owned()));

@@ -52,6 +52,13 @@ impl Round<'_, '_> {
         }
     }
 
+    pub(super) fn isolate(&self, node: usize) {
+        for other in self.cluster.members().into_iter().filter(|it| *it != node) {
+            self.set_path(node, other, Path::CUT);
+            self.set_path(other, node, Path::CUT);
+        }
+    }
+
     /// Both ends count as healthy, since they reach each other through a third node.
     pub(super) fn cut_link(&mut self, both_ways: bool) {
         let ends = self.shuffled();

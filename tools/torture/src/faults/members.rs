@@ -129,6 +129,59 @@ impl Round<'_, '_> {
         Ok(())
     }
 
+    /// Kills a node, and starts it at the same address with an empty disk.
+    pub(super) fn lose_disk(&mut self) -> Result {
+        let node = self.victims(1)[0];
+        self.cluster.kill(&[node])?;
+        self.cluster.add_on(node, &self.cluster.options.server)?;
+        Ok(())
+    }
+
+    /// Keeps a node away until healing has drained it, and waits until it is used again after its return.
+    pub(super) fn outlast_healing(&mut self) -> Result {
+        if self.cluster.nodes.len() <= self.cluster.options.nodes.into() {
+            self.join()?;
+            self.cluster.wait_until_well()?;
+        }
+        let (nodes, is_killed) = (self.shuffled(), self.random.random());
+        let through = nodes[0];
+        let slots = self
+            .cluster
+            .wait_for("the slots", |it| it.ask(through, "CLUSTER SLOTS"))?;
+        let ids = nodes[1..].iter().map(|node| Ok((*node, self.id(*node)?)));
+        let mut ids = ids.collect::<Result<Vec<_>>>()?.into_iter();
+        let (node, id) = ids
+            .find(|it| slots.contains(&it.1))
+            .expect("partitions have several replicas");
+        self.harm.sick.insert(node);
+        self.set_heal_after(through, 1)?;
+        match is_killed {
+            true => self.cluster.kill(&[node])?,
+            false => self.isolate(node),
+        }
+        self.cluster.wait_for("its partitions to move", |it| {
+            match it.ask(through, "CLUSTER SLOTS")?.contains(&id) {
+                true => Err(io::Error::other("it holds some")),
+                false => Ok(()),
+            }
+        })?;
+        self.heal_links();
+        self.revive(node)?;
+        self.cluster.wait_for("it to be used again", |it| {
+            match it.ask(through, "COTERIE.NODE LIST")?.contains("draining") {
+                true => Err(io::Error::other("it is drained")),
+                false => Ok(()),
+            }
+        })?;
+        self.set_heal_after(through, 300)
+    }
+
+    fn set_heal_after(&mut self, through: usize, seconds: u32) -> Result {
+        let line = format!("CONFIG SET heal-after {seconds}");
+        self.cluster
+            .wait_for("a setting", |it| it.ask(through, &line).map(drop))
+    }
+
     /// Moves each disk to the next host.
     pub(super) fn readdress(&mut self) -> Result {
         let (all, hosts) = (self.cluster.members(), self.cluster.hosts().len());

@@ -137,6 +137,8 @@ impl<'a, 'r> Round<'a, 'r> {
             Link | LinkOneWay => self.cut_link(fault == Link),
             Join => self.join().map(drop)?,
             Drain | Remove | Replace => self.begin_leaving(fault)?,
+            LoseDisk => self.lose_disk()?,
+            LongOutage => self.outlast_healing()?,
             Readdress => self.readdress()?,
             Upgrade => self.upgrade()?,
             Power => self.cut_power_of_one()?,

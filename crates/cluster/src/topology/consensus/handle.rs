@@ -144,6 +144,16 @@ impl TopologyHandle {
         standing::began_with_leaders(directory)
     }
 
+    /// Notes in the directory that the node creates its cluster because of `cluster-size`.
+    pub fn note_founder(directory: &Path) -> io::Result<()> {
+        standing::note_founder(directory)
+    }
+
+    /// Returns whether that was noted.
+    pub fn is_founder(directory: &Path) -> bool {
+        standing::is_founder(directory)
+    }
+
     /// Returns the cluster that a directory belongs to, if there is one.
     pub fn cluster_of(directory: &Path) -> io::Result<Option<ClusterId>> {
         Ok(Salvage::known(directory)?.map(|known| known.cluster))

@@ -33,9 +33,24 @@ pub(super) fn began_with_leaders(directory: &Path) -> bool {
 }
 
 pub(super) fn begin_with_leaders(directory: &Path) -> io::Result<()> {
-    if !began_with_leaders(directory) {
+    touch(directory, LEADERS)
+}
+
+/// Empty file. If it exists, the node has created its cluster because of `cluster-size`, and others may be waiting to join.
+const FOUNDER: &str = "founder";
+
+pub(super) fn is_founder(directory: &Path) -> bool {
+    directory.join(FOUNDER).exists()
+}
+
+pub(super) fn note_founder(directory: &Path) -> io::Result<()> {
+    touch(directory, FOUNDER)
+}
+
+fn touch(directory: &Path, name: &str) -> io::Result<()> {
+    if !directory.join(name).exists() {
         std::fs::create_dir_all(directory)?;
-        files::replace(&directory.join(LEADERS), &[])?;
+        files::replace(&directory.join(name), &[])?;
     }
     Ok(())
 }

@@ -1,9 +1,11 @@
 //! Tests of the topology as a whole.
 
 mod assignment;
+mod bootstrap;
 mod changes;
 mod cluster;
 mod consensus;
+mod healing;
 mod layout;
 mod moves;
 mod recovery;

@@ -70,6 +70,10 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
         }
         let copied = node.others().map_or(0, |it| it.copied_partitions());
         field("coterie_partitions_copied", &copied);
+        field("coterie_auto_heal", &u8::from(node.config.load().auto_heal));
+        let blocked = node.cluster().and_then(|it| it.healing_blocked());
+        let blocked = blocked.map(|it| format!("{} {}", it.node, it.cause.code()));
+        field("coterie_healing_blocked", &blocked.unwrap_or_default());
         let (fullness, (commands, spanning)) = (node.fullness(), node.recent_requests());
         field("coterie_layout_reason", &topology.layout_reason());
         field("coterie_data_percent", &fullness.percent);

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::node::agreed::Own;
 use crate::node::cluster_view::may_pose_as_standalone;
 use crate::redis_replication::inbound;
-use crate::topology::{Common, Entries, Topic, conflicts, layout, leader_zone, region};
+use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone, region};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 const PASSWORD: &str = "requirepass";
@@ -110,6 +110,8 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let news = common.since(earlier, Topic::Setting);
     let applied_elsewhere = [
         inbound::plan::NAME.as_bytes(),
+        crate::node::last_backup::NAME.as_bytes(),
+        healing::NAME,
         layout::NAME,
         layout::OUTGROWN,
         conflicts::NAME,

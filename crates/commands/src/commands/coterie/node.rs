@@ -51,8 +51,7 @@ pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 pub fn drain(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let id = member(&ClusterView::of(call.node), call.request.arg(2))?;
-    super::propose(call, Proposal::Drain(id))
+    retire(call, |_, id| Ok(Proposal::Drain(id)))
 }
 
 pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -90,32 +89,51 @@ pub fn resume(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 }
 
 pub fn remove(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let id = member(&ClusterView::of(call.node), call.request.arg(2))?;
-    super::propose(call, Proposal::Remove(id))
+    retire(call, |_, id| Ok(Proposal::Remove(id)))
 }
 
 pub fn replace(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let view = ClusterView::of(call.node);
-    let old = member(&view, call.request.arg(2))?;
-    let new = member(&view, call.request.arg(3))?;
-    if old == new {
-        return Err(CommandError::err("A node can't replace itself"));
+    let new = call.request.arg(3).to_vec();
+    retire(call, |view, old| match member(view, &new)? {
+        new if new == old => Err(CommandError::err("A node can't replace itself")),
+        new => Ok(Proposal::Replace { old, new }),
+    })
+}
+
+/// Proposes a step that takes the named node out of the cluster. It succeeds too if healing was faster and has removed it.
+fn retire(
+    call: &mut Control<'_, '_>,
+    step: impl FnOnce(&ClusterView, NodeId) -> Result<Proposal, CommandError>,
+) -> Result<Deferred, CommandError> {
+    let (view, word) = (ClusterView::of(call.node), call.request.arg(2));
+    let healed = view.topology.healed_nodes();
+    let removed = healed.filter(|id| !view.topology.members.contains_key(id));
+    match member(&view, word) {
+        Err(_) if find(removed, word).is_ok() => {
+            let mut out = Vec::new();
+            ReplyWriter::new(&mut out, call.session.origin.resp)
+                .integer(view.topology.epoch.0 as i64);
+            Ok(Box::pin(async { out }))
+        }
+        id => super::propose(call, step(&view, id?)?),
     }
-    super::propose(call, Proposal::Replace { old, new })
 }
 
 /// Returns the member whose id begins with this word.
 pub(super) fn member(view: &ClusterView, word: &[u8]) -> Result<NodeId, CommandError> {
+    find(view.topology.members.keys().copied(), word)
+}
+
+fn find(ids: impl Iterator<Item = NodeId>, word: &[u8]) -> Result<NodeId, CommandError> {
     let unknown = || CommandError::quoting("ERR Unknown node ", word, "");
     let prefix = str::from_utf8(word).map_err(|_| unknown())?;
     let prefix = prefix.to_ascii_lowercase();
     if prefix.len() < PREFIX_MIN {
         return Err(unknown());
     }
-    let members = view.topology.members.keys();
-    let mut found = members.filter(|id| id.to_string().starts_with(&prefix));
+    let mut found = ids.filter(|id| id.to_string().starts_with(&prefix));
     match (found.next(), found.next()) {
-        (Some(id), None) => Ok(*id),
+        (Some(id), None) => Ok(id),
         (Some(_), Some(_)) => Err(CommandError::quoting(
             "ERR More than one node's id begins with ",
             word,

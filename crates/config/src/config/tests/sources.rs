@@ -98,15 +98,9 @@ fn bad_flags_and_variables_are_refused_by_name() {
     }
     for (name, value, expected) in [
         (
-            "COTERIE_TCP_BACKLOGS",
+            "COTERIE_TLS_PROT",
             "1",
-            "environment variable COTERIE_TCP_BACKLOGS: unknown setting 'COTERIE_TCP_BACKLOGS' \
-             (did you mean 'COTERIE_TCP_BACKLOG'?)",
-        ),
-        (
-            "COTERIE_port",
-            "1",
-            "environment variable COTERIE_port: unknown setting 'COTERIE_port' (did you mean 'COTERIE_PORT'?)",
+            "environment variable COTERIE_TLS_PROT: unknown setting 'COTERIE_TLS_PROT' (did you mean 'COTERIE_TLS_PORT'?)",
         ),
         (
             "COTERIE_PROTECTED_MODE",
@@ -132,16 +126,31 @@ fn bad_flags_and_variables_are_refused_by_name() {
 }
 
 #[test]
-fn variables_that_kubernetes_injects_are_explained() {
-    for (name, value) in [
-        ("COTERIE_PORT", "tcp://10.0.0.1:6379"),
-        ("COTERIE_PORT_6379_TCP", "tcp://10.0.0.1:6379"),
-        ("COTERIE_SERVICE_HOST", "10.0.0.1"),
-        ("COTERIE_SERVICE_PORT_REDIS", "6379"),
+fn unknown_variables_give_a_warning_unless_they_concern_security() {
+    for (name, value, told) in [
+        ("COTERIE_PORT", "tcp://10.0.0.1:6379", "Kubernetes"),
+        ("COTERIE_TLS_PORT", "tcp://10.0.0.1:6379", "Kubernetes"),
+        ("COTERIE_PORT_6379_TCP_PROTO", "tcp", "Kubernetes"),
+        ("COTERIE_AUTH_SERVICE_HOST", "10.0.0.1", "Kubernetes"),
+        ("COTERIE_SERVICE_PORT_REDIS", "6379", "Kubernetes"),
+        ("COTERIE_TCP_BACKLOGS", "1", "mean 'COTERIE_TCP_BACKLOG'"),
+        ("COTERIE_port", "1", "mean 'COTERIE_PORT'"),
+        ("COTERIE_IMAGE_TAG", "1", "unknown"),
     ] {
-        let error = load_error("", &[(name, value)]);
-        assert!(error.contains("enableServiceLinks"), "{error}");
+        let config = load("", &[(name, value)]).unwrap();
+        assert_eq!(config, Config::default(), "{name}");
+        let warning = config.warnings().concat();
+        assert!(
+            warning.contains(name) && warning.contains(told),
+            "{warning}"
+        );
     }
+    for name in "REQUIREPAS REQUIRE_PASS PASSWORD CLUSTER_SECERT TSL_PORT ALCFILE CNOFIG PORTECTED_MODE BNID JION DRI".split(' ') {
+        let error = load_error("", &[(&format!("COTERIE_{name}"), "hunter2")]);
+        assert!(error.contains("unknown setting") && !error.contains("hunter2"), "{error}");
+    }
+    let config = load("", &[("COTERIE_REQUIREPASS", "tcp://a")]).unwrap();
+    assert_eq!(config.requirepass.expose(), "tcp://a");
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
 /// The file can't be read or written.
 pub fn open(node: &Node) -> io::Result<()> {
     let config = node.config.load_full();
-    let is_first = config.join.is_empty();
+    let is_first = !config.joins();
     let kept = read(&config.dir)?.filter(|_| is_first);
     let has_data = node.engine.store().has_keys() || node.functions.libraries().iter().len() > 0;
     let wanted = (config.replicaof.clone()).filter(|_| is_first && (kept.is_some() || !has_data));

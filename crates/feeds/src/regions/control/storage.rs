@@ -38,7 +38,8 @@ pub fn read(config: &mut Config) -> io::Result<Option<Region>> {
             path.display()
         ))
     })?;
-    if !config.join.is_empty() {
+    if config.joins() && !crate::topology::TopologyHandle::is_founder(&config.dir.join("topology"))
+    {
         return Err(io::Error::other(
             "this server was linked to another region, so it can join a cluster only with an empty data directory",
         ));

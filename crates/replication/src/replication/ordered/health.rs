@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use coterie_protocol::PartitionId;
+use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -12,6 +12,7 @@ use crate::lock::Mutex;
 use crate::order::NodeSet;
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
+use crate::topology::{Member, MemberState};
 use crate::transport::sending_time;
 use crate::wal::NoRoom;
 
@@ -137,7 +138,13 @@ impl Replication {
         };
         let mut times: Vec<u32> = heard.map(time).collect();
         times.sort_unstable();
-        times.get(self.routes().topology.members.len() / 2).copied()
+        // A member that healing has drained may stay down for good.
+        let routes = self.routes();
+        let is_active = |(id, it): &(&NodeId, &Member)| {
+            it.state == MemberState::Normal || routes.topology.holds(**id) > 0
+        };
+        let members = routes.topology.members.iter().filter(is_active);
+        times.get(members.count() / 2).copied()
     }
 
     /// Returns whether this node takes a peer for the leader of a partition, or would: it is heard, and it is reliable or

@@ -1,0 +1,113 @@
+//! Tells whether a node still waits for data. Until it has it, stopping another node could stop the cluster.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use coterie_protocol::PartitionId;
+use coterie_store::order::State;
+
+use super::ClusterNode;
+use super::upkeep::Upkeep;
+use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
+use crate::topology::{MemberState, Placement};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Number of checks in a row that must find a replica out of sync. In each election, all replicas are so for a moment.
+const CREDIT_CHECKS: u8 = 3;
+
+impl ClusterNode {
+    /// Returns what the node waits for, as a sentence.
+    pub(super) fn lacking(&self, view: &ClusterView) -> Option<String> {
+        (self.predecessor(view))
+            .or_else(|| self.first_partitions(view))
+            .or_else(|| self.resync(view))
+    }
+
+    fn predecessor(&self, view: &ClusterView) -> Option<String> {
+        let (topology, answers) = (&view.topology, |id| view.peer(id).answers);
+        let mut members = topology.members.keys().copied();
+        let old = members.find(|id| {
+            topology.successor(*id, answers) == Some(self.own) && topology.holds(*id) > 0
+        })?;
+        Some(format!(
+            "The node has not yet taken over the data of node {old}, which had its name."
+        ))
+    }
+
+    /// Only a new node waits for migrations. Otherwise, a change of the policy would make all nodes unready at once.
+    fn first_partitions(&self, view: &ClusterView) -> Option<String> {
+        if !self.is_new.load(Relaxed) {
+            return None;
+        }
+        let (topology, size) = (&view.topology, self.node().config.load().cluster_size);
+        let (members, wanted) = (topology.members.len(), topology.wanted_replicas());
+        if members < wanted.min(size.into()) {
+            return Some(format!("The cluster has {members} of {size} nodes."));
+        }
+        let holders = topology
+            .members
+            .values()
+            .filter(|it| it.state == MemberState::Normal && it.weight > 0);
+        let wanted = wanted.min(holders.count());
+        let is_awaited = |it: &&Placement| {
+            let is_coming = it
+                .change
+                .as_ref()
+                .is_some_and(|change| change.to.contains(&self.own));
+            it.replicas.len() < wanted || is_coming && !it.replicas.contains(&self.own)
+        };
+        match topology.placements.iter().filter(is_awaited).count() {
+            0 => {
+                self.is_new.store(false, Relaxed);
+                None
+            }
+            count => Some(format!(
+                "The node is new, and {count} partitions are still being copied."
+            )),
+        }
+    }
+
+    fn resync(&self, view: &ClusterView) -> Option<String> {
+        let node = self.node();
+        let store = node.engine.store();
+        // Such partitions may have no leader to fill a replica.
+        if node.others().is_none() || store.merging_partitions() > 0 {
+            return None;
+        }
+        let is_behind = |id: &PartitionId| {
+            self.in_sync_credit[id.index()].load(Relaxed) == 0
+                && view.topology.placement(*id).replicas.contains(&self.own)
+                && is_in_sync(&node, *id) != Some(true)
+        };
+        let count = store.ids().filter(is_behind).count();
+        (count > 0).then(|| format!("The node is resynchronizing {count} partitions."))
+    }
+}
+
+/// Returns `None` while the partition is locked.
+fn is_in_sync(node: &Node, partition: PartitionId) -> Option<bool> {
+    let guard = node.engine.store().try_lock(partition)?;
+    Some(guard.copy().is_none_or(|it| it.state() == State::InStep))
+}
+
+/// Keeps [`ClusterNode::in_sync_credit`] up to date.
+pub(super) async fn watch_replicas(upkeep: Upkeep) {
+    upkeep.replication.joined().await;
+    let (node, mut ticks) = (upkeep.cluster.node(), crate::clock::ticks(CHECK_EVERY));
+    loop {
+        for (id, credit) in node
+            .engine
+            .store()
+            .ids()
+            .zip(&*upkeep.cluster.in_sync_credit)
+        {
+            match is_in_sync(&node, id) {
+                Some(true) => credit.store(CREDIT_CHECKS, Relaxed),
+                Some(false) => credit.store(credit.load(Relaxed).saturating_sub(1), Relaxed),
+                None => {}
+            }
+        }
+        ticks.tick().await;
+    }
+}

@@ -1,0 +1,201 @@
+//! Watches how long members have been down, and on the metadata leader carries out the remedies of `topology::healing`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::NodeId;
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout};
+
+use super::ClusterNode;
+use super::upkeep::Upkeep;
+use crate::aside::aside;
+use crate::executor::consensus::agree_for_node;
+use crate::node::Node;
+use crate::node::cluster_view::ProposalError;
+use crate::topology::healing::{Blocked, Observed, Remedy, Room};
+use crate::topology::{Amendment, Change, MemberState, Topology};
+use crate::transport::Service;
+
+/// Body of the call that asks a node for its [`Room`], and start of the answer.
+pub(super) const QUESTION: &[u8] = b"room";
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// Whether each member is up, its state, and since when both are so. Every node keeps this, so that a new leader goes on.
+#[derive(Default)]
+struct Timers(BTreeMap<NodeId, ((bool, MemberState), Instant)>);
+
+impl Timers {
+    fn observe(
+        &mut self,
+        cluster: &ClusterNode,
+        topology: &Topology,
+    ) -> BTreeMap<NodeId, Observed> {
+        let limit = Duration::from_secs(cluster.node().config.load().heal_after.into());
+        self.0.retain(|id, _| topology.members.contains_key(id));
+        let each = topology.members.iter().map(|(&id, member)| {
+            let is_up = cluster.is_live(id);
+            let now = ((is_up, member.state), Instant::now());
+            let known = self.0.entry(id).or_insert(now);
+            if known.0 != now.0 {
+                *known = now;
+            }
+            let (is_steady, room) = (known.1.elapsed() >= limit, None);
+            (
+                id,
+                Observed {
+                    is_up,
+                    is_steady,
+                    room,
+                },
+            )
+        });
+        each.collect()
+    }
+}
+
+/// Heals the cluster for as long as the node runs.
+pub(super) async fn heal(upkeep: Upkeep) {
+    upkeep.replication.joined().await;
+    let (cluster, mut ticks) = (&upkeep.cluster, crate::clock::ticks(CHECK_EVERY));
+    let mut timers = Timers::default();
+    loop {
+        let (topology, status) = (cluster.topology.current(), cluster.topology.status());
+        if !status.has_quorum {
+            // It may be this node that is cut off.
+            timers.0.clear();
+        }
+        let observed = timers.observe(cluster, &topology);
+        let acts = status.has_quorum && status.leader == Some(cluster.own);
+        let remedy = match acts && cluster.node().config.load().auto_heal {
+            true => cluster.remedy(&topology, observed).await,
+            false => Ok(None),
+        };
+        cluster.note_blocked(remedy.as_ref().err().copied());
+        match remedy {
+            Ok(Some(remedy)) if cluster.apply(&topology, remedy.clone()).await => {}
+            _ => _ = ticks.tick().await,
+        }
+    }
+}
+
+/// Answers a call with [`QUESTION`].
+pub(super) async fn answer(node: Arc<Node>) -> Vec<u8> {
+    let room = room_of(node).await;
+    // Numbers can always be serialized.
+    [QUESTION, &postcard::to_stdvec(&room).unwrap_or_default()].concat()
+}
+
+async fn room_of(node: Arc<Node>) -> Room {
+    aside(move || {
+        let fullness = node.fullness();
+        Room {
+            used_bytes: fullness.used_bytes,
+            limit_bytes: fullness.limit_bytes,
+            has_keys: node.engine.store().has_keys(),
+        }
+    })
+    .await
+}
+
+impl ClusterNode {
+    async fn remedy(
+        &self,
+        topology: &Arc<Topology>,
+        mut observed: BTreeMap<NodeId, Observed>,
+    ) -> Result<Option<Remedy>, Blocked> {
+        let has_returned = topology
+            .healed_nodes()
+            .any(|id| observed.get(&id).is_some_and(|it| it.is_up));
+        if !has_returned && observed.values().all(|it| it.is_up) {
+            return Ok(None);
+        }
+        if has_returned || observed.values().any(|it| !it.is_up && it.is_steady) {
+            let up = observed.iter_mut().filter(|(_, it)| it.is_up);
+            join_all(up.map(async |(id, it)| it.room = self.ask_room(*id).await)).await;
+        }
+        let topology = topology.clone();
+        // Planning takes milliseconds in a large cluster.
+        aside(move || topology.remedy(&observed)).await
+    }
+
+    async fn ask_room(&self, id: NodeId) -> Option<Room> {
+        let asked = async {
+            if id == self.own {
+                return Some(room_of(self.node()).await);
+            }
+            let answer = self
+                .transport
+                .link(id)?
+                .call(Service::Membership, QUESTION)
+                .await;
+            postcard::from_bytes(answer.ok()?.strip_prefix(QUESTION)?).ok()
+        };
+        timeout(ANSWER_WITHIN, asked).await.ok()?
+    }
+
+    /// Has the cluster agree on a remedy, unless its members or settings have changed since `topology`. Returns whether it did.
+    async fn apply(&self, topology: &Topology, remedy: Remedy) -> bool {
+        if self.catch_up().await.is_err() || !self.node().config.load().auto_heal {
+            return false;
+        }
+        let latest = self.topology.current();
+        if latest.members != topology.members || latest.common.revision != topology.common.revision
+        {
+            return false;
+        }
+        match remedy {
+            // Before that, a member may be too old to read an amendment.
+            Remedy::Record(_) if !topology.common.is_begun() => false,
+            Remedy::Record(entries) => {
+                let (id, base) = (rand::random(), topology.common.revision);
+                self.amend(Amendment { id, base, entries }).await == Ok(true)
+            }
+            Remedy::Propose(change) => {
+                let agreed = self.topology.propose(change.clone()).await;
+                agreed.inspect(|_| log(&change)).is_ok()
+            }
+        }
+    }
+
+    /// Keeps healing from resuming a node that an operator wants drained.
+    pub(super) async fn take_from_healing(&self, node: NodeId) -> Result<(), ProposalError> {
+        let topology = self.topology.current();
+        if topology.healed_nodes().any(|it| it == node) {
+            let draft = |_: &Node| Ok((self.topology.current().healed_entries(node, false), ()));
+            let agreed = agree_for_node(&self.node(), draft).await;
+            agreed.map_err(|_| {
+                ProposalError::Unavailable(
+                    "No majority of the voting nodes answers. Nothing was done.".into(),
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    fn note_blocked(&self, blocked: Option<Blocked>) {
+        let before = std::mem::replace(&mut *self.healing_blocked.lock(), blocked);
+        if let Some(blocked) = blocked.filter(|_| blocked != before) {
+            tracing::warn!("{blocked}; coterie-ctl doctor has advice");
+        }
+    }
+}
+
+fn log(change: &Change) {
+    match change {
+        Change::Replace { old, new } => {
+            tracing::warn!(%old, %new, "a node has come back empty, and is refilled")
+        }
+        Change::Drain { node } => {
+            tracing::warn!(%node, "a node has stayed down, so its partitions move to others")
+        }
+        Change::Resume { node } => tracing::info!(%node, "a node has returned, and is used again"),
+        Change::RemoveMember { node } => {
+            tracing::info!(%node, "removed a member that has been replaced")
+        }
+        other => debug_assert!(false, "{other:?} is no remedy"),
+    }
+}
