@@ -58,10 +58,13 @@ fn the_data_survives_the_leader() {
     let folder = tempfile::tempdir().expect("a folder");
     let directory = folder.path();
     let read = |name: &str| fs::read_to_string(directory.join(name)).unwrap_or_default();
-    let (ports, site) = (consecutive_ports(), Site::at(free_port()));
+    let (ports, site) = (consecutive_ports(), Site::at(consecutive_ports()[0]));
     let page = text(&repository().join("docs/guides/tutorial.md"))
         .replace("9121", "{http}")
-        .replace("--nodes 3", "--nodes 3 --port 7001 --api-port 0")
+        .replace(
+            "--nodes 3",
+            "--nodes 3 --port 7001 --api-port 0 --http-port {http}",
+        )
         .replace("$ redis-cli", "$ redis-cli --no-raw");
     let page = with_ports(&page, ports).replace("{http}", &site.port.to_string());
     let lines = blocks(&page, "console");

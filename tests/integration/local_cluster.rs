@@ -7,6 +7,7 @@ use std::process::{Child, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use coterie_harness::api::Api;
+use coterie_harness::site::Site;
 use coterie_harness::{Cluster, DEADLINE, Program, free_port};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
@@ -15,6 +16,7 @@ struct Local {
     child: Child,
     port: u16,
     api: Api,
+    site: Site,
     /// Output until now.
     text: String,
     processes: Vec<Pid>,
@@ -23,10 +25,11 @@ struct Local {
 impl Local {
     /// Starts a local cluster, and waits until it reports that the cluster is ready.
     fn start(directory: &Path, port: u16, nodes: &str) -> Local {
-        let api = Api::at(free_port());
+        let (api, site) = (Api::at(free_port()), Site::at(free_port()));
         let mut child = Cluster::ctl_command()
             .args(["local", "--nodes", nodes, "--port", &port.to_string()])
             .args(["--api-port", &api.port.to_string()])
+            .args(["--http-port", &site.port.to_string()])
             .arg("--directory")
             .arg(directory)
             .arg("--server")
@@ -52,6 +55,7 @@ impl Local {
             child,
             port,
             api,
+            site,
             text,
             processes,
         }
@@ -116,6 +120,15 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
         local.text
     );
     assert!(local.text.contains(&format!("redis-cli -c -p {port}\n")));
+    let page = format!("http://127.0.0.1:{}/ ", local.site.port);
+    assert!(local.text.contains(&page), "{}", local.text);
+    assert!(local.site.text("/").contains("<title>Coterie"));
+    let url = format!("redis://127.0.0.1:{port}/1");
+    let by_habit = Cluster::ctl_command()
+        .args(["-a", &url, "set", "k", "v"])
+        .status();
+    assert!(by_habit.unwrap().success());
+    assert_eq!(local.call("EXISTS k"), ":0\r\n", "it is in database 1");
     assert_eq!(local.processes.len(), 1);
     assert_eq!(local.call("SET k v"), "+OK\r\n");
     assert_eq!(local.api.get("/get/k").ok()["result"], "v");
@@ -196,7 +209,7 @@ fn what_goes_wrong_is_said() {
     let port = free_port();
     let unable = Cluster::ctl_command()
         .args(["local", "--nodes", "1", "--port", &port.to_string()])
-        .args(["--api-port", "0"])
+        .args(["--api-port", "0", "--http-port", "0"])
         .arg("--directory")
         .arg(directory.path())
         .args(["--server", "/bin/false"])

@@ -17,13 +17,14 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Options that say which node to ask.
 #[derive(Args, Clone)]
 pub struct Target {
-    /// Address of any node of the cluster
+    /// Address of any node of the cluster, or a redis:// or rediss:// URL
     #[arg(
         short,
         long,
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:6379",
         env = "COTERIE_CTL_ADDRESS",
+        hide_env_values = true,
         value_parser = address
     )]
     #[arg(help_heading = "Connection options")]
@@ -40,11 +41,12 @@ pub struct Target {
     pub tls: Tls,
 }
 
-/// Refuses an address with credentials, which messages would show.
+/// Refuses an address with credentials, which messages would show. Those in a URL for `--address` are options by now.
 pub fn address(text: &str) -> Result<String, &'static str> {
-    match text.contains('@') {
-        true => Err("expected HOST:PORT; a user and a password have their own options"),
-        false => Ok(text.to_owned()),
+    match crate::habits::parse(text) {
+        Some((address, options)) if options.is_empty() => Ok(address),
+        None if !text.contains('@') => Ok(text.to_owned()),
+        _ => Err("expected HOST:PORT; a user and a password have their own options"),
     }
 }
 

@@ -17,6 +17,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::Error;
 use crate::client::{Client, Target};
+use crate::cluster::info::Info;
 use crate::cluster::topology::Topology;
 use crate::tls::Tls;
 
@@ -30,6 +31,8 @@ const STOP: Duration = Duration::from_secs(15);
 const TAIL: usize = 20;
 /// API port of the first node, if it is free.
 const API_PORT: u16 = 8080;
+/// Port of the first node's cluster page, if it is free.
+const HTTP_PORT: u16 = 9121;
 
 /// Runs a cluster of several processes on this machine, until Ctrl-C.
 #[derive(Args)]
@@ -43,6 +46,9 @@ pub struct Arguments {
     /// Port of the first node for HTTP and gRPC; the others use the ports after it; 0 for none [default: 8080, or the next free ports]
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
     api_port: Option<u16>,
+    /// Port of the first node for the cluster page and metrics; the others use the ports after it; 0 for none [default: 9121, or the next free ports]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
+    http_port: Option<u16>,
     /// Directory for data and logs; the data of an earlier run is used again
     #[arg(long, default_value = "local-cluster")]
     directory: PathBuf,
@@ -94,14 +100,15 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, stop.clone()).map_err(LocalError::Signals)?;
     }
+    let api_port =
+        (arguments.api_port).or_else(|| free_ports(arguments, API_PORT, arguments.http_port));
+    let http_port = (arguments.http_port).or_else(|| free_ports(arguments, HTTP_PORT, api_port));
     let mut cluster = Cluster {
         server,
         directory: arguments.directory.clone(),
         first_port: arguments.port,
-        first_api_port: arguments
-            .api_port
-            .or_else(|| free_api_ports(arguments))
-            .filter(|port| *port != 0),
+        first_api_port: api_port.filter(|port| *port != 0),
+        first_http_port: http_port.filter(|port| *port != 0),
         nodes: Vec::new(),
     };
     cluster.start(arguments.nodes, &stop)?;
@@ -120,16 +127,21 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the first of enough consecutive free ports. Many programs use 8080, and so may another local cluster.
-fn free_api_ports(arguments: &Arguments) -> Option<u16> {
-    let client_ports = arguments.port..arguments.port + arguments.nodes;
+/// Returns the first of enough consecutive free ports, from the `usual` one on. Other programs or local clusters may use that.
+fn free_ports(arguments: &Arguments, usual: u16, reserved: Option<u16>) -> Option<u16> {
+    let reserved = Vec::from_iter(
+        reserved
+            .into_iter()
+            .chain([arguments.port])
+            .map(|it| it..it + arguments.nodes),
+    );
     let is_taken = |port: u16| {
         let is_used = |host: &str| {
             TcpListener::bind((host, port)).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
         };
-        client_ports.contains(&port) || is_used("127.0.0.1") || is_used("::1")
+        reserved.iter().any(|it| it.contains(&port)) || is_used("127.0.0.1") || is_used("::1")
     };
-    (API_PORT..API_PORT + 1000).find(|&first| !(first..first + arguments.nodes).any(is_taken))
+    (usual..usual + 1000).find(|&first| !(first..first + arguments.nodes).any(is_taken))
 }
 
 fn beside_this_program() -> io::Result<PathBuf> {
@@ -149,11 +161,12 @@ struct Cluster {
     directory: PathBuf,
     first_port: u16,
     first_api_port: Option<u16>,
+    first_http_port: Option<u16>,
     nodes: Vec<Node>,
 }
 
 impl Cluster {
-    /// Starts the nodes, and waits until they form a cluster or `stop` is set.
+    /// Starts the nodes, and waits until any one of them may be killed or `stop` is set.
     fn start(&mut self, count: u16, stop: &AtomicBool) -> Result<(), LocalError> {
         let deadline = Instant::now() + START;
         for port in (self.first_port..).take(count.into()) {
@@ -165,7 +178,7 @@ impl Cluster {
         }
         let ports: Vec<u16> = self.nodes.iter().map(|node| node.port).collect();
         self.wait(deadline, stop, || {
-            ports.iter().all(|port| sees_cluster(*port, count))
+            ports.iter().all(|port| is_ready(*port, count))
         })
     }
 
@@ -221,11 +234,13 @@ impl Cluster {
         command
             .arg("--dir")
             .arg(self.directory.join(port.to_string()));
-        if let Some(first) = self.first_api_port {
-            command.args([
-                "--api-port",
-                &(first + (port - self.first_port)).to_string(),
-            ]);
+        for (flag, first) in [
+            ("--api-port", self.first_api_port),
+            ("--http-port", self.first_http_port),
+        ] {
+            if let Some(first) = first {
+                command.args([flag, &(first + (port - self.first_port)).to_string()]);
+            }
         }
         if port != self.first_port {
             let first = format!("127.0.0.1:{}", self.first_port);
@@ -311,6 +326,12 @@ impl Cluster {
             output,
             "  coterie-ctl cluster nodes --address 127.0.0.1:{first}"
         )?;
+        if let Some(port) = self.first_http_port {
+            writeln!(
+                output,
+                "  http://127.0.0.1:{port}/ in a browser; each node serves this page"
+            )?;
+        }
         writeln!(
             output,
             "Ctrl-C stops all nodes; the same command starts them again with their data."
@@ -353,18 +374,22 @@ impl Drop for Cluster {
     }
 }
 
-/// Whether the node at a port sees at least this many members, all of them up.
-fn sees_cluster(port: u16, count: u16) -> bool {
+/// Whether the node at a port sees at least this many members, all of them up and with all of their data.
+fn is_ready(port: u16, count: u16) -> bool {
     let target = Target {
         address: format!("127.0.0.1:{port}"),
         user: None,
         password: None,
         tls: Tls::default(),
     };
-    let topology = Client::connect(&target).and_then(|mut client| Topology::ask(&mut client));
-    topology.is_ok_and(|topology| {
+    let asked = Client::connect(&target)
+        .and_then(|mut client| Ok((Topology::ask(&mut client)?, Info::ask(&mut client)?)));
+    asked.is_ok_and(|(topology, info)| {
         let members = &topology.members;
-        members.len() >= count.into() && members.iter().all(|member| member.liveness == "up")
+        members.len() >= count.into()
+            && members.iter().all(|member| member.liveness == "up")
+            && info.text("cluster_layout_state") == "stable"
+            && info.text("coterie_not_ready").is_empty()
     })
 }
 

@@ -9,6 +9,7 @@ mod completions;
 mod data;
 mod doctor;
 mod export;
+mod habits;
 mod import;
 mod keys;
 mod local;
@@ -67,7 +68,7 @@ enum Command {
     Keys(keys::Command),
     /// Lists the clients of all nodes, the busiest first
     Clients(clients::Arguments),
-    /// Backs up a running cluster into a directory; lists and verifies such a backup
+    /// Backs up a running cluster into a directory or to S3; lists and verifies such a backup
     Backup(backup::Backup),
     /// Restores a backup into an empty cluster of any size
     Restore(backup::Restore),
@@ -156,8 +157,16 @@ fn without_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
+fn parse() -> Result<Arguments, clap::Error> {
+    let (mut root, mut words) = (Arguments::command(), std::env::args_os());
+    let (program, address) = (words.next(), std::env::var("COTERIE_CTL_ADDRESS").ok());
+    let words = habits::rewrite(&root, words.collect(), address);
+    let words = words.map_err(|error| root.error(ErrorKind::InvalidValue, error))?;
+    Arguments::try_parse_from(program.into_iter().chain(words))
+}
+
 fn main() -> ExitCode {
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| without_values(error).exit());
+    let arguments = parse().unwrap_or_else(|error| without_values(error).exit());
     let mut output = io::BufWriter::new(io::stdout().lock());
     let result = match arguments.command {
         Command::Data(command) => data::run(command, &mut output),

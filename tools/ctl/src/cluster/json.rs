@@ -10,13 +10,15 @@ pub fn nodes(topology: &Topology) -> Value {
         json!({
             "id": member.id,
             "address": member.address,
+            "name": member.name,
             "zone": member.zone,
             "weight": member.weight,
             "state": member.state,
             "liveness": member.liveness,
             "first": topology.first_of(index),
             "holds": topology.held_by(&member.id),
-            "leader": topology.leader.as_ref() == Some(&member.id),
+            "leader": topology.is_led_by(index),
+            "metadata_leader": topology.leader.as_ref() == Some(&member.id),
         })
     };
     let nodes: Value = topology.members.iter().enumerate().map(node).collect();

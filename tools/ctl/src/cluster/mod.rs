@@ -1,6 +1,7 @@
 //! `coterie-ctl cluster`: shows the health, nodes and partitions of a cluster.
 
 mod capacity;
+mod heal;
 mod json;
 mod layout;
 pub mod node;
@@ -46,6 +47,9 @@ pub enum Command {
     ///
     /// Clients keep working during a change. Single is refused if the data would not fit on one node.
     Layout(layout::Arguments),
+    /// Pauses or resumes the automatic replacement of lost nodes
+    #[command(subcommand)]
+    Heal(heal::Command),
     /// Continues with the surviving nodes when a majority is permanently lost
     ///
     /// Shows which data may be missing, and asks before it changes anything. Start every node that still has its data
@@ -59,6 +63,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
         Command::Nodes(question) => list(&question, nodes, json::nodes, output),
         Command::Partitions(question) => list(&question, partitions, json::partitions, output),
         Command::Layout(arguments) => layout::run(&arguments, output),
+        Command::Heal(command) => heal::run(&command, output),
         Command::Recover(arguments) => recover::run(&arguments, output),
     }
 }
@@ -87,7 +92,7 @@ fn nodes(topology: &Topology) -> Table {
         .map(str::to_owned),
     );
     for (index, member) in topology.members.iter().enumerate() {
-        let is_leader = topology.leader.as_ref() == Some(&member.id);
+        let is_leader = topology.is_led_by(index);
         table.row([
             short(&member.id).to_owned(),
             member.address.clone(),
@@ -213,6 +218,6 @@ PARTITIONS  SLOTS        REPLICAS           MOVE
                 "3"
             ]
         );
-        assert_eq!(lines[2][6..], ["1", "4", "leader"]);
+        assert_eq!(lines[2][6..], ["1", "4"], "it leads only the metadata");
     }
 }

@@ -1,17 +1,17 @@
 //! `coterie-ctl node`: drains, removes and replaces nodes, and follows the moves of their partitions.
 
 use std::io::Write;
+use std::net::ToSocketAddrs;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 
-use super::USE_AGAIN;
 use super::layout::copied_in_lockstep;
 use super::progress::Progress;
-use super::restart;
-use super::topology::Topology;
+use super::topology::{Member, Topology};
+use super::{USE_AGAIN, restart, short};
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
 
@@ -26,30 +26,30 @@ pub enum Command {
     Restart(restart::Arguments),
     /// Moves all partitions of a node to other nodes, so that it can be stopped
     Drain {
-        /// The node's id, or its first digits
+        /// The node's id, its first digits, or its HOST:PORT
         node: String,
         #[command(flatten)]
         options: Options,
     },
     /// Cancels an unfinished drain or replacement: the node stays a member and gets partitions again
     Resume {
-        /// The node's id, or its first digits
+        /// The node's id, its first digits, or its HOST:PORT
         node: String,
         #[command(flatten)]
         target: Target,
     },
     /// Removes a drained or permanently lost node from the cluster
     Remove {
-        /// The node's id, or its first digits
+        /// The node's id, its first digits, or its HOST:PORT
         node: String,
         #[command(flatten)]
         options: Options,
     },
     /// Moves all partitions of a node to another member, then removes the node, unless --no-wait is given
     Replace {
-        /// The id of the node to replace, or its first digits
+        /// The node to replace: its id, its first digits, or its HOST:PORT
         old: String,
-        /// The id of the member that takes its place, or its first digits
+        /// The member that takes its place, named in the same way
         new: String,
         #[command(flatten)]
         options: Options,
@@ -125,20 +125,52 @@ fn remove_drained(
     }
 }
 
-/// Returns the id of the only member whose id starts with `prefix`.
-pub(super) fn member(topology: &Topology, prefix: &str) -> Result<String, ClientError> {
-    let index = topology.find(prefix).ok_or_else(|| {
-        ClientError::Refused(format!(
-            "'{prefix}' is not the prefix of exactly one member's id"
-        ))
-    })?;
-    Ok(topology.members[index].id.clone())
+/// Returns the id of the only member that a word names: by the start of its id, its address, or its hostname and port.
+pub(super) fn member(topology: &Topology, word: &str) -> Result<String, ClientError> {
+    if !word.contains(':') {
+        let unknown = || {
+            ClientError::Refused(format!(
+                "'{word}' is not the prefix of exactly one member's id"
+            ))
+        };
+        return Ok(topology.members[topology.find(word).ok_or_else(unknown)?]
+            .id
+            .clone());
+    }
+    let having = |has: &dyn Fn(&Member) -> bool| {
+        Vec::from_iter(topology.members.iter().filter(|it| has(it)))
+    };
+    let mut found = having(&|it| it.address == word || it.name.eq_ignore_ascii_case(word));
+    if found.is_empty() {
+        let addresses = Vec::from_iter(
+            word.to_socket_addrs()
+                .into_iter()
+                .flatten()
+                .map(|it| it.to_string()),
+        );
+        // The address of a member that is down may be another node's by now.
+        found = having(&|it| addresses.contains(&it.address) && it.name == it.address);
+    }
+    match found[..] {
+        [member] => Ok(member.id.clone()),
+        [] => Err(ClientError::Refused(format!("no member is at {word}"))),
+        _ => {
+            let each = found
+                .iter()
+                .map(|it| format!("{} ({})", short(&it.id), it.liveness));
+            let ids = Vec::from_iter(each).join(", ");
+            Err(ClientError::Refused(format!(
+                "several members are at {word}, so name one by its id: {ids}"
+            )))
+        }
+    }
 }
 
 /// Whether a node is down and not drained. The cluster only removes it once others hold its partitions.
 fn is_lost_with_partitions(target: &Target, node: &str) -> Result<bool, ClientError> {
     let topology = Topology::ask(&mut Client::connect(target)?)?;
-    let member = topology.find(node).map(|index| &topology.members[index]);
+    let id = member(&topology, node).unwrap_or_default();
+    let member = topology.members.iter().find(|it| it.id == id);
     Ok(member.is_some_and(|it| {
         it.liveness == "down" && (it.state == "normal" || topology.held_by(&it.id) > 0)
     }))
@@ -162,9 +194,20 @@ fn change(
 ) -> Result<ExitCode, Error> {
     let mut client = Client::connect(&options.target)?;
     let before = Topology::ask(&mut client)?;
-    let id = member(&before, node)?;
+    let id = match member(&before, node) {
+        // The cluster accepts this for a node that healing has removed already.
+        Err(_) if client.call(&["COTERIE.NODE", "REMOVE", node]).is_ok() => {
+            writeln!(
+                output,
+                "{node} is no longer a member: it was replaced automatically"
+            )?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        id => id?,
+    };
+    let other = other.map(|it| member(&before, it)).transpose()?;
     let mut words = vec!["COTERIE.NODE", subcommand, &id];
-    words.extend(other);
+    words.extend(other.as_deref());
     client.call(&words)?;
     if options.no_wait {
         writeln!(

@@ -164,7 +164,10 @@ fn summary(topology: &Topology, report: &Report, answers: &Answers) -> Table {
     } else {
         "no quorum: the topology can't change"
     };
-    row("agreement", format!("{agreement}, leader {leader}"));
+    row(
+        "agreement",
+        format!("{agreement}, metadata leader {leader}"),
+    );
     table
 }
 
