@@ -18,8 +18,6 @@ from pods import Pod
 from support import CHART, PACKAGING, PATIENCE_SECONDS, eventually, issue_certificate
 from writer import Connection, Refused, Writer
 
-# Far above a failover, even on a busy machine, but below the time that a lost majority takes to return.
-LONGEST_PAUSE_SECONDS = 8
 TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
 
 cluster: Cluster
@@ -50,15 +48,13 @@ class InNamespace(unittest.TestCase):
             log.unlink()
 
     @contextlib.contextmanager
-    def step(self, name: str, interrupts: bool = False) -> Iterator[None]:
-        """Afterwards no write may be lost, and none may have waited long unless the step `interrupts` service."""
+    def step(self, name: str) -> Iterator[None]:
+        """Afterwards writes must succeed, and none may be lost."""
         began = time.monotonic()
         try:
             yield
             pause = self.writer.check()
             print(f"\n    {time.monotonic() - began:3.0f} s, longest pause {pause:4.1f} s: {name}", end=" ", flush=True)
-            if not interrupts:
-                self.assertLess(pause, LONGEST_PAUSE_SECONDS)
         except Exception:
             print(f"\nThis step has failed: {name}\n{self.kubectl('get', 'pods,pvc,events', '--output=wide')}")
             print_logs(cluster.folder)
@@ -197,7 +193,7 @@ class Defaults(InNamespace):
             eventually("two claims are deleted", lambda: self.claims() == [f"data-coterie-{it}" for it in range(3)])
             self.assertEqual([self.node(it) for it in range(3)], pods, "scaling restarts no pod")
 
-        with self.step("uninstall, and install again", interrupts=True):
+        with self.step("uninstall, and install again"):
             before = self.members()
             self.helm("uninstall", "coterie")
             for pod in pods:

@@ -49,15 +49,33 @@ fn a_generation_is_deleted_once_no_time_in_the_period_needs_it() {
 fn nothing_expires_while_backups_fail() {
     let (original, backup) = (server(), Backup::new());
     let (port, client) = (original.port(), &mut original.connect());
+    let began_ms = moment();
     backup.run("backup", port);
-    let_a_second_pass();
-    backup.run("backup", port);
+    backup.run("backup --full", port);
+    let ended_ms = moment();
+    let keep = format!("backup --keep {}s", (ended_ms - began_ms).div_ceil(1000));
+    wait_until("both are older than the period", || {
+        moment() > 2 * ended_ms - began_ms + 1000
+    });
     run(client, &["SET coterie:unfinished-restore other"]);
-    backup.refuses("backup --keep 1s", port, "a restore is not finished");
+    backup.refuses(&keep, port, "a restore is not finished");
     assert_eq!(generations(&backup), [1, 2]);
 
     // With a damaged last generation, nobody knows what is needed.
     fs::write(backup.path("000002/MANIFEST"), "").expect("a file");
     backup.refuses("backup --keep 1s", port, "can't be deleted");
     assert!(backup.path("000001/MANIFEST").exists());
+}
+
+#[test]
+fn only_generations_of_the_same_cluster_expire() {
+    let (lost, empty, backup) = (server(), server(), Backup::new());
+    fs::create_dir_all(backup.path("000001")).expect("a folder");
+    fs::write(backup.path("000001/report"), "not ours").expect("a file");
+    backup.run("backup --full", lost.port());
+    backup.run("backup", empty.port());
+    let_a_second_pass();
+    backup.run("backup --full --keep 1s", empty.port());
+    let exists = ["000001/report", "000002", "000003", "000004"].map(|it| backup.path(it).exists());
+    assert_eq!(exists, [true, true, false, true]);
 }

@@ -22,7 +22,8 @@ pub struct Retention {
 impl Retention {
     /// Whether a full backup should follow this generation.
     pub fn is_full_due(&self, last: &Generation) -> bool {
-        let (from_ms, until_ms) = last.times().into_inner();
+        let origins = last.manifest.parts.iter().map(|it| it.origin().from_ms);
+        let (from_ms, until_ms) = (origins.min().unwrap_or_default(), *last.times().end());
         let is_old = |every_ms| until_ms.saturating_sub(from_ms) >= every_ms;
         last.needs() < last.number() && self.full_every.or(self.keep).is_some_and(is_old)
     }
@@ -32,25 +33,44 @@ impl Retention {
         let Some(keep_ms) = self.keep else {
             return Ok(None);
         };
-        let needed = oldest_needed(writer.backup, keep_ms)?;
-        let mut expired = Generation::folders(writer.backup)?;
-        expired.retain(|number| *number < needed);
+        let Some(last) = Generation::numbers(writer.backup)?.pop() else {
+            return Ok(None);
+        };
+        let last = Generation::open(writer.backup, last)?;
+        let needed = oldest_needed(writer.backup, &last, keep_ms)?;
+        let (mut has_removed, mut foreign) = (false, 0);
         // The newest goes first, so that all others can still be restored after an interruption.
-        expired.iter().rev().try_for_each(|it| writer.remove(*it))?;
-        Ok((!expired.is_empty()).then_some(needed))
+        for number in Generation::folders(writer.backup)?
+            .into_iter()
+            .rev()
+            .filter(|it| *it < needed)
+        {
+            match Generation::open(writer.backup, number) {
+                Ok(it) if it.manifest.cluster == last.manifest.cluster => {
+                    writer.remove(number)?;
+                    has_removed = true;
+                }
+                // This cluster may be the empty replacement of one that was lost.
+                Ok(_) => foreign += 1,
+                // Any folder can have a number for its name.
+                Err(BackupError::Damaged { .. }) => writer.remove_uploads(number)?,
+                Err(error) => return Err(error),
+            }
+        }
+        if foreign > 0 {
+            eprintln!(
+                "{foreign} old generations are kept, because they are of another cluster. Delete them once you don't need them."
+            );
+        }
+        Ok(has_removed.then_some(needed))
     }
 }
 
 /// Returns the oldest generation that a restore to the period needs. The period ends with the last generation, and not at the
 /// present, so nothing expires while backups fail.
-fn oldest_needed(backup: &Location, keep_ms: u64) -> Result<u32, BackupError> {
-    let mut numbers = Generation::numbers(backup)?;
-    let Some(last) = numbers.pop() else {
-        return Ok(0);
-    };
-    let last = Generation::open(backup, last)?;
+fn oldest_needed(backup: &Location, last: &Generation, keep_ms: u64) -> Result<u32, BackupError> {
     let start_ms = last.times().end().saturating_sub(keep_ms);
-    for number in numbers {
+    for number in Generation::numbers(backup)? {
         match Generation::open(backup, number) {
             Ok(it) if *it.times().end() >= start_ms => return Ok(it.needs().min(last.needs())),
             Ok(_) | Err(BackupError::Damaged { .. }) => {}

@@ -140,6 +140,19 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Removes what interrupted runs have left under a number that is no generation.
+    pub fn remove_uploads(&self, number: u32) -> Result<(), BackupError> {
+        let Kind::Bucket { bucket, .. } = self.kind else {
+            return Ok(());
+        };
+        let folder = Generation::folder(self.backup, number);
+        let mut uploads = folder
+            .names()?
+            .into_iter()
+            .filter(|it| it.starts_with(UPLOAD));
+        uploads.try_for_each(|name| bucket.delete_folder(&folder.path.join(name)))
+    }
+
     /// Removes a generation. It ceases to be one in the first step.
     pub fn remove(&self, number: u32) -> Result<(), BackupError> {
         let folder = Generation::folder(self.backup, number).path;
