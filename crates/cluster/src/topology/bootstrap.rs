@@ -18,14 +18,14 @@ const PREFIX: &[u8] = b"bootstrap";
 /// a second one back; those of others matter only if there are more nodes than `size`.
 const VOTE_ROUNDS: u32 = 20;
 
-/// What a node asks the others.
+/// The request of one round, to each other node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Question {
     /// The asker, if it wants their votes.
     candidate: Option<NodeId>,
 }
 
-/// What a node says of itself.
+/// A node's reply, with its membership or its vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// Earlier versions don't tell their cluster.
@@ -39,7 +39,7 @@ pub enum Answer {
     },
 }
 
-/// What to do after a round.
+/// The next step after a round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     Create,

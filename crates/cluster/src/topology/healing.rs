@@ -19,7 +19,7 @@ const REMOVED_MAX: usize = 16;
 /// By how many percentage points a node may become fuller than the fullest one is now. Equal nodes differ in overhead.
 const SLACK_PERCENT: u64 = 5;
 
-/// What the metadata leader knows of a member.
+/// The metadata leader's view of a member.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed {
     pub is_up: bool,

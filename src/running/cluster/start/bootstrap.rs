@@ -30,7 +30,7 @@ struct Round {
     failures: Vec<String>,
 }
 
-/// What came back from one address.
+/// The result of the call to one address.
 enum Reply {
     Own,
     Answer(Answer),
