@@ -49,6 +49,7 @@ const LAYERS: &[&str] = &[
     "clock",
     "histogram",
     "text",
+    "system",
     "seams",
 ];
 
@@ -184,6 +185,30 @@ fn nothing_is_decided_by_the_name_of_a_command() {
         let asked = asks.iter().find(|asked| text.contains(*asked));
         let is_allowed = may_ask.iter().any(|file| path.ends_with(file));
         assert!(asked.is_none() || is_allowed, "{path:?}: {asked:?}");
+    }
+}
+
+/// `tests/run macos` finds every such call that does not compile there, but not the paths, nor a sync that is too weak.
+#[test]
+fn only_the_system_layer_knows_the_operating_system() {
+    let signs = [
+        "target_os",
+        "os::linux",
+        "io_uring::",
+        "\"/proc/",
+        "\"/sys/",
+        "fs::fsync",
+        "fdatasync(",
+    ];
+    let ctl = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/ctl/src");
+    for (path, text) in sources().iter().chain([&ctl]).flat_map(|it| texts(it)) {
+        let is_exempt = path.iter().any(|it| it == "system" || it == "tests");
+        let code = text
+            .split("#[cfg(test)]\nmod tests {")
+            .next()
+            .unwrap_or_default();
+        let sign = signs.iter().find(|sign| code.contains(*sign));
+        assert!(sign.is_none() || is_exempt, "{path:?}: {sign:?}");
     }
 }
 

@@ -112,7 +112,7 @@ pub fn now_ns() -> u64 {
     if let Some(now) = crate::seams::simulated::uptime_ns() {
         return now;
     }
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let now = crate::system::calls().uptime();
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 

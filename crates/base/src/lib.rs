@@ -1,6 +1,7 @@
-//! Clocks, locks, supervised tasks, the allocator, and the seams at which tests replace sockets, time and chance.
+//! Clocks, locks, supervised tasks, the allocator, the calls that differ between operating systems, and the seams at
+//! which tests replace sockets, time and chance.
 //!
-//! It must not know of files, keys or other nodes.
+//! It must not know of the data directory, keys or other nodes.
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
 
@@ -22,6 +23,8 @@ pub mod lock;
 pub mod redis_version;
 #[doc(hidden)]
 pub mod seams;
+#[doc(hidden)]
+pub mod system;
 #[doc(hidden)]
 pub mod text;
 #[doc(hidden)]

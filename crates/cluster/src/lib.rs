@@ -14,7 +14,7 @@ pub mod topology;
 #[doc(hidden)]
 pub mod transport;
 
-use coterie_base::{aside, clock, lasting, lock, seams, wakeups};
+use coterie_base::{aside, clock, lasting, lock, seams, system, wakeups};
 use coterie_config::{config, tls};
 use coterie_disk::{tier, wal};
 use coterie_store::{order, store};

@@ -13,7 +13,7 @@ pub mod service;
 #[doc(hidden)]
 pub mod tls;
 
-use coterie_base::{events, lock, redis_version, text, version};
+use coterie_base::{events, lock, redis_version, system, text, version};
 use coterie_disk::wal;
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
@@ -15,9 +14,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use rustix::fs::{MemfdFlags, memfd_create};
-
 use crate::config::{Config, ConfigError, Loaded, Supervisor};
+use crate::system::calls;
 
 /// Environment variable that marks a process started by [`detach`]. Its standard input is a socket: it reads the
 /// parent's input from there, and reports to it whether the start succeeded.
@@ -27,8 +25,6 @@ const DETACHED: &str = "COTERIE_DETACHED";
 const HANDOVER: &str = "_COTERIE_HANDOVER";
 /// Report to the parent when the server accepts connections.
 const READY: &str = "ready";
-/// The running program, even if its file was removed.
-const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
 /// Whether this process was started by [`detach`].
 pub fn is_detached() -> bool {
@@ -47,7 +43,7 @@ pub fn is_supervised(config: &Config) -> bool {
 /// The process can't be started, or it failed to start serving: the error has its message.
 pub fn detach(config: &Config) -> io::Result<()> {
     let (mut own, theirs) = UnixStream::pair()?;
-    let mut process = same_command(&program())
+    let mut process = same_command(&program()?)
         .env(DETACHED, "1")
         .stdin(OwnedFd::from(theirs))
         .stdout(Stdio::null())
@@ -71,11 +67,11 @@ pub fn detach(config: &Config) -> io::Result<()> {
 
 /// Returns the path by which this program was executed, with its links unresolved; the running program if that path is
 /// gone. The first word of the command line can't be used: the starter may have put anything there.
-fn program() -> PathBuf {
-    let executed = OsStr::from_bytes(rustix::param::linux_execfn().to_bytes());
-    match std::path::absolute(executed) {
-        Ok(path) if path.is_file() => path,
-        _ => RUNNING_PROGRAM.into(),
+fn program() -> io::Result<PathBuf> {
+    match (calls().executed_path(), calls().running_program()) {
+        (Ok(path), _) if path.is_file() => Ok(path),
+        (_, Some(running)) => Ok(running.into()),
+        _ => Err(io::Error::other("the program's file is gone")),
     }
 }
 
@@ -108,7 +104,7 @@ pub fn reload_settings(config: &Config) -> Result<Config, ConfigError> {
 
 /// Checks that the program at this one's path runs, which one that is truncated or lacks a library does not. Blocks.
 pub fn check_program() -> io::Result<()> {
-    let path = program();
+    let path = program()?;
     match Command::new(&path).arg("--version").output() {
         Ok(output) if !output.status.success() => {
             let (path, said) = (path.display(), String::from_utf8_lossy(&output.stderr));
@@ -118,6 +114,7 @@ pub fn check_program() -> io::Result<()> {
                 said.trim()
             )))
         }
+        Err(error) if calls().running_program().is_none() => Err(error),
         // If it can't be executed at all, the running program starts again.
         _ => Ok(()),
     }
@@ -132,9 +129,9 @@ pub fn start_again(config: &Config) -> io::Result<Infallible> {
     start_again_with(config, &[])
 }
 
-/// As [`start_again`], with state that the new start gets from [`take_handover`]. It never touches the disk.
+/// As [`start_again`], with state that the new start gets from [`take_handover`]. On Linux, it never touches the disk.
 pub fn start_again_with(config: &Config, handover: &[u8]) -> io::Result<Infallible> {
-    let mut input = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+    let mut input = calls().anonymous_file()?;
     input.write_all(handover)?;
     // Settings that came from the standard input can't be read from there twice.
     input.write_all(config.input())?;
@@ -146,9 +143,12 @@ pub fn start_again_with(config: &Config, handover: &[u8]) -> io::Result<Infallib
             .stdin(input)
             .exec()
     };
-    let error = execute(&program(), input.try_clone()?);
+    let error = execute(&program()?, input.try_clone()?);
+    let Some(running) = calls().running_program() else {
+        return Err(error);
+    };
     tracing::warn!(%error, "can't execute the program at its path: using the running one");
-    Err(execute(RUNNING_PROGRAM.as_ref(), input))
+    Err(execute(running, input))
 }
 
 /// Whether this start is a restart of the same process.
@@ -222,7 +222,7 @@ fn tell_supervisor(supervisor: Supervisor) {
 
 fn notify(name: &[u8]) -> io::Result<()> {
     let address = match name {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => calls().abstract_address(name)?,
         path => SocketAddr::from_pathname(OsStr::from_bytes(path))?,
     };
     let message = b"READY=1\nSTATUS=Ready to accept connections\n";

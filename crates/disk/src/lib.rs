@@ -8,7 +8,7 @@ pub mod tier;
 #[doc(hidden)]
 pub mod wal;
 
-use coterie_base::{histogram, lasting, lock, seams, version, wakeups};
+use coterie_base::{histogram, lasting, lock, seams, system, version, wakeups};
 
 #[cfg(test)]
 coterie_base::unit_tests!();

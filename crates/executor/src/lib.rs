@@ -12,7 +12,7 @@ pub mod executor;
 #[doc(hidden)]
 pub mod node;
 
-use coterie_base::{allocator, aside, clock, histogram, lasting, lock, seams, wakeups};
+use coterie_base::{allocator, aside, clock, histogram, lasting, lock, seams, system, wakeups};
 use coterie_cluster::{topology, transport};
 use coterie_config::{acl, config, tls};
 use coterie_disk::{tier, wal};

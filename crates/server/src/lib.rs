@@ -12,7 +12,7 @@ pub mod api;
 #[doc(hidden)]
 pub mod server;
 
-use coterie_base::{allocator, aside, lasting, lock, seams, text, wakeups};
+use coterie_base::{allocator, aside, lasting, lock, seams, system, text, wakeups};
 use coterie_cluster::{topology, transport};
 use coterie_config::{acl, config, tls};
 use coterie_disk::tier;

@@ -50,6 +50,15 @@ pub const fn is_unit_test() -> bool {
     false
 }
 
+/// Returns whether a test has asked for the portable variants of system calls.
+#[inline]
+pub fn wants_portable_calls() -> bool {
+    static IS_WANTED: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+        std::env::var_os("COTERIE_TEST_PORTABLE").is_some_and(|value| value == "1")
+    });
+    cfg!(feature = "testing") && *IS_WANTED
+}
+
 /// A size limit that is smaller in unit tests, so that little data reaches it.
 #[derive(Clone, Copy)]
 pub struct Limit {

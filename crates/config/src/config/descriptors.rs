@@ -13,6 +13,8 @@ const EACH_THREAD: u64 = 5;
 const VALUE_FILES_MIN: u64 = 16;
 /// Highest number, which is enough for 4 TiB.
 const VALUE_FILES_MAX: u64 = 16 << 10;
+/// Soft limit that macOS always allows. It may refuse a higher one, whatever the hard limit is (setrlimit(2)).
+const OPEN_MAX: u64 = 10_240;
 /// Highest number of connections to each address of the HTTP port.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 
@@ -87,6 +89,7 @@ fn raise(needed: u64) -> u64 {
     let attempts = [
         (needed, maximum.max(needed)),
         (needed.min(maximum), maximum),
+        (needed.min(maximum).min(OPEN_MAX).max(current), maximum),
     ];
     for (current, maximum) in attempts {
         let raised = Rlimit {

@@ -261,12 +261,6 @@ pub fn untimed_end(directory: &Path) -> Result<Option<(LogOffset, u64)>, OpenErr
     }
 }
 
-/// Returns the id of the machine's current boot; `None` if the system doesn't tell.
-pub(crate) fn current_boot() -> Option<String> {
-    let text = read_text(Path::new("/proc/sys/kernel/random/boot_id")).ok()??;
-    Some(text.trim().to_owned()).filter(|text| !text.is_empty())
-}
-
 /// Returns the id of the boot in which the log was last opened; `None` if unknown.
 pub(crate) fn read_boot(directory: &Path) -> Option<String> {
     let text = read_text(&directory.join(BOOT_NAME)).ok()??;

@@ -8,14 +8,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use memmap2::{Advice, Mmap, MmapOptions, MmapRaw};
-use rustix::fs::{CWD, OFlags, RenameFlags, fcntl_setfl, renameat_with};
 
 use super::space::{self, Space};
+use crate::system::calls;
+pub(crate) use crate::system::uncached::DIRECT_ALIGNMENT;
 
 /// Usual size of a write of zeros.
 pub(crate) const ZEROS_BYTES: u64 = 1 << 20;
-/// Address, length and offset of a direct write are multiples of this.
-pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
 
 /// Keeps other crates from overriding a method.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +84,7 @@ pub trait Files: Send + Sync {
     /// Whether overwriting a file can take new disk space although all of it is allocated (copy-on-write). If the type
     /// of the file system doesn't tell, this tries to clone `original` to `copy`, which is removed again.
     fn takes_space_again(&self, original: &Path, copy: &Path) -> bool {
-        space::takes_space_again(original, copy)
+        calls().is_copy_on_write(original, copy)
     }
     /// Returns the size and the free space of a directory's file system.
     fn space(&self, directory: &Path) -> io::Result<Space> {
@@ -168,12 +167,7 @@ impl SystemFile {
 
     fn set_direct(&self, is_direct: bool) -> io::Result<()> {
         if self.1.load(Relaxed) != is_direct {
-            let flags = if is_direct {
-                OFlags::DIRECT
-            } else {
-                OFlags::empty()
-            };
-            fcntl_setfl(&self.0, flags)?;
+            calls().set_direct(&self.0, is_direct)?;
             self.1.store(is_direct, Relaxed);
         }
         Ok(())
@@ -204,21 +198,15 @@ impl File for SystemFile {
     }
 
     fn blank(&self) -> io::Result<()> {
-        let flags = rustix::fs::FallocateFlags::ZERO_RANGE;
-        Ok(rustix::fs::fallocate(&self.0, flags, 0, self.size()?)?)
+        calls().zero(&self.0, self.size()?)
     }
 
     fn uncache(&self) {
-        // It is only advice.
-        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
+        calls().uncache(&self.0, None);
     }
 
     fn sync_before(&self, length: usize) -> io::Result<()> {
-        // On Linux, `msync` is `fdatasync` for a range of the file, through whatever map that was written.
-        match self.map(length) {
-            Ok(map) => map.flush(),
-            Err(_) => self.sync(),
-        }
+        calls().sync_before(&self.0, length)
     }
 
     fn write_direct(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -305,11 +293,10 @@ impl Files for SystemFiles {
     }
 
     fn has_direct_io(&self, directory: &Path) -> bool {
-        // Others have no disk below them, or would go without their compression.
-        matches!(space::kind_of(directory), Some(space::EXT4 | space::XFS))
+        calls().has_direct_io(directory)
     }
 
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
-        Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+        calls().exchange(one, other)
     }
 }

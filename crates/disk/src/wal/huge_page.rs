@@ -2,7 +2,7 @@
 
 use std::io;
 
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 
 /// Usual size of a huge page. Only speed depends on it.
 pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
@@ -13,8 +13,7 @@ pub(super) struct HugePage(MmapMut);
 impl HugePage {
     pub fn new() -> io::Result<Self> {
         let map = MmapMut::map_anon(2 * HUGE_PAGE_BYTES)?;
-        // It is only advice.
-        let _ = map.advise(Advice::HugePage);
+        crate::system::calls().advise_buffer_of_huge_pages(&map);
         Ok(HugePage(map))
     }
 

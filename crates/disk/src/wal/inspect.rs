@@ -98,5 +98,5 @@ pub(crate) fn id_of_segments(segments: &[(u32, PathBuf)]) -> Option<u128> {
 
 /// Whether the machine was rebooted since the log was last opened.
 pub(crate) fn rebooted(directory: &Path) -> bool {
-    directory::rebooted(directory, directory::current_boot().as_deref())
+    directory::rebooted(directory, crate::system::boot_id().as_deref())
 }

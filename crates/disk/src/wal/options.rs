@@ -110,7 +110,7 @@ impl Options {
                 std::process::abort();
             }),
             log_id: None,
-            boot: super::directory::current_boot(),
+            boot: crate::system::boot_id(),
             files: Arc::new(SystemFiles),
         }
     }

@@ -17,13 +17,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use memmap2::{Advice, MmapRaw, UncheckedAdvice};
+use memmap2::{MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
 use super::files::{File, Files, ZEROS_BYTES, fill_in_pieces, write_all_at};
 use super::huge_page::HUGE_PAGE_BYTES;
 use super::options::Durability;
 use super::record::HEADER_BYTES;
+use crate::system::calls;
 
 const MAGIC: &[u8; 8] = b"COTERWAL";
 /// Where the first record of a segment starts.
@@ -172,9 +173,7 @@ impl Segment {
 
     /// Prefaults the pages of a range for writing, so that `copy_in` is fast. Their contents don't change.
     pub(crate) fn warm(&self, range: Range<u32>) {
-        let (start, length) = (range.start as usize, range.len());
-        // Kernels before 5.14 don't support this; then `copy_in` is slower.
-        let _ = self.map.advise_range(Advice::PopulateWrite, start, length);
+        calls().prefault(&self.map, range.start as usize..range.end as usize);
     }
 
     /// Unmaps the whole pages of a range whose records are appended. They stay in the page cache.
@@ -328,8 +327,7 @@ impl Workshop<'_> {
         let mut segment = Segment::open(number, file)?;
         if self.is_hot {
             segment.is_hot = true;
-            // It is only advice.
-            let _ = segment.map.advise(Advice::HugePage);
+            calls().advise_huge_pages(&segment.map);
         }
         segment.write(&header.encode(), 0)?;
         segment.sync_before(SEGMENT_HEADER_BYTES)?;

@@ -8,45 +8,10 @@
 use std::io;
 use std::path::Path;
 
-use rustix::fs::{ioctl_ficlone, statfs, statvfs};
-use rustix::io::Errno;
+use rustix::fs::statvfs;
 
 use super::error::NoRoom;
 use super::log::{Log, Shared};
-
-/// Types of file systems, as `statfs` tells them. That of ext4 is also that of ext2 and ext3.
-pub(super) const EXT4: u32 = 0xEF53;
-pub(super) const XFS: u32 = 0x5846_5342;
-const TMPFS: u32 = 0x0102_1994;
-const OVERLAYFS: u32 = 0x794C_7630;
-
-/// Returns the type of the file system that holds a path.
-pub(super) fn kind_of(path: &Path) -> Option<u32> {
-    // The type's own width differs between machines.
-    statfs(path).ok().map(|answer| answer.f_type as u32)
-}
-
-/// Whether overwriting allocated blocks in the directory of `original` may take new space. If the type of the file
-/// system doesn't tell, tries to clone `original` to `copy`, which is removed again.
-pub(super) fn takes_space_again(original: &Path, copy: &Path) -> bool {
-    match kind_of(original) {
-        // They write allocated blocks in place and can't share them.
-        Some(EXT4 | TMPFS) => false,
-        // The same, unless it was created with clones, or lies on one that has them.
-        Some(XFS | OVERLAYFS) => can_clone(original, copy),
-        _ => true,
-    }
-}
-
-/// Whether the file system supports clones; `true` if that can't be found out.
-fn can_clone(original: &Path, copy: &Path) -> bool {
-    let cloned = std::fs::File::open(original)
-        .and_then(|from| Ok((from, std::fs::File::create(copy)?)))
-        .and_then(|(from, to)| Ok(ioctl_ficlone(to, from)?));
-    let _ = std::fs::remove_file(copy);
-    let refused = |error: io::Error| error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error());
-    !cloned.is_err_and(refused)
-}
 
 /// Size of a file system, and what this process may still use of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,6 +4,8 @@ use std::io;
 
 use super::Node;
 use crate::allocator::{Controls, Statistics, controls};
+pub use crate::system::total_memory as total_system_bytes;
+use crate::system::{Resident, resident_memory};
 
 /// Memory of the process, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,7 +25,7 @@ pub struct ProcessMemory {
 impl ProcessMemory {
     /// Reads the current figures. A figure that the system does not report is 0.
     pub fn read() -> Self {
-        let (rss, shared) = resident_set().unwrap_or_default();
+        let Resident { total: rss, files } = resident_memory().unwrap_or_default();
         let Statistics {
             allocated,
             active,
@@ -34,7 +36,7 @@ impl ProcessMemory {
             active,
             resident,
             rss,
-            anonymous: rss.saturating_sub(shared),
+            anonymous: rss.saturating_sub(files),
         }
     }
 }
@@ -73,19 +75,4 @@ pub fn purge() -> io::Result<()> {
 /// Returns the allocator's own report.
 pub fn allocator_report() -> io::Result<Vec<u8>> {
     controls().ok_or(io::ErrorKind::Unsupported)?.report()
-}
-
-/// Returns the size of the resident set and of its file-backed part, in bytes: the second and third number of
-/// `/proc/self/statm`, which are in pages (proc_pid_statm(5)).
-fn resident_set() -> Option<(usize, usize)> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let mut pages = text.split_ascii_whitespace().skip(1);
-    let mut bytes = || Some(pages.next()?.parse::<usize>().ok()? * rustix::param::page_size());
-    Some((bytes()?, bytes()?))
-}
-
-/// Returns the physical memory of the machine, in bytes.
-pub fn total_system_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    system.totalram * u64::from(system.mem_unit)
 }

@@ -28,7 +28,6 @@ pub mod origin;
 pub mod outstanding;
 pub mod pause;
 pub mod ports;
-pub mod processor;
 pub mod pubsub;
 pub mod rates;
 pub mod region;

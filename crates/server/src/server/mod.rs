@@ -8,7 +8,6 @@ pub mod forwarded;
 mod listener;
 pub mod native;
 mod output;
-mod ring;
 mod rounds;
 mod socket;
 pub(crate) mod turns;

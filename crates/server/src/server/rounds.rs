@@ -20,13 +20,13 @@ use coterie_protocol::DatabaseId;
 
 use super::buffers;
 use super::output::{Output, count_sent};
-use super::ring::{Each, TRANSFERS_MAX, Transfer, transfer};
 use super::socket::Socket;
 use super::window::Window;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::store::Prefetch;
+use crate::system::transfer::{Each, TRANSFERS_MAX, Transfer, transfer};
 
 thread_local! {
     static SENDS: RefCell<Sends> = RefCell::default();

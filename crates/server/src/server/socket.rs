@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
+use rustix::net::{Shutdown, recv, send, shutdown};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+
+use crate::system::transfer::{RECEIVING, SENDING};
 
 /// A connected socket. It closes with its last clone.
 #[derive(Clone)]
@@ -59,7 +61,7 @@ impl AsyncRead for Socket {
             let mut readiness = ready!(self.0.poll_read_ready(context))?;
             // SAFETY: `recv` only writes initialized bytes.
             let room = unsafe { buffer.unfilled_mut() };
-            let bytes = match recv(&*self, room, RecvFlags::DONTWAIT) {
+            let bytes = match recv(&*self, room, RECEIVING) {
                 Err(Errno::AGAIN) => {
                     readiness.clear_ready();
                     continue;
@@ -86,7 +88,7 @@ impl AsyncWrite for Socket {
     ) -> Poll<io::Result<usize>> {
         loop {
             let mut readiness = ready!(self.0.poll_write_ready(context))?;
-            match send(&*self, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
+            match send(&*self, bytes, SENDING) {
                 Err(Errno::AGAIN) => readiness.clear_ready(),
                 sent => return Poll::Ready(Ok(sent?)),
             }

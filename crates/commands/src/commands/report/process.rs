@@ -1,16 +1,17 @@
 //! Processor time of the process.
 
 use super::value::{Field, Value};
-use crate::node::processor::Times;
+use crate::system::processor::Times;
 
 pub(super) fn cpu() -> Vec<Field> {
     let (process, main) = (Times::of_process(), Times::of_main_thread());
+    let children = Times::of_children();
     let field = |name, seconds| Field::new(name, Value::Decimal(seconds, 6));
     vec![
         field("used_cpu_sys", process.system),
         field("used_cpu_user", process.user),
-        field("used_cpu_sys_children", process.children_system),
-        field("used_cpu_user_children", process.children_user),
+        field("used_cpu_sys_children", children.system),
+        field("used_cpu_user_children", children.user),
         field("used_cpu_sys_main_thread", main.system),
         field("used_cpu_user_main_thread", main.user),
     ]

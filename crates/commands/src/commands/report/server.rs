@@ -43,7 +43,7 @@ pub(super) fn server(node: &Node) -> Vec<Field> {
         Field::new("os", Value::text(operating_system())),
         Field::new("arch_bits", Value::count(usize::BITS)),
         Field::new("monotonic_clock", Value::text("POSIX clock_gettime")),
-        Field::new("multiplexing_api", Value::text("epoll")),
+        Field::new("multiplexing_api", Value::text(crate::system::EVENT_API)),
         Field::new("process_id", Value::count(std::process::id())),
         Field::new("process_supervised", Value::text(supervisor(&config))),
         Field::new("run_id", Value::text(&*node.run_id)),

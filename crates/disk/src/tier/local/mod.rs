@@ -1,8 +1,6 @@
 //! The built-in value store: files in a local directory, kept out of the page cache.
 
-mod file;
-mod ring;
-
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -11,12 +9,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use self::file::OpenFile;
-pub use self::ring::{allow_ring, may_block};
 use super::address::FileId;
-use super::value_store::{PendingRead, ValueStore};
+use super::value_store::{BLOCK_BYTES, PendingRead, ValueStore};
 use crate::lock::RwLock;
+use crate::system::calls;
+use crate::system::uncached::{DIRECT_ALIGNMENT, OpenFile};
 use crate::wal::{Files, SystemFiles};
+
+const _: () = assert!(BLOCK_BYTES.is_multiple_of(DIRECT_ALIGNMENT));
+
+thread_local!(static MAY_USE_RING: Cell<bool> = const { Cell::new(false) });
+
+/// Lets this thread open a ring at its first read. It must run one single-threaded runtime with I/O, and no other.
+pub fn allow_ring() {
+    MAY_USE_RING.set(true);
+}
+
+/// Returns whether this thread may wait for the disk, which those with such a runtime may not.
+pub fn may_block() -> bool {
+    !MAY_USE_RING.get()
+}
 
 pub struct LocalFiles {
     directory: PathBuf,
@@ -120,10 +132,10 @@ impl ValueStore for LocalFiles {
     fn start_read(&self, file: u32, offset: u64, length: usize) -> Option<PendingRead> {
         // Opening a file can block, and so can dropping its pages from the cache.
         let file = self.already_open(file)?;
-        if !file.is_direct || !self.io_uring.load(Relaxed) {
+        if !file.is_direct || !self.io_uring.load(Relaxed) || !MAY_USE_RING.get() {
             return None;
         }
-        ring::start_read(file, offset, length)
+        calls().start_read(file, offset, length)
     }
 
     fn remove(&self, file: u32) -> io::Result<()> {

@@ -11,7 +11,7 @@ use coterie_protocol::Slot;
 use super::Load;
 use super::heaviest::Heaviest;
 use crate::lock::{Mutex, place};
-use crate::node::processor::Times;
+use crate::system::processor::Times;
 
 /// Number of parts of a collection. A thread always counts in the same one, so threads don't wait for each other.
 const PARTS: usize = 64;

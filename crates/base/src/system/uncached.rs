@@ -2,16 +2,19 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::pin::Pin;
 
-use rustix::fs::{Advice, AtFlags, OFlags, StatxFlags, fadvise, fcntl_setfl, statx};
+use super::calls;
 
-use crate::tier::value_store::BLOCK_BYTES;
-
+/// Direct I/O works where address, length and offset are multiples of this.
+pub const DIRECT_ALIGNMENT: usize = 4096;
 /// Reads queue behind each write, and its bytes are copied for alignment.
 const WRITE_BYTES_MAX: usize = 512 << 10;
+
+/// A read that has started.
+pub type PendingRead = Pin<Box<dyn Future<Output = io::Result<Vec<u8>>> + Send>>;
 
 pub struct OpenFile {
     pub file: File,
@@ -19,23 +22,12 @@ pub struct OpenFile {
     alignment: usize,
 }
 
-/// Returns the smallest alignment for direct I/O, if that is possible with the blocks of value files.
-fn direct_alignment(file: &File) -> Option<usize> {
-    let alignment = match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
-        Ok(status) if status.stx_mask & StatxFlags::DIOALIGN.bits() != 0 => {
-            status.stx_dio_offset_align.max(status.stx_dio_mem_align) as usize
-        }
-        // Kernels before 6.1 don't tell.
-        _ => BLOCK_BYTES,
-    };
-    (1..=BLOCK_BYTES).contains(&alignment).then_some(alignment)
-}
-
 impl OpenFile {
     pub fn new(file: File, wants_direct_io: bool) -> OpenFile {
         if wants_direct_io
-            && let Some(alignment) = direct_alignment(&file)
-            && fcntl_setfl(&file, OFlags::DIRECT).is_ok()
+            && let alignment @ 1..=DIRECT_ALIGNMENT =
+                calls().direct_alignment(&file).unwrap_or(DIRECT_ALIGNMENT)
+            && calls().set_direct(&file, true).is_ok()
         {
             return OpenFile {
                 file,
@@ -44,7 +36,7 @@ impl OpenFile {
             };
         }
         // Pages that were read ahead would stay in the cache.
-        let _ = fadvise(&file, 0, None, Advice::Random);
+        calls().advise_random(&file);
         OpenFile {
             file,
             is_direct: false,
@@ -109,13 +101,7 @@ impl OpenFile {
     }
 
     fn uncache(&self, offset: u64, length: usize) {
-        // It is only advice.
-        let _ = fadvise(
-            &self.file,
-            offset,
-            NonZeroU64::new(length as u64),
-            Advice::DontNeed,
-        );
+        calls().uncache(&self.file, Some(offset..offset + length as u64));
     }
 }
 

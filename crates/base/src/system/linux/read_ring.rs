@@ -4,7 +4,7 @@
 //! that task, which runs after all tasks that are ready, and submits their reads with one system call. The thread's event
 //! loop reports completions. The ring for sockets can't be shared, as it relies on nothing staying in flight.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem::{forget, take};
@@ -18,8 +18,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
-use super::file::{Buffer, OpenFile};
-use crate::tier::value_store::PendingRead;
+use crate::system::uncached::{Buffer, OpenFile, PendingRead};
 
 /// Highest number of reads in flight. Only these have a buffer.
 const DEPTH: usize = 128;
@@ -27,25 +26,11 @@ const DEPTH: usize = 128;
 const QUEUED_MAX: usize = 16 << 10;
 
 thread_local! {
-    static IS_ALLOWED: Cell<bool> = const { Cell::new(false) };
     static QUEUE: OnceCell<Option<mpsc::Sender<Request>>> = const { OnceCell::new() };
 }
 
-/// Lets this thread open a ring at its first read. It must run one single-threaded runtime with I/O, and no other.
-pub fn allow_ring() {
-    IS_ALLOWED.set(true);
-}
-
-/// Returns whether this thread may wait for the disk, which those with such a runtime may not.
-pub fn may_block() -> bool {
-    !IS_ALLOWED.get()
-}
-
 /// Returns `None` if this thread has no ring. One whose task has ended for any reason is not used again.
-pub fn start_read(file: Arc<OpenFile>, offset: u64, length: usize) -> Option<PendingRead> {
-    if !IS_ALLOWED.get() {
-        return None;
-    }
+pub(super) fn start_read(file: Arc<OpenFile>, offset: u64, length: usize) -> Option<PendingRead> {
     let (reply, outcome) = oneshot::channel();
     let request = Request {
         file,
