@@ -1,4 +1,4 @@
-"""Builds the Debian package, and runs its commands without systemd. `packaging/check` calls it."""
+"""Assembles the files of a release, and runs the Debian package's commands without systemd. `packaging/check` calls it."""
 
 import contextlib
 import os
@@ -46,6 +46,27 @@ class Processes(unittest.TestCase):
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
+
+
+class Release(Processes):
+    def test_the_files_are_stripped_complete_and_in_the_checksums(self) -> None:
+        subprocess.run([HERE / "assemble", PROGRAMS, self.folder], check=True)
+        [archive], [package] = self.folder.glob("*.tar.gz"), self.folder.glob("*.deb")
+        checked = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=self.folder, capture_output=True, text=True, check=True)
+        self.assertEqual(checked.stdout.splitlines(), [f"{archive.name}: OK", f"{package.name}: OK"])
+        self.assertRegex(output("dpkg-deb", "--field", package, "Depends"), r"^libc6 \(>= 2\.\d+\)")
+        subprocess.run([HERE / "smoke-test", archive], check=True)
+
+        image, architecture = self.folder / "image", output("dpkg", "--print-architecture")
+        self.assertNotIn(".symtab", output("readelf", "--sections", image / architecture / "coterie"))
+        licenses = (image / "THIRD-PARTY-LICENSES").read_text(errors="replace")
+        for holder in ("Tokio Contributors", "Jason Evans", "Lua.org"):
+            self.assertTrue(holder in licenses, holder)
+        dockerfile = (image / "Dockerfile").read_text().replace("$TARGETARCH", architecture)
+        self.assertEqual(len(re.findall("^FROM ", dockerfile, re.MULTILINE)), 1)
+        copied = [source for line in re.findall("^COPY (.*)", dockerfile, re.MULTILINE) for source in line.split()[:-1]]
+        self.assertCountEqual(copied, [str(it.relative_to(image)) for it in image.rglob("*") if it.is_file() and it.name != "Dockerfile"])
+        subprocess.run([PROGRAMS / "../tmp/packaging/node/node_modules/.bin/dockerfile-utils", "lint", image / "Dockerfile"], check=True)
 
 
 class Debian(Processes):

@@ -34,18 +34,19 @@ PATH=$PATH:/usr/sbin:/sbin
 has() {
     case $1 in
     venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
+    /*) [[ -e $1 ]] ;;
     *) command -v "$1" >/dev/null ;;
     esac
 }
 
 # need PROGRAM[:PACKAGE]...: installs missing programs on Debian and Ubuntu. Elsewhere it names them and fails.
 need() {
-    local tool programs=() packages=()
+    local tool absent=() packages=()
     for tool; do
-        has "${tool%:*}" || { programs+=("${tool%:*}") && packages+=("${tool#*:}"); }
+        has "${tool%:*}" || { absent+=("${tool%:*}") && packages+=("${tool#*:}"); }
     done
-    ((${#programs[@]})) || return 0
-    local missing="These programs are missing: ${programs[*]}. Their Debian packages are: ${packages[*]}."
+    ((${#absent[@]})) || return 0
+    local missing="These programs are missing: ${absent[*]}. Their Debian packages are: ${packages[*]}."
     { has apt-get && as_root true; } || fail "$missing"
     as_root apt-get update
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}" || fail "$missing"
@@ -57,3 +58,21 @@ need() {
 
 # Cargo's directory for builds. The tools that tests install are in its folder tmp.
 target=$(cargo metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
+
+# from_conda NAME PACKAGE...: installs packages of conda-forge in the folder tmp/NAME, unless they are there.
+from_conda() {
+    local prefix=$target/tmp/$1
+    [[ $(cat "$prefix/installed" 2>/dev/null) != "${*:2}" ]] || return 0
+    has micromamba || fail "micromamba is missing, which installs ${*:2}: see https://mamba.readthedocs.io."
+    rm -rf "$prefix"
+    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "${@:2}"
+    echo "${*:2}" >"$prefix/installed"
+}
+
+# Puts cargo-zigbuild on the PATH. Zig compiles and links C for other processors, for macOS and for older versions of glibc.
+need_zig() {
+    local tools=$target/tmp/zig
+    [[ -x $tools/bin/pip ]] || python3 -m venv "$tools"
+    "$tools/bin/pip" install --quiet --disable-pip-version-check cargo-zigbuild==0.24.1 ziglang==0.17.1
+    PATH=$tools/bin:$PATH
+}
