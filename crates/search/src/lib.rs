@@ -1,0 +1,1 @@
+//! secondary indexes and their queries

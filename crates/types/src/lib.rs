@@ -1,0 +1,142 @@
+//! The traits through which the store reaches *module values*: those of the data types that Redis has as modules.
+//!
+//! A type that implements them needs no line in the write-ahead log, rollback, checkpoints, resynchronization, the disk
+//! tier, backups or standbys. It must not know of any of those, nor of keys.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+use std::any::Any;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
+
+/// The number by which logs, checkpoints and messages name a type. It is never changed or reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Tag(pub u8);
+
+/// Error for bytes that are no value or no edit of a type, or for an edit that does not fit its value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("malformed module value or edit")]
+pub struct Malformed;
+
+/// A data type. Its functions may get any bytes: they must not panic, or allocate what is only announced.
+pub trait DataType: Sync {
+    fn tag(&self) -> Tag;
+
+    /// Returns the nine characters by which `TYPE` and RDB files name it, such as `ReJSON-RL`.
+    fn name(&self) -> &'static str;
+
+    /// Reads what [`Value::encode`] has written, in this or any earlier version.
+    fn decode(&self, bytes: &[u8]) -> Result<Arc<dyn Value>, Malformed>;
+
+    /// Returns the version of the encoding in [`Value::to_rdb`].
+    fn rdb_version(&self) -> u16;
+
+    /// Reads a value as Redis' module has saved it.
+    fn read_rdb(&self, version: u16, fields: &[RdbField<'_>]) -> Result<Arc<dyn Value>, Malformed>;
+
+    /// Describes a change to those who watch its key.
+    fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed>;
+}
+
+/// The value of a key.
+pub trait Value: Any + Send + Sync {
+    fn data_type(&self) -> &'static dyn DataType;
+
+    /// Returns the memory of the value and of all that it owns or shares, in bytes. It takes constant time, and its
+    /// result changes only in [`Value::apply`].
+    fn allocated_bytes(&self) -> usize;
+
+    /// Returns an upper bound of the length of its encoding, in constant time.
+    fn encoded_bytes_max(&self) -> usize;
+
+    /// Appends its encoding. Digests and backups compare these bytes, so they must not depend on the layout in memory or
+    /// on the edits that led to the value.
+    fn encode(&self, out: &mut Vec<u8>);
+
+    /// Returns a copy. The store edits one whenever a rollback or a reader still holds the original, so the copy of a
+    /// large value should share its memory, and an edit should copy only the part that it changes.
+    fn snapshot(&self) -> Arc<dyn Value>;
+
+    /// Applies an edit, with the same result on every node. After an error, the value is not used again.
+    fn apply(&mut self, edit: &[u8]) -> Result<(), Malformed>;
+
+    /// Returns it as Redis' module would save it.
+    fn to_rdb(&self) -> Vec<RdbField<'_>>;
+
+    /// Returns the commands that make an edit of this value in Redis; `None` if the key has to be sent whole.
+    fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>>;
+}
+
+/// A change of a key, as the log has it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change<'a> {
+    /// The key gets this encoded value.
+    Put(&'a [u8]),
+    /// Its value is edited, by [`Value::apply`].
+    Edit(&'a [u8]),
+}
+
+/// A number or string of a module value in an RDB file.
+#[derive(Clone, PartialEq, Debug)]
+pub enum RdbField<'a> {
+    Signed(i64),
+    Unsigned(u64),
+    Float(f32),
+    Double(f64),
+    Text(Cow<'a, [u8]>),
+}
+
+/// A command of Redis, without the key that follows its name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Command {
+    pub name: &'static str,
+    pub arguments: Vec<Vec<u8>>,
+}
+
+/// An event of a watch.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Event {
+    /// The name of one of the protocol's event types, such as `jsonset`.
+    pub name: &'static str,
+    /// The part of the value that it concerns, such as a path.
+    pub element: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    /// Where a splice begins.
+    pub offset: Option<u64>,
+    /// How many elements a splice removes.
+    pub count: Option<u64>,
+}
+
+static TYPES: [OnceLock<&'static dyn DataType>; 256] = [const { OnceLock::new() }; 256];
+
+/// Makes a type known in this process, which must be done before any data is read. Doing it again changes nothing.
+pub fn register(data_type: &'static dyn DataType) {
+    let known = TYPES[usize::from(data_type.tag().0)].get_or_init(|| data_type);
+    assert_eq!(known.name(), data_type.name(), "two types have one tag");
+}
+
+/// Returns all registered types.
+pub fn registered() -> impl Iterator<Item = &'static dyn DataType> {
+    TYPES.iter().filter_map(OnceLock::get).copied()
+}
+
+impl Tag {
+    /// Returns the type with this tag; `None` if this program lacks it.
+    pub fn data_type(self) -> Option<&'static dyn DataType> {
+        TYPES[usize::from(self.0)].get().copied()
+    }
+}
+
+impl dyn Value {
+    /// Returns the value as its own type; `None` if it is of another.
+    pub fn downcast<T: Value>(&self) -> Option<&T> {
+        (self as &dyn Any).downcast_ref()
+    }
+
+    /// Returns its encoding.
+    pub fn encoded(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.encode(&mut bytes);
+        bytes
+    }
+}

@@ -1,0 +1,1 @@
+//! vector distances and nearest-neighbor indexes
