@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::mem::ManuallyDrop;
 
 use coterie::commands::{Handler, table};
-use coterie::store::effect::Stamped;
 use coterie::store::{AccessClock, Partition};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, Stamp};
+use coterie_store::store::effect::Stamped;
 use crc::{CRC_64_REDIS, Crc};
 
 use crate::contents::contents;

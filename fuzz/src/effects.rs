@@ -1,9 +1,9 @@
 //! Target for effects, as logs, checkpoints and peers bring them.
 
 use coterie::engine::effects_of;
-use coterie::store::effect::{Effect, Effects, Stamped};
 use coterie::store::{AccessClock, Half, Partition, insert_changes};
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_store::store::effect::{Effect, Effects, Stamped};
 
 use crate::contents::{contents, entries, value};
 use crate::node::{Fixture, NOW_MS, PARTITION};

@@ -11,9 +11,9 @@ use coterie::config::Config;
 use coterie::engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
 use coterie::node::{Node, clients::Client};
 use coterie::store::Carry;
-use coterie::store::effect::{Effect, Effects};
 use coterie::wal::{self, LogOffset, Record};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, PartitionId, Partitions, frame};
+use coterie_store::store::effect::{Effect, Effects};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::resp::requests_in;

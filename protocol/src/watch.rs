@@ -30,7 +30,8 @@ macro_rules! names {
                 }
             }
 
-            fn named(name: &[u8]) -> Option<Self> {
+            /// Returns the one with this name.
+            pub fn named(name: &[u8]) -> Option<Self> {
                 Self::ALL.iter().copied().find(|it| it.name().as_bytes() == name)
             }
         }
@@ -70,6 +71,9 @@ names!("The kind of change." EventType {
     SwapDatabases = "swapdb",
     Reset = "reset",
     Synced = "synced",
+    JsonSet = "jsonset",
+    JsonDelete = "jsondel",
+    JsonSplice = "jsonsplice",
 });
 
 names!("A part of an event." Field {
@@ -88,6 +92,7 @@ names!("A part of an event." Field {
     Slot = "slot",
     LastSlot = "last_slot",
     Time = "time_ms",
+    Count = "count",
 });
 
 /// The content of a field.

@@ -14,9 +14,10 @@ pub use coterie_lua::lua::{self, self as scripting, REDIS_VERSION, functions, sc
 pub use coterie_protocol::text::glob;
 pub use coterie_replication::replication;
 pub use coterie_server::server;
-pub use coterie_store::store::{effect, hyperloglog};
+pub use coterie_store::store::hyperloglog;
 
 pub use self::commands::{report, session};
+pub use super::effect;
 
 /// The parts of a cluster.
 pub mod cluster {
@@ -48,4 +49,6 @@ pub mod store {
     pub use coterie_store::rdb::export::Tally as ExportTally;
     pub use coterie_store::rdb::{self, encode_exact};
     pub use coterie_store::store::*;
+
+    pub use crate::compat::effect;
 }

@@ -99,6 +99,7 @@ impl Prepared {
         unsaved: &Unsaved,
         values: Option<Arc<dyn ValueStore>>,
     ) -> Result<Prepared, NodeError> {
+        coterie_commands::commands::module_values::register_types();
         crate::version::set_commit(coterie_commit::COMMIT);
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);

@@ -8,7 +8,7 @@ use coterie_protocol::internal::NEWEST_VERSION;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The format of data directories that this build writes. Raise it together with the last number of [`VERSION`].
-pub const DATA_FORMAT: u32 = 10;
+pub const DATA_FORMAT: u32 = 11;
 
 /// The newest version of the protocol between nodes that this build speaks.
 pub const PROTOCOL: u16 = NEWEST_VERSION;

@@ -107,7 +107,8 @@ pub struct Event {
     pub count: Option<u64>,
 }
 
-static TYPES: [OnceLock<&'static dyn DataType>; 256] = [const { OnceLock::new() }; 256];
+static TYPES: [OnceLock<&'static dyn DataType>; Tag::COUNT] =
+    [const { OnceLock::new() }; Tag::COUNT];
 
 /// Makes a type known in this process, which must be done before any data is read. Doing it again changes nothing.
 pub fn register(data_type: &'static dyn DataType) {
@@ -121,9 +122,12 @@ pub fn registered() -> impl Iterator<Item = &'static dyn DataType> {
 }
 
 impl Tag {
+    /// Tags are below this number, so that the stub of a cold value has room for one.
+    pub const COUNT: usize = 32;
+
     /// Returns the type with this tag; `None` if this program lacks it.
     pub fn data_type(self) -> Option<&'static dyn DataType> {
-        TYPES[usize::from(self.0)].get().copied()
+        TYPES.get(usize::from(self.0))?.get().copied()
     }
 }
 

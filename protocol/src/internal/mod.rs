@@ -60,7 +60,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 13;
+pub const NEWEST_VERSION: u16 = 14;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -99,6 +99,8 @@ pub const READ_INDEX_VERSION: u16 = 12;
 pub const PRECOPY_VERSION: u16 = 13;
 /// The version from which the participant of a distributed transaction can prepare with its first step.
 pub const EARLY_PREPARE_VERSION: u16 = 13;
+/// The version from which nodes read module values, such as JSON documents, and definitions of indexes.
+pub const MODULES_VERSION: u16 = 14;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 

@@ -25,6 +25,7 @@ mod latency;
 mod lists;
 mod long_double;
 mod memory;
+pub mod module_values;
 mod modules;
 mod object;
 mod psync;

@@ -67,6 +67,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
 
 /// Makes the commands known to the executor, unless they are already.
 pub fn register() {
+    super::module_values::register_types();
     Registry {
         families: FAMILIES,
         stream_has_reply: streams::has_reply,

@@ -14,7 +14,7 @@ const EMPTY_LISTPACK_BYTES: u64 = 7;
 /// Returns the entry if it holds a string; an error if it holds another type.
 pub fn string_of(entry: Option<&Entry>) -> Result<Option<&Entry>, CommandError> {
     match entry {
-        Some(entry) if entry.visible_kind() != Kind::String => Err(CommandError::WrongType),
+        Some(entry) if entry.value_type() != Kind::String => Err(CommandError::WrongType),
         entry => Ok(entry),
     }
 }
@@ -53,20 +53,14 @@ views! {
 
 /// Returns the name of a value's type, as `TYPE` reports it.
 pub fn kind_name(entry: &Entry) -> &'static str {
-    match entry.visible_kind() {
-        Kind::String => "string",
-        Kind::Hash => "hash",
-        Kind::Set => "set",
-        Kind::SortedSet => "zset",
-        Kind::List => "list",
-        Kind::Stream => "stream",
-    }
+    entry.value_type().name()
 }
 
 /// Returns the encoding that Redis would use for a value, as `OBJECT ENCODING` reports it.
 pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
     let is_7_0 = config.redis_version.is_before_7_2();
-    match entry.visible_kind() {
+    match entry.value_type().kind() {
+        _ if entry.module_tag().is_some() => "raw",
         Kind::String => {
             let is_long = entry.key().len() + entry.value().len() > EMBEDDED_BYTES_MAX;
             match entry.encoding() {

@@ -6,7 +6,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::store::cold::{ValueCopy, Wait};
-use crate::store::{AccessClock, Entry, Kind, PartitionGuard, Store};
+use crate::store::{AccessClock, Entry, Kind, PartitionGuard, Store, ValueType};
 use crate::tier::compression::compress;
 
 /// A value that has changed more recently is likely to change again, which would expand it.
@@ -108,8 +108,8 @@ impl Compressor {
 
     fn action_for(&mut self, entry: &Entry, now_ms: u64, clock: &AccessClock) -> Option<Action> {
         let bytes = entry.spillable_bytes()?;
-        let most = match entry.kind() {
-            Kind::String => STRING_BYTES_MAX,
+        let most = match entry.stored_type() {
+            ValueType::Core(Kind::String) => STRING_BYTES_MAX,
             _ => COLLECTION_BYTES_MAX,
         };
         let is_large =

@@ -11,7 +11,7 @@ use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
 use super::filling::put_entry;
 use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
 use crate::store::effect::Effect;
-use crate::store::{Entry, Kind, Partition, Shelves};
+use crate::store::{Entry, Partition, Shelves, ValueType};
 
 /// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
 const VERIFIED_SHELVES_MAX: usize = 2048;
@@ -31,7 +31,7 @@ pub enum OnDamage {
 /// The parts of an entry that need no read.
 struct Header {
     key: Box<[u8]>,
-    kind: Kind,
+    value_type: ValueType,
     expire_at: Option<u64>,
     version: Version,
     access: u32,
@@ -41,7 +41,7 @@ impl Header {
     fn of(entry: &Entry) -> Self {
         Header {
             key: entry.key().into(),
-            kind: entry.kind(),
+            value_type: entry.stored_type(),
             expire_at: entry.expire_at(),
             version: entry.version(),
             access: entry.access(),
@@ -65,7 +65,7 @@ impl Header {
             return Ok(());
         }
         encode_entry((self.version, DAMAGED), block, |block| {
-            encode_damaged(&self.key, self.kind, self.expire_at, block)
+            encode_damaged(&self.key, self.value_type, self.expire_at, block)
         });
         Ok(())
     }

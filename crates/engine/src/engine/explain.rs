@@ -6,7 +6,7 @@ use super::StartBody;
 use super::records::{PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
 use super::sections::{self};
 use crate::order::{Position, State};
-use crate::store::effect::Effect;
+use crate::store::effect::AsEffect;
 use crate::store::intents;
 use crate::wal::Record;
 
@@ -73,7 +73,8 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
 }
 
 /// Returns the phase of a distributed transaction, if that is what an effect records.
-pub fn transaction_phase(effect: &Effect<'_>) -> Option<&'static str> {
+pub fn transaction_phase(effect: &impl AsEffect) -> Option<&'static str> {
+    let effect = &effect.as_effect();
     intents::logged_phase(effect)
 }
 

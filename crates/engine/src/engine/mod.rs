@@ -198,6 +198,8 @@ pub struct Engine {
     peers_read_bulk: AtomicBool,
     /// See [`Engine::track_written_keys`].
     tracks_written_keys: AtomicBool,
+    /// See [`Engine::set_peers_read_modules`].
+    peers_read_modules: AtomicBool,
     /// See [`Engine::set_peers_copy_keys`].
     peers_copy_keys: AtomicBool,
     /// See [`Engine::set_sibling_databases`].
@@ -257,6 +259,16 @@ impl Engine {
     /// The same for the effect of [`Transaction::can_copy`].
     pub fn set_peers_copy_keys(&self, all_do: bool) {
         self.peers_copy_keys.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Sets whether module values may be written: no other node is known to be too old for them.
+    pub fn set_peers_read_modules(&self, all_do: bool) {
+        self.peers_read_modules.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Returns that setting.
+    pub fn peers_read_modules(&self) -> bool {
+        self.peers_read_modules.load(Ordering::Relaxed)
     }
 
     /// Sets the databases that keep concurrent values of a string as siblings.

@@ -175,6 +175,7 @@ pub(super) fn open(
         has_sibling_databases: Default::default(),
         peers_read_bulk: Default::default(),
         tracks_written_keys: Default::default(),
+        peers_read_modules: true.into(),
         peers_copy_keys: Default::default(),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,

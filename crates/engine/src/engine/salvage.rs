@@ -114,7 +114,7 @@ fn place_to_keep(
     block: &[Saved<'_>],
 ) -> Option<u64> {
     let mut outline = Vec::new();
-    encode_damaged(own.key(), own.kind(), own.expire_at(), &mut outline);
+    encode_damaged(own.key(), own.stored_type(), own.expire_at(), &mut outline);
     let place_of = |key: &[u8]| partition.place_of(damaged.database, key).1;
     let (place, mut here) = (place_of(own.key()), 0);
     partition.scan_entries(damaged.database, place, |entry| {

@@ -16,7 +16,7 @@ use crate::engine::Transaction;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
 use crate::store::View;
-use crate::store::effect::Effect;
+use crate::store::effect::{AsEffect, Effect};
 use crate::store::events::EventClasses;
 use crate::wal::NoRoom;
 
@@ -107,15 +107,21 @@ impl Call<'_, '_> {
 
     /// Makes sure, before the first change, that the log has room for these effects and `more` bytes. For commands
     /// whose effects are larger than their arguments.
-    pub fn reserve(&mut self, effects: &[Effect<'_>], more: usize) -> CommandResult {
-        let mut bytes = effects.iter().map(bytes_max).sum::<usize>() + more;
+    pub fn reserve(&mut self, effects: &[impl AsEffect], more: usize) -> CommandResult {
+        let effects = &*AsEffect::as_effects(effects);
+        self.reserve_bytes(self.bytes_in_log(effects) + more)
+    }
+
+    /// Returns an upper bound of the bytes that the effects on one key take in the log.
+    pub fn bytes_in_log(&self, effects: &[Effect<'_>]) -> usize {
+        let mut bytes = effects.iter().map(bytes_max).sum::<usize>();
         if self.transaction.is_replicated() {
             bytes += self.transaction.edited_bytes(self.database, effects);
         }
-        self.reserve_bytes(bytes)
+        bytes
     }
 
-    /// The same for effects of at most this many bytes, none of which edits a string.
+    /// Like [`Call::reserve`], for effects of at most this many bytes.
     #[inline]
     pub fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
         let mut reserved = self.transaction.reserve(bytes);
@@ -131,13 +137,24 @@ impl Call<'_, '_> {
 
     /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.
     #[inline]
-    pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
+    pub fn edit(&mut self, effect: &impl AsEffect) -> CommandResult {
+        let effect = &effect.as_effect();
         self.allow_edit(effect)?;
         if self.transaction.is_replicated() {
             self.reserve(std::slice::from_ref(effect), 0)?;
         }
         self.transaction.apply(self.database, effect);
         Ok(())
+    }
+
+    /// Fails if a node of the cluster could not read a module value. For commands that are about to write one.
+    pub fn allow_modules(&self) -> CommandResult {
+        match self.node.engine.peers_read_modules() {
+            true => Ok(()),
+            false => Err(CommandError::line(
+                "ERR This data type can be written once all nodes of the cluster are upgraded",
+            )),
+        }
     }
 
     /// Asks whether an edit of a string may be made on this thread.
@@ -168,7 +185,10 @@ impl Call<'_, '_> {
 /// Returns an upper bound of an effect's encoded length in bytes.
 pub fn bytes_max(effect: &Effect<'_>) -> usize {
     let value = match *effect {
-        Effect::Put { value, .. } | Effect::Sketch { value, .. } => value.len(),
+        Effect::ModuleEdit { edit, .. } => edit.len(),
+        Effect::Put { value, .. }
+        | Effect::ModulePut { value, .. }
+        | Effect::Sketch { value, .. } => value.len(),
         Effect::PutPadded { bytes, .. } | Effect::Splice { bytes, .. } => bytes.len(),
         Effect::ElementSet { element, value, .. } => element.len() + value.len(),
         Effect::FieldUntil { field, value, .. } => field.len() + value.len(),

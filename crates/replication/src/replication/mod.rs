@@ -433,6 +433,10 @@ impl Replication {
         // Unlike those effects, times can't wait for a member that is away: versions may be far ahead of the clock.
         self.engine
             .set_peers_read_times(!self.has_peer_before(coterie_protocol::internal::TIME_VERSION));
+        // Nor can module values, which have no older form: their writes would stop while a node is down.
+        self.engine.set_peers_read_modules(
+            !self.has_peer_before(coterie_protocol::internal::MODULES_VERSION),
+        );
         self.engine.set_peers_read_bulk(all_have(BULK_VERSION));
         self.engine
             .set_peers_copy_keys(all_have(coterie_protocol::internal::REGIONS_VERSION));

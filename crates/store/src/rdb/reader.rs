@@ -23,7 +23,7 @@ pub enum DecodeError {
     Empty,
     /// The value or metadata of the key belongs to a module, which alone can read it.
     #[error(
-        "Bad data format: the value or metadata of its key belongs to a module, and modules are not supported"
+        "Bad data format: the value or metadata of its key belongs to a module that is not supported"
     )]
     Module,
     /// The type was introduced later, or no server has it.

@@ -31,7 +31,8 @@ pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
 
 /// Appends the type and the value of a key. Only a stream depends on `backlen`: other types can do without listpacks.
 pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: &mut Vec<u8>) {
-    match entry.visible_kind() {
+    match entry.value_type().kind() {
+        _ if let Some(value) = entry.module() => super::module::put_module(&**value, out),
         Kind::String => {
             out.push(kinds::STRING);
             put_string(entry.value(), out);
@@ -74,7 +75,7 @@ pub fn encode_exact(entry: &Entry) -> Vec<u8> {
         out.push(kinds::HASH_UNTIL_EARLY);
         put_number(count, &mut out);
         out.append(&mut fields);
-    } else if entry.kind() == Kind::String {
+    } else if entry.stored_type() == Kind::String {
         // Not compressed: a node expects long work only of a long request.
         out.push(kinds::STRING);
         put_number(entry.value().len() as u64, &mut out);

@@ -76,9 +76,10 @@ pub(crate) fn hash_of_name(database: DatabaseId, entry: &Entry) -> Xxh3 {
 fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) -> Result<(), ColdError> {
     hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
     // Of siblings only the newest counts, since a strict database restores no others.
-    let kind = entry.visible_kind();
-    hash.update(&[kind as u8]);
-    match kind {
+    let value_type = entry.value_type();
+    hash.update(&[value_type.to_byte()]);
+    match value_type.kind() {
+        _ if let Some(value) = entry.module() => hash.update(&value.encoded()),
         Kind::String => hash.update(entry.value()),
         // Positions of list elements are left out: only their order counts.
         Kind::List => entry.try_for_each_element(|_, value, _| add_text(hash, value))?,

@@ -81,15 +81,7 @@ impl DivergedKeys {
         if Timing::of(payload.1).time_or(version) >= replica_ms {
             return Some(());
         }
-        let edits = |effect: &Effect<'_>| {
-            !matches!(
-                effect,
-                Effect::Put { .. }
-                    | Effect::PutPadded { .. }
-                    | Effect::Delete { .. }
-                    | Effect::Clear
-            )
-        };
+        let edits = |effect: &Effect<'_>| !effect.replaces_key() && *effect != Effect::Clear;
         self.add(payload, edits, budget)
     }
 

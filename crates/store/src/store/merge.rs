@@ -10,7 +10,7 @@ use super::keyspace::Keyspace;
 use super::partition::{ElementsBefore, Garbage, KeyBefore, Partition};
 use super::replica::Replica;
 use super::state::{KeyState, began_anew, latest_of, next_field_part, next_part};
-use crate::store::effect::{Effect, Kind, StringEncoding};
+use crate::store::effect::{AsEffect, Effect, Kind, StringEncoding};
 
 impl Partition {
     /// Whether the partition is replicated.
@@ -162,7 +162,19 @@ impl Partition {
     }
 
     /// Merges a change. This is commutative and idempotent: order and repetition of changes make no difference.
+    #[inline]
     pub fn merge(
+        &mut self,
+        database: DatabaseId,
+        effect: &impl AsEffect,
+        stamp: Stamp,
+        access: &AccessClock,
+    ) -> Merged {
+        let effect = &effect.as_effect();
+        self.merge_effect(database, effect, stamp, access)
+    }
+
+    fn merge_effect(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,

@@ -28,6 +28,7 @@ mod merge;
 #[cfg(test)]
 mod merge_tests;
 mod metadata;
+pub mod module;
 mod narrowing;
 mod operations;
 mod partition;
@@ -71,6 +72,7 @@ pub use entry::{Entry, Parts, element_effect};
 use halves::Halves;
 pub use halves::{Carry, Half};
 pub use keyspace::Keyspace;
+pub use module::ValueType;
 pub use operations::Known;
 pub use partition::Expired;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};

@@ -6,7 +6,7 @@
 use coterie_protocol::{Actor, Stamp, Version};
 
 use super::collection::Collection;
-use super::{Entry, Kind};
+use super::{Entry, Kind, ValueType};
 
 /// Start of every name. Stored data and backups contain it.
 const PREFIX: &[u8] = b"\xff\0coterie.sib\0\xfe";
@@ -74,18 +74,15 @@ impl Entry {
         self.newest_sibling().is_some()
     }
 
-    /// Returns the type that clients see.
-    #[inline]
+    /// Returns the type that clients see, but [`Kind::String`] for a module value.
+    #[deprecated = "use `value_type`"]
     pub fn visible_kind(&self) -> Kind {
-        match self.kind() {
-            Kind::Hash if self.has_siblings() => Kind::String,
-            kind => kind,
-        }
+        self.value_type().kind()
     }
 
     /// Returns the values of a string with their stamps, newest first. A plain string has one, and other types none.
     pub fn siblings(&self) -> Vec<(Stamp, &[u8])> {
-        if self.kind() == Kind::String {
+        if self.stored_type() == Kind::String {
             return vec![(self.written_stamp(), self.value())];
         }
         let collection = self.own_collection().filter(|_| self.has_siblings());
@@ -99,8 +96,8 @@ impl Entry {
 
     /// Returns only their stamps, which a cold string has in memory.
     pub fn sibling_stamps(&self) -> Vec<Stamp> {
-        match self.kind() {
-            Kind::String => vec![self.written_stamp()],
+        match self.stored_type() {
+            ValueType::Core(Kind::String) => vec![self.written_stamp()],
             _ => self.siblings().into_iter().map(|it| it.0).collect(),
         }
     }

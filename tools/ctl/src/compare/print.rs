@@ -94,14 +94,19 @@ fn time(answer: &Frame) -> Option<u64> {
     integer(answer)?.try_into().ok()
 }
 
-/// A value, or the bytes of one that can't be decoded, such as a module's.
+/// A value, or the bytes of a module value or of one that can't be decoded.
 type Dumped = Result<Value, Vec<u8>>;
 
 fn decoded(dump: Vec<u8>) -> Dumped {
     let Ok((bytes, dialect)) = rdb::verified(&dump) else {
         return Err(dump);
     };
-    rdb::decode((bytes, dialect)).map_err(|_| bytes.to_vec())
+    match rdb::decode_any((bytes, dialect)) {
+        Ok(rdb::AnyValue::Core(value)) => Ok(value),
+        // Two servers may spell and compress the same document differently.
+        Ok(rdb::AnyValue::Module(value)) => Err(value.encoded()),
+        Err(_) => Err(bytes.to_vec()),
+    }
 }
 
 fn fields_of(value: &mut Option<Dumped>) -> Option<&mut rdb::Elements> {

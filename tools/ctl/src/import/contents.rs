@@ -12,8 +12,8 @@ use coterie_commands::import::{
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::rdb::Value;
 use coterie_store::rdb::file::{Item, Key};
+use coterie_store::rdb::{AnyValue, Value};
 use coterie_store::store::{Entry, Kind};
 use tempfile::TempDir;
 
@@ -125,7 +125,7 @@ impl Contents {
     ) -> Result<(), Failure> {
         match item {
             Item::Key(key) => {
-                let value = key.string().is_none().then(|| key.value()).transpose();
+                let value = key.string().is_none().then(|| key.any_value()).transpose();
                 let value = value.map_err(|error| snapshot.damaged(error))?;
                 refuse_mark(database_of(key, configured)?, &key.name)?;
                 if key.elements_before() == 0 {
@@ -304,13 +304,13 @@ fn refuse_mark(database: DatabaseId, key: &[u8]) -> Result<(), Failure> {
 }
 
 /// Returns when the last field of a hash expires.
-fn end_of_value(value: &Value) -> u64 {
+fn end_of_value(value: &AnyValue) -> u64 {
     match value {
-        Value::Elements {
+        AnyValue::Core(Value::Elements {
             kind: Kind::Hash,
             elements,
             ..
-        } => {
+        }) => {
             let ends = elements.iter().map(|(_, _, until)| until.unwrap_or(NEVER));
             ends.max().unwrap_or(0)
         }

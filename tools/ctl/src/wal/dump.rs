@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use coterie_disk::wal::{LogOffset, Record, inspect};
 use coterie_engine::engine::explain;
 use coterie_protocol::{Actor, Stamp};
+use coterie_store::store::ValueType;
 use coterie_store::store::effect::{Effect, Stamped};
 
 use super::replay_start;
@@ -113,6 +114,30 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
         }
         Effect::Splice { key, offset, bytes } => {
             write!(output, " splice {} {offset} {}", text(key), text(bytes))
+        }
+        Effect::ModulePut {
+            tag,
+            key,
+            value,
+            expire_at,
+        } => {
+            write!(
+                output,
+                " put {} {} {}",
+                ValueType::Module(tag).name(),
+                text(key),
+                text(value)
+            )?;
+            expire_at.map_or(Ok(()), |at| write!(output, " expire-at={at}"))
+        }
+        Effect::ModuleEdit { tag, key, edit } => {
+            write!(
+                output,
+                " edit {} {} {}",
+                ValueType::Module(tag).name(),
+                text(key),
+                text(edit)
+            )
         }
         Effect::ExpireAt { key, at: Some(at) } => write!(output, " expire-at {} {at}", text(key)),
         Effect::ExpireAt { key, at: None } => write!(output, " persist {}", text(key)),

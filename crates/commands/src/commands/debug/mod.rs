@@ -239,7 +239,8 @@ fn describe(
     let clock = transaction.moment().access;
     let entry = peek(transaction, database, key)?.ok_or(CommandError::NoSuchKey)?;
     let mut serialized = 0;
-    match entry.visible_kind() {
+    match entry.value_type().kind() {
+        _ if let Some(value) = entry.module() => serialized = serialized_length(&value.encoded()),
         Kind::String => serialized = serialized_length(entry.value()),
         _ => entry
             .try_for_each_element(|element, value, _| {

@@ -71,7 +71,10 @@ pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
     let (request, database) = (call.request, call.database);
     let key = request.arg(2);
     let length = parse_u64(request.arg(3)).ok_or(CommandError::NotInteger)?;
-    let (part, actor) = (decode(call, request.arg(4))?, call.transaction.actor());
+    let rdb::AnyValue::Core(part) = decode(call, request.arg(4))? else {
+        return Err(CommandError::WrongType);
+    };
+    let actor = call.transaction.actor();
     let entry = call.transaction.peek(database, key);
     if let Some(more) = Continuation::new(entry, length, part, actor).map_err(CommandError::err)? {
         let effects = more.effects(key);

@@ -157,7 +157,7 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
         };
         return Ok(apply(transaction, log, key, &[put]));
     }
-    let value = key.value().map_err(NotLoaded::Damaged)?;
+    let value = key.any_value().map_err(NotLoaded::Damaged)?;
     let Some(value) = kept(value, now_ms, Actor::default()) else {
         return Ok(Put::Expired);
     };

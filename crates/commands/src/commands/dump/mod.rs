@@ -12,7 +12,7 @@ use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use crate::config::Config;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::rdb;
+use crate::rdb::{self, AnyValue};
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
 use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
@@ -165,7 +165,11 @@ fn end(call: &mut Call<'_, '_>, is_there: bool) -> CommandResult {
 }
 
 /// Converts a decoded value to its stored form; `None` for a hash whose fields have all expired.
-pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value> {
+pub(super) fn kept(value: AnyValue, now_ms: u64, actor: Actor) -> Option<Value> {
+    let value = match value {
+        AnyValue::Core(value) => value,
+        AnyValue::Module(it) => return Some(Value::Module(it.data_type().tag(), it.encoded())),
+    };
     Some(match value {
         rdb::Value::String(value) => {
             let encoding = StringEncoding::of(&value);
@@ -213,11 +217,19 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
 }
 
 /// Decodes a payload. A short one can have enough elements to make the command a long one.
-fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<rdb::Value, CommandError> {
+fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError> {
     let value = rdb::verified(payload)
-        .and_then(rdb::decode)
+        .and_then(rdb::decode_any)
         .map_err(CommandError::err)?;
-    call.haste.allow_elements(match &value {
+    let core = match &value {
+        AnyValue::Core(core) => core,
+        AnyValue::Module(module) => {
+            call.allow_modules()?;
+            call.haste.allow_bytes(module.encoded_bytes_max())?;
+            return Ok(value);
+        }
+    };
+    call.haste.allow_elements(match core {
         rdb::Value::String(_) => 0,
         rdb::Value::List(values) => values.len(),
         rdb::Value::Elements {

@@ -197,6 +197,8 @@ pub(super) enum Value {
     String(Vec<u8>, StringEncoding),
     /// Elements, and the attributes of a stream.
     Collection(Kind, Elements, Pairs),
+    /// An encoded module value.
+    Module(crate::store::module::Tag, Vec<u8>),
 }
 
 impl Copied {
@@ -208,6 +210,12 @@ impl Copied {
                 key,
                 value,
                 encoding: *encoding,
+                expire_at,
+            }],
+            Value::Module(tag, value) => vec![Effect::ModulePut {
+                tag: *tag,
+                key,
+                value,
                 expire_at,
             }],
             Value::Collection(kind, elements, attributes) => {

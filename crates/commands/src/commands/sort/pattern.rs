@@ -68,6 +68,6 @@ pub fn look_up<'t>(
             let is_over = until.is_some_and(|at| at < transaction.now_ms());
             hash.value(field).filter(|_| !is_over)
         }
-        None => (entry.visible_kind() == Kind::String).then(|| entry.value().into()),
+        None => (entry.value_type() == Kind::String).then(|| entry.value().into()),
     }
 }

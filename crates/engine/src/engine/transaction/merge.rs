@@ -1,10 +1,12 @@
 //! Changes of keys in replicated partitions: adds to each effect what replicas need to merge it.
 
+use std::sync::Arc;
+
 use coterie_protocol::{Actor, DatabaseId, Stamp};
 
 use super::Transaction;
-use crate::store::Entry;
-use crate::store::effect::{Effect, Kind, StringEncoding};
+use crate::store::effect::{AsEffect, Effect, Kind, StringEncoding};
+use crate::store::{Entry, module};
 
 impl Transaction<'_> {
     /// Applies effects to a key of a replicated partition, one after another.
@@ -18,7 +20,7 @@ impl Transaction<'_> {
         let mut rest = effects;
         while let Some((effect, after)) = rest.split_first() {
             let key = effect.key().unwrap_or_default();
-            if let Effect::Put { .. } | Effect::Delete { .. } = effect {
+            if let Effect::Put { .. } | Effect::ModulePut { .. } | Effect::Delete { .. } = effect {
                 // The lookup removes a key that has expired.
                 self.guards[index].get(database, key, self.moment.now_ms, None);
             } else {
@@ -38,6 +40,15 @@ impl Transaction<'_> {
                     let edits = edits.take_while(|next| matches!(next, Effect::Splice { .. }));
                     let (edits, others) = rest.split_at(1 + edits.count());
                     self.put_edited(index, database, key, edits, actor);
+                    rest = others;
+                    continue;
+                }
+                Effect::ModuleEdit { .. } => {
+                    let edits = rest
+                        .iter()
+                        .take_while(|it| matches!(it, Effect::ModuleEdit { .. }));
+                    let (edits, others) = rest.split_at(edits.count());
+                    self.put_edited_module(index, database, edits, actor);
                     rest = others;
                     continue;
                 }
@@ -129,9 +140,52 @@ impl Transaction<'_> {
         self.overwrite(index, database, &put, actor);
     }
 
-    /// Returns the length of the string that these effects edit in place; 0 if they edit nothing. In a replicated
+    /// The same for edits of a module value.
+    fn put_edited_module(
+        &mut self,
+        index: usize,
+        database: DatabaseId,
+        edits: &[Effect<'_>],
+        actor: Actor,
+    ) {
+        let key = edits.first().and_then(Effect::key).unwrap_or_default();
+        let Some(edited) = self.edited_module(database, edits) else {
+            return debug_assert!(false, "a command has made an edit that does not fit");
+        };
+        let put = Effect::ModulePut {
+            tag: edited.data_type().tag(),
+            key,
+            value: &edited.encoded(),
+            expire_at: self.find(database, key).and_then(Entry::expire_at),
+        };
+        self.merge(index, database, &put, actor);
+    }
+
+    /// Returns the module value that results from effects; `None` unless they edit one.
+    fn edited_module(
+        &self,
+        database: DatabaseId,
+        effects: &[Effect<'_>],
+    ) -> Option<Arc<dyn module::Value>> {
+        let Effect::ModuleEdit { key, .. } = effects.first()? else {
+            return None;
+        };
+        let mut value = self.find(database, key)?.module()?.clone();
+        for effect in effects {
+            if let Effect::ModuleEdit { edit, .. } = effect {
+                module::edit(&mut value, edit).ok()?;
+            }
+        }
+        Some(value)
+    }
+
+    /// Returns the length of the value that these effects edit in place; 0 if they edit nothing. In a replicated
     /// partition, the log needs this much room for them.
-    pub fn edited_bytes(&self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
+    pub fn edited_bytes(&self, database: DatabaseId, effects: &[impl AsEffect]) -> usize {
+        let effects = &*AsEffect::as_effects(effects);
+        if let Some(value) = self.edited_module(database, effects) {
+            return value.encoded_bytes_max();
+        }
         let ends = effects.iter().filter_map(edit);
         let Some(end) = ends.map(|(start, bytes)| start + bytes.len()).max() else {
             return 0;

@@ -6,7 +6,7 @@ use super::Transaction;
 use crate::engine::watch::{Notice, Wanted};
 use crate::engine::{Basis, Report};
 use crate::store::events::EventClasses;
-use crate::store::{Entry, Kind};
+use crate::store::{Entry, ValueType};
 
 /// Memory of the messages that a transaction holds back besides the last, in bytes. A script may publish without end.
 const KEPT_BYTES_MAX: usize = 8 << 20;
@@ -52,21 +52,21 @@ impl Transaction<'_> {
     /// Returns the type of a value that is about to be replaced, for [`Transaction::notify_overwritten`]. `None` if there
     /// is none, or nobody wants to know.
     #[inline]
-    pub fn overwritten_kind(&self, database: DatabaseId, key: &[u8]) -> Option<Kind> {
+    pub fn overwritten_kind(&self, database: DatabaseId, key: &[u8]) -> Option<ValueType> {
         if !self
             .wanted
             .wants(EventClasses::OVERWRITTEN | EventClasses::TYPE_CHANGED)
         {
             return None;
         }
-        self.find(database, key).map(Entry::visible_kind)
+        self.find(database, key).map(Entry::value_type)
     }
 
     /// Records the events for a value of the type `old` that was replaced by another one.
     #[inline]
-    pub fn notify_overwritten(&mut self, database: DatabaseId, key: &[u8], old: Option<Kind>) {
+    pub fn notify_overwritten(&mut self, database: DatabaseId, key: &[u8], old: Option<ValueType>) {
         if let Some(old) = old
-            && let Some(new) = self.find(database, key).map(Entry::visible_kind)
+            && let Some(new) = self.find(database, key).map(Entry::value_type)
         {
             self.notify(database, EventClasses::OVERWRITTEN, "overwritten", key);
             if new != old {

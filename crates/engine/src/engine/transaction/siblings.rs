@@ -182,7 +182,7 @@ impl Transaction<'_> {
     /// Turns a string from before the policy into a sibling with the same stamp.
     fn convert_string(&mut self, index: usize, database: DatabaseId, key: &[u8], seen: &[Stamp]) {
         let found = self.find(database, key);
-        let Some(entry) = found.filter(|entry| entry.kind() == Kind::String) else {
+        let Some(entry) = found.filter(|entry| entry.stored_type() == Kind::String) else {
             return;
         };
         let (stamp, at) = (entry.sibling_stamps()[0], entry.expire_at());

@@ -234,10 +234,10 @@ impl Engine {
 fn stage(staged: &mut Staged, mut effect: Effect<'_>) {
     match &mut effect {
         Effect::ExpireAt { .. } => return,
-        Effect::Put { expire_at, .. } => *expire_at = None,
+        Effect::Put { expire_at, .. } | Effect::ModulePut { expire_at, .. } => *expire_at = None,
         _ => {}
     }
-    if let Effect::Put { .. } | Effect::PutPadded { .. } | Effect::Delete { .. } = effect {
+    if effect.replaces_key() {
         staged.effects.clear();
         staged.replaces = true;
     }

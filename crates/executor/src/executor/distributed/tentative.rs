@@ -299,7 +299,10 @@ fn load_for_export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Comm
         | Extent::Subset {
             database: source, ..
         } if source == database => true,
-        _ => matches!(entry.kind(), Kind::Set | Kind::List | Kind::Stream),
+        _ => {
+            entry.module_tag().is_some()
+                || matches!(entry.kind(), Kind::Set | Kind::List | Kind::Stream)
+        }
     };
     let used = Vec::from_iter(
         call.transaction

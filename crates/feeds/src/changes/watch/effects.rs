@@ -5,6 +5,7 @@ use coterie_protocol::watch::{Event, EventType, Field, Value};
 
 use crate::seams::plant;
 use crate::store::effect::Effect;
+use crate::store::module::{Change, Tag};
 use crate::store::siblings::{stamp_bytes, stamp_of};
 use crate::store::{
     Attribute, BlockView, ConsumerState, GroupState, Kind, PendingState, Score, StreamId,
@@ -32,6 +33,18 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
             emit(splice(offset, bytes));
         }
         Effect::Splice { offset, bytes, .. } => emit(splice(offset, bytes)),
+        Effect::ModulePut {
+            tag,
+            value,
+            expire_at,
+            ..
+        } => {
+            module_events(tag, Change::Put(value))
+                .for_each(|it| emit(it.with_number(Field::ExpiresAt, expire_at)));
+        }
+        Effect::ModuleEdit { tag, edit, .. } => {
+            module_events(tag, Change::Edit(edit)).for_each(emit)
+        }
         Effect::ExpireAt { at: None, .. } => emit(Event::new(EventType::Persist)),
         Effect::ExpireAt { at, .. } => {
             emit(Event::new(EventType::Expire).with_number(Field::ExpiresAt, at))
@@ -89,6 +102,21 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
         | Effect::Lapsed { .. }
         | Effect::Anew { .. } => {}
     }
+}
+
+fn module_events(tag: Tag, change: Change<'_>) -> impl Iterator<Item = Event> + use<> {
+    let described = tag.data_type().and_then(|it| it.describe(change).ok());
+    described.into_iter().flatten().filter_map(|it| {
+        let mut event = Event::new(EventType::named(it.name.as_bytes())?)
+            .with_number(Field::Offset, it.offset)
+            .with_number(Field::Count, it.count);
+        for (field, bytes) in [(Field::Element, it.element), (Field::Value, it.value)] {
+            if let Some(bytes) = bytes {
+                event = event.with_bytes(field, bytes);
+            }
+        }
+        Some(event)
+    })
 }
 
 fn element_set(kind: Kind, element: &[u8], value: &[u8]) -> Event {

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use super::error::{FileError, Problem};
 use crate::rdb::reader::Reader;
 use crate::rdb::{
-    BYTES_MAX, CHECKSUM, Dialect, FOOTER_BYTES, VALKEY_VERSION, VERSION, Value, collections, kinds,
+    AnyValue, BYTES_MAX, CHECKSUM, Dialect, FOOTER_BYTES, VALKEY_VERSION, VERSION, Value,
+    collections, kinds, module,
 };
 
 /// An item. It borrows from the bytes that were read.
@@ -78,6 +79,16 @@ impl<'a> Key<'a> {
         value.map_err(|error| self.error(error.into()))
     }
 
+    /// The same, also for a module value.
+    ///
+    /// # Errors
+    /// The value is malformed or too large.
+    pub fn any_value(&self) -> Result<AnyValue, FileError> {
+        let mut reader = Reader::new(&self.encoded, BYTES_MAX);
+        let value = module::decode_as(&mut reader, self.kind, self.dialect);
+        value.map_err(|error| self.error(error.into()))
+    }
+
     /// Returns the value if it is an intact string, without a copy where the file has it as it is.
     pub fn string(&self) -> Option<Cow<'a, [u8]>> {
         let Cow::Borrowed(encoded) = self.encoded else {
@@ -109,11 +120,4 @@ impl<'a> Key<'a> {
             problem,
         }
     }
-}
-
-/// Spells the name in the upper bits of a module's id, six bits for each character.
-pub(super) fn module_name(id: u64, characters: u32) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let character = |place| char::from(ALPHABET[(id >> (64 - 6 * place)) as usize & 63]);
-    (1..=characters).map(character).collect()
 }

@@ -14,9 +14,9 @@ use std::borrow::Cow;
 
 use crc::{Digest, Table};
 
+use super::module::{module_name, type_of};
 use super::reader::{Read, Reader};
 use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
-use item::module_name;
 use layout::opcodes;
 use long::Long;
 use walk::{Stop, Walk};
@@ -253,11 +253,15 @@ impl FileReader {
     fn key<'a>(&mut self, kind: u8, mut body: Reader<'a>) -> Read<Option<Item<'a>>> {
         let hints = std::mem::take(&mut self.hints);
         let (database, name) = (self.database, body.string()?);
-        if matches!(kind, kinds::MODULE | layout::ARRAY) {
-            let kind = match kind {
-                kinds::MODULE => module_name(body.number()?, 9),
-                _ => "array".to_owned(),
-            };
+        let foreign = match kind {
+            kinds::MODULE => {
+                let id = Reader::new(body.rest(), 0).number()?;
+                type_of(id).is_none().then(|| module_name(id, 9))
+            }
+            layout::ARRAY => Some("array".to_owned()),
+            _ => None,
+        };
+        if let Some(kind) = foreign {
             return Ok(Some(Item::Foreign {
                 database,
                 name,

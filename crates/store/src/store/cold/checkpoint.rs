@@ -101,7 +101,7 @@ impl Partition {
     ) -> Result<(), MalformedEffect> {
         if stub
             .as_ref()
-            .is_some_and(|it| it.summary.kind != Kind::String)
+            .is_some_and(|it| it.summary.value_type.kind() != Kind::String)
         {
             return Err(MALFORMED);
         }

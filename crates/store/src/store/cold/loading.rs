@@ -35,9 +35,10 @@ impl Effect<'_> {
     /// Returns the type of value that it changes in part. A key of another type is replaced or left alone.
     pub(super) fn edited_kind(&self) -> Option<Kind> {
         match *self {
-            Effect::Splice { .. } | Effect::Count { .. } | Effect::Sketch { .. } => {
-                Some(Kind::String)
-            }
+            Effect::Splice { .. }
+            | Effect::ModuleEdit { .. }
+            | Effect::Count { .. }
+            | Effect::Sketch { .. } => Some(Kind::String),
             Effect::ElementSet { kind, .. }
             | Effect::ElementDelete { kind, .. }
             | Effect::BlockSet { kind, .. }
@@ -48,6 +49,7 @@ impl Effect<'_> {
             | Effect::StreamTrim { .. } => Some(Kind::Stream),
             Effect::Put { .. }
             | Effect::PutPadded { .. }
+            | Effect::ModulePut { .. }
             | Effect::ExpireAt { .. }
             | Effect::Assertion { .. }
             | Effect::Lapsed { .. }
@@ -148,7 +150,7 @@ impl Partition {
         let (hash, touch) = (self.hash(key), touch.filter(|_| self.is_led()));
         let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
         let entry = keyspace.find_again(key, hash)?;
-        if entry.is_cold() || entry.kind() != Kind::String || entry.is_expired(now_ms) {
+        if entry.is_cold() || entry.stored_type() != Kind::String || entry.is_expired(now_ms) {
             return None;
         }
         if let Some(clock) = touch {
@@ -174,7 +176,12 @@ impl Partition {
     }
 
     /// Makes a key's entry a stub, or another one. A large value is left to the reclaimer.
-    pub(super) fn replace_by_stub(&mut self, database: DatabaseId, key: &[u8], stub: Stub) {
+    pub(in crate::store) fn replace_by_stub(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        stub: Stub,
+    ) {
         self.expect_stubs();
         if let Some(old) = self.convert(database, key, |entry| entry.set_stub(stub)) {
             discard(&mut self.garbage, old);
@@ -230,10 +237,11 @@ impl Partition {
         if loaded.is_ok() {
             return;
         }
-        if entry.kind() != Kind::String {
-            // It must lose to the collection at other replicas: two types with one stamp would delete each other.
-            entry.set_version(Version(entry.version().0.saturating_sub(1)));
+        if entry.kind() == Kind::String {
+            return entry.edit_stub(Stub::damage);
         }
+        // It must lose to the collection at other replicas: two types with one stamp would delete each other.
+        entry.set_version(Version(entry.version().0.saturating_sub(1)));
         entry.set_stub(super::shelves::damaged(Kind::String));
     }
 

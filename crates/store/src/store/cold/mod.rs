@@ -27,6 +27,7 @@ use smallvec::SmallVec;
 pub(crate) use self::pinned::Pinned;
 pub use self::pinned::{PinnedQueue, UnreadableKey};
 pub use self::replicas::encode_damaged;
+pub(super) use self::shelves::damaged;
 pub use self::spilling::ValueCopy;
 pub(super) use self::stub::{Stub, Summary};
 pub use self::usage::ColdTotals;

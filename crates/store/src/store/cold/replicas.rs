@@ -5,13 +5,18 @@ use coterie_protocol::DatabaseId;
 use super::Wait;
 use super::shelves::damaged;
 use crate::store::effect::{Effect, Effects, MalformedEffect, StringEncoding};
-use crate::store::{AccessClock, Kind, Partition};
+use crate::store::{AccessClock, Partition, ValueType};
 
 /// Appends a key whose value is lost, for another node. It is a `Put` with the type as its value, so it has no address.
-pub fn encode_damaged(key: &[u8], kind: Kind, expire_at: Option<u64>, out: &mut Vec<u8>) {
+pub fn encode_damaged(
+    key: &[u8],
+    value_type: ValueType,
+    expire_at: Option<u64>,
+    out: &mut Vec<u8>,
+) {
     let put = Effect::Put {
         key,
-        value: &[kind as u8],
+        value: &[value_type.to_byte()],
         encoding: StringEncoding::Raw,
         expire_at,
     };
@@ -29,13 +34,13 @@ impl Partition {
             _,
             Effect::Put {
                 key,
-                value: &[kind],
+                value: &[byte],
                 ..
             },
         ))) = Effects::new(database, bytes).next()
-            && let Some(kind) = Kind::from_u8(kind)
+            && let Some(value_type) = ValueType::from_byte(byte)
         {
-            self.replace_by_stub(database, key, damaged(kind));
+            self.replace_by_stub(database, key, damaged(value_type));
             return Ok(());
         }
         Err(MalformedEffect { at: 0 })

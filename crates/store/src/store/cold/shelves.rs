@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, DatabaseId, Version};
 
 use super::{ColdError, ColdTotals, Stub, Summary, Wait};
+use crate::store::ValueType;
 use crate::store::blocks::{
     BlockView, Blocks, ColdShelf, ShelfCopy, ShelfSource, Shelves, name_of,
 };
@@ -146,10 +147,10 @@ impl Store {
 }
 
 /// The stub of a value that is lost.
-pub(super) fn damaged(kind: Kind) -> Stub {
+pub(in crate::store) fn damaged(value_type: impl Into<ValueType>) -> Stub {
     Stub::of(Summary {
         address: None,
-        kind,
+        value_type: value_type.into(),
         encoding: StringEncoding::Raw,
         value_bytes: 0,
         was_read: false,

@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{Stub, Summary, Value, Wait};
 use crate::store::register::Content;
-use crate::store::{Entry, Kind, Partition, PartitionGuard};
+use crate::store::{Entry, Partition, PartitionGuard, ValueType};
 use crate::tier::Address;
 
 /// An encoded value, which is written or compressed while its partition is unlocked.
@@ -13,7 +13,7 @@ pub struct ValueCopy {
     pub database: DatabaseId,
     pub key: Box<[u8]>,
     pub bytes: Vec<u8>,
-    kind: Kind,
+    value_type: ValueType,
     version: Version,
 }
 
@@ -59,7 +59,7 @@ impl Partition {
             database,
             key: key.into(),
             bytes: entry.encode_value()?.into_owned(),
-            kind: entry.kind(),
+            value_type: entry.stored_type(),
             version: entry.version(),
         })
     }
@@ -74,7 +74,11 @@ impl Partition {
         // The old value goes first, so that the new one can take its place in the allocator.
         let is_installed = self.install_stub(copy, address);
         if is_installed {
-            let value = Value::decode(copy.kind, Bytes::copy_from_slice(&copy.bytes), self.seed);
+            let value = Value::decode(
+                copy.value_type,
+                Bytes::copy_from_slice(&copy.bytes),
+                self.seed,
+            );
             self.convert(copy.database, &copy.key, |entry| {
                 entry.edit_stub(|stub| stub.loaded = value)
             });
@@ -97,7 +101,7 @@ impl Partition {
         let unchanged = self
             .find_spillable(copy.database, &copy.key)
             .filter(|entry| {
-                (entry.version(), entry.kind()) == (copy.version, copy.kind)
+                (entry.version(), entry.stored_type()) == (copy.version, copy.value_type)
                     && entry
                         .encode_value()
                         .is_some_and(|bytes| bytes[..] == copy.bytes[..])
@@ -109,7 +113,7 @@ impl Partition {
         let stub = Stub {
             summary: Summary {
                 address,
-                kind: copy.kind,
+                value_type: copy.value_type,
                 encoding: entry.encoding(),
                 value_bytes: entry.value_bytes().try_into().unwrap_or(u32::MAX),
                 was_read: false,

@@ -5,7 +5,8 @@ use coterie_protocol::Version;
 
 use super::Value;
 use crate::allocator::size_class;
-use crate::store::effect::{Kind, StringEncoding};
+use crate::store::effect::StringEncoding;
+use crate::store::module::ValueType;
 use crate::tier::Address;
 
 /// No file has the number 0.
@@ -22,7 +23,7 @@ const WAS_READ: u8 = 1 << 5;
 pub(in crate::store) struct Summary {
     /// `None` if the value is compressed in memory, or lost.
     pub address: Option<Address>,
-    pub kind: Kind,
+    pub value_type: ValueType,
     pub encoding: StringEncoding,
     /// Length of a string, or memory of a collection.
     pub value_bytes: u32,
@@ -37,7 +38,11 @@ impl Summary {
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         let was_read = if self.was_read { WAS_READ } else { 0 };
-        bytes[0] = self.kind as u8 | (self.encoding as u8) << ENCODING_SHIFT | was_read;
+        let encoding = match self.value_type {
+            ValueType::Core(_) => (self.encoding as u8) << ENCODING_SHIFT,
+            ValueType::Module(_) => 0,
+        };
+        bytes[0] = self.value_type.to_byte() | encoding | was_read;
         bytes[1..5].copy_from_slice(&self.value_bytes.to_le_bytes());
         bytes[5..].copy_from_slice(&self.address.unwrap_or(NOWHERE).to_bytes());
         bytes
@@ -46,10 +51,18 @@ impl Summary {
     pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Option<Self> {
         let [flags, a, b, c, d, address @ ..] = bytes;
         let address = Address::from_bytes(address);
+        // The tag of a module value takes the bits of the encoding too.
+        let (value_type, encoding) = match flags & ValueType::MODULE_BIT {
+            0 => (
+                flags & 0b111,
+                StringEncoding::from_u8(flags >> ENCODING_SHIFT & 0b11)?,
+            ),
+            _ => (flags & !WAS_READ, StringEncoding::Raw),
+        };
         Some(Summary {
             address: (address != NOWHERE).then_some(address),
-            kind: Kind::from_u8(flags & 0b111)?,
-            encoding: StringEncoding::from_u8(flags >> ENCODING_SHIFT & 0b11)?,
+            value_type: ValueType::from_byte(value_type)?,
+            encoding,
             value_bytes: u32::from_le_bytes([a, b, c, d]),
             was_read: flags & WAS_READ != 0,
         })

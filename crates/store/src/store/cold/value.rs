@@ -1,6 +1,6 @@
 //! Encodes a value as bytes, and decodes it, so that no client can tell. Value files contain these bytes.
 //!
-//! A string is its own bytes. A collection begins with a byte for its form. A packed one follows as it is in memory, so
+//! A string is its own bytes, and a module value its encoding. A collection begins with a byte for its form. A packed one follows as it is in memory, so
 //! another layout needs another form. Any other follows as its layout and the effects that create it under an empty key.
 
 use std::borrow::Cow;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{ColdError, ColdSource, Wait};
 use crate::allocator::size_class;
 use crate::store::collection::{Collection, Small};
-use crate::store::{Entry, Kind};
+use crate::store::{Entry, Kind, ValueType, module};
 use crate::tier::compression::{decompress, decompressed_len};
 
 const PACKED: u8 = 1;
@@ -23,13 +23,16 @@ pub(in crate::store) enum Value {
     Text(Bytes),
     Packed(Bytes),
     Collection(Arc<Collection>),
+    Module(Arc<dyn module::Value>),
 }
 
 impl Value {
-    pub(super) fn decode(kind: Kind, bytes: Bytes, seed: u64) -> Option<Value> {
-        if kind == Kind::String {
-            return Some(Value::Text(bytes));
-        }
+    pub(super) fn decode(value_type: ValueType, bytes: Bytes, seed: u64) -> Option<Value> {
+        let kind = match value_type {
+            ValueType::Core(Kind::String) => return Some(Value::Text(bytes)),
+            ValueType::Module(tag) => return module::decode(tag, &bytes).ok().map(Value::Module),
+            ValueType::Core(kind) => kind,
+        };
         match bytes.split_first()? {
             (&PACKED, rest) => {
                 let fits = (1..=usize::from(u16::MAX)).contains(&rest.len());
@@ -47,7 +50,7 @@ impl Value {
         match self {
             Value::Text(bytes) => Value::Text(Bytes::copy_from_slice(&bytes)),
             Value::Packed(bytes) => Value::Packed(Bytes::copy_from_slice(&bytes)),
-            collection => collection,
+            shared => shared,
         }
     }
 
@@ -55,6 +58,7 @@ impl Value {
         match self {
             Value::Text(bytes) | Value::Packed(bytes) => size_class(bytes.len()),
             Value::Collection(collection) => collection.allocated_bytes(),
+            Value::Module(value) => value.allocated_bytes(),
         }
     }
 }
@@ -76,6 +80,7 @@ impl Entry {
                 self.encode_as(b"", true, &mut bytes);
                 Cow::Owned(bytes)
             }
+            _ if let Some(value) = self.own_module() => Cow::Owned(value.encoded()),
             _ => Cow::Borrowed(self.value()),
         })
     }
@@ -101,7 +106,7 @@ impl Entry {
                 .into_owned()
                 .into(),
         };
-        Value::decode(self.kind(), bytes, seed).ok_or(ColdError::Damaged)
+        Value::decode(self.stored_type(), bytes, seed).ok_or(ColdError::Damaged)
     }
 
     /// Returns a copy that is not a stub.

@@ -32,16 +32,17 @@
 //! | 24 | `Anew` | version (8 bytes), key |
 //! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`); with kind 0, the database (2 bytes) and key to copy |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
-//! | 27 | states the [time](Timing) of all effects; only at the start | time (8 bytes) |
+//! | 27 | states the [time](super::Timing) of all effects; only at the start | time (8 bytes) |
 //! | 28 | sets the partition's time back to that; only after 27 | the time before (8 bytes) |
+//! | 29 | `ModulePut` | type byte, key, value |
+//! | 30 | `ModulePut` with an expiry | type byte, expiry, key, value |
+//! | 31 | `ModuleEdit` | type byte, key, edit |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding, Timing};
-use crate::store::Half;
-use crate::store::blocks::BlockView;
+use super::Effect;
 
 impl Effect<'_> {
     /// Appends the encoded effect.
@@ -72,6 +73,24 @@ impl Effect<'_> {
                 put_varint(out, offset);
                 put_bytes(out, key);
                 put_bytes(out, bytes);
+            }
+            Effect::ModulePut {
+                tag,
+                key,
+                value,
+                expire_at,
+            } => {
+                out.extend_from_slice(&[if expire_at.is_some() { 30 } else { 29 }, tag.0]);
+                if let Some(at) = expire_at {
+                    out.extend_from_slice(&at.to_le_bytes());
+                }
+                put_bytes(out, key);
+                put_bytes(out, value);
+            }
+            Effect::ModuleEdit { tag, key, edit } => {
+                out.extend_from_slice(&[31, tag.0]);
+                put_bytes(out, key);
+                put_bytes(out, edit);
             }
             Effect::ExpireAt { key, at } => {
                 out.push(if at.is_some() { 4 } else { 5 });
@@ -215,7 +234,7 @@ impl Effect<'_> {
 }
 
 /// Tag of the marker that changes the database.
-const DATABASE: u8 = 9;
+pub(super) const DATABASE: u8 = 9;
 
 /// Appends a marker that sets the database of all following effects.
 pub fn encode_database(database: DatabaseId, out: &mut Vec<u8>) {
@@ -238,317 +257,6 @@ pub fn encode_expiry(version: Version, out: &mut Vec<u8>) {
     encode_stamp(Stamp::new(version, EXPIRY), out);
 }
 
-/// Returns whether a payload begins like that.
-pub fn is_expiry(payload: &[u8]) -> bool {
-    let mut reader = Effects::new(DatabaseId::DEFAULT, payload);
-    reader.byte() == Some(15) && reader.stamp().is_some_and(|stamp| stamp.actor == EXPIRY)
-}
-
-/// Iterator over the effects of a payload, each with its database. The first database is that of the record.
-pub struct Effects<'a> {
-    payload: &'a [u8],
-    at: usize,
-    database: DatabaseId,
-    /// Stamp of the next effect.
-    stamp: Stamp,
-    /// The half of a partition that the effects are for, if it is known.
-    half: Option<Half>,
-}
-
-/// Iterator over the effects of a payload, each with its database and stamp. Both start as those of the record.
-pub struct Stamped<'a>(Effects<'a>);
-
-impl<'a> Stamped<'a> {
-    /// Reads the effects of a record's payload.
-    pub fn new(database: DatabaseId, stamp: Stamp, payload: &'a [u8]) -> Self {
-        Stamped(Effects {
-            stamp,
-            ..Effects::new(database, payload)
-        })
-    }
-
-    /// See [`Effects::of`].
-    pub fn of(self, half: Half) -> Self {
-        Stamped(self.0.of(half))
-    }
-
-    /// Number of bytes read so far.
-    pub fn consumed(&self) -> usize {
-        self.0.at
-    }
-}
-
-impl<'a> Iterator for Stamped<'a> {
-    type Item = Result<(DatabaseId, Effect<'a>, Stamp), MalformedEffect>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let read = self.0.next()?;
-        // The reader has already advanced to the stamp of the next effect.
-        let version = Version::from_bits(self.0.stamp.version.to_bits().saturating_sub(1));
-        let stamp = Stamp::new(version, self.0.stamp.actor);
-        Some(read.map(|(database, effect)| (database, effect, stamp)))
-    }
-}
-
-impl<'a> Effects<'a> {
-    /// Reads the effects of a record's payload.
-    #[inline]
-    pub fn new(database: DatabaseId, payload: &'a [u8]) -> Self {
-        Effects {
-            payload,
-            at: payload.len() - Timing::split(payload).1.len(),
-            half: None,
-            database,
-            stamp: Stamp::ZERO,
-        }
-    }
-
-    /// Counts effects as malformed that this half of a partition can't take.
-    pub fn of(self, half: Half) -> Self {
-        Effects {
-            half: Some(half),
-            ..self
-        }
-    }
-
-    /// Number of bytes read so far.
-    pub fn consumed(&self) -> usize {
-        self.at
-    }
-
-    fn read(&mut self) -> Option<(DatabaseId, Effect<'a>)> {
-        loop {
-            let effect = match self.byte()? {
-                tag @ (1 | 2) => {
-                    let encoding = StringEncoding::from_u8(self.byte()?)?;
-                    let expire_at = if tag == 2 { Some(self.fixed()?) } else { None };
-                    Effect::Put {
-                        encoding,
-                        expire_at,
-                        key: self.bytes()?,
-                        value: self.bytes()?,
-                    }
-                }
-                3 => Effect::Splice {
-                    offset: self.offset()?,
-                    key: self.bytes()?,
-                    bytes: self.bytes()?,
-                },
-                4 => Effect::ExpireAt {
-                    at: Some(self.fixed()?),
-                    key: self.bytes()?,
-                },
-                5 => Effect::ExpireAt {
-                    at: None,
-                    key: self.bytes()?,
-                },
-                6 => Effect::Delete { key: self.bytes()? },
-                7 => Effect::Clear,
-                8 => Effect::Swap {
-                    with: self.database_id()?,
-                },
-                DATABASE => {
-                    self.database = self.database_id()?;
-                    continue;
-                }
-                10 => Effect::PutPadded {
-                    offset: self.offset()?,
-                    key: self.bytes()?,
-                    bytes: self.bytes()?,
-                },
-                11 => {
-                    let kind = Kind::from_u8(self.byte()?)?;
-                    let (key, element) = (self.bytes()?, self.bytes()?);
-                    if !has_elements_like(kind, element) {
-                        return None;
-                    }
-                    Effect::ElementSet {
-                        kind,
-                        key,
-                        element,
-                        value: self.bytes()?,
-                    }
-                }
-                12 => Effect::ElementDelete {
-                    kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,
-                    key: self.bytes()?,
-                    element: self.bytes()?,
-                },
-                13 => Effect::Count {
-                    base: self.stamp()?,
-                    total: self.fixed()? as i64,
-                    delta: unzigzag(self.varint()?),
-                    key: self.bytes()?,
-                },
-                14 => Effect::HashCount {
-                    base: self.stamp()?,
-                    total: self.fixed()? as i64,
-                    delta: unzigzag(self.varint()?),
-                    key: self.bytes()?,
-                    field: self.bytes()?,
-                },
-                22 => Effect::Sketch {
-                    base: self.stamp()?,
-                    key: self.bytes()?,
-                    value: self.bytes()?,
-                },
-                15 => {
-                    self.stamp = self.stamp()?;
-                    continue;
-                }
-                16 => Effect::Lapsed {
-                    at: self.fixed()?,
-                    key: self.bytes()?,
-                },
-                17 => Effect::AttributeSet {
-                    key: self.bytes()?,
-                    name: self.bytes()?,
-                    value: self.bytes()?,
-                },
-                18 => Effect::AttributeDelete {
-                    key: self.bytes()?,
-                    name: self.bytes()?,
-                },
-                19 => Effect::StreamTrim {
-                    below: self.array()?,
-                    key: self.bytes()?,
-                },
-                24 => Effect::Anew {
-                    settled: Version::from_bits(u64::from_le_bytes(self.array()?)),
-                    key: self.bytes()?,
-                },
-                20 => Effect::Assertion {
-                    kind: Kind::from_u8(self.byte()?)?,
-                    key: self.bytes()?,
-                },
-                21 => {
-                    let flags = self.byte()?;
-                    Effect::Operation {
-                        kind: OperationKind {
-                            again: flags & 1 != 0,
-                            many: flags & 2 != 0,
-                        },
-                        id: OperationId {
-                            origin: Actor(u16::try_from(self.varint()?).ok()?),
-                            number: self.varint()?,
-                        },
-                        settled: self.varint()?,
-                        key: self.bytes()?,
-                        reply: self.bytes()?,
-                    }
-                }
-                23 => Effect::FieldUntil {
-                    at: self.fixed()?,
-                    key: self.bytes()?,
-                    field: self.bytes()?,
-                    value: self.bytes()?,
-                },
-                25 => {
-                    let kind = Kind::from_u8(self.byte()?)?;
-                    let (key, block) = (self.bytes()?, self.bytes()?);
-                    let effect = Effect::BlockSet { kind, key, block };
-                    if effect.copied_key().is_none() {
-                        BlockView::checked(kind, block)?;
-                    }
-                    effect
-                }
-                26 => Effect::RangeDelete {
-                    kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,
-                    key: self.bytes()?,
-                    first: self.bytes()?,
-                    last: self.bytes()?,
-                },
-                _ => return None,
-            };
-            self.stamp.version = self.stamp.version.successor();
-            return Some((self.database, effect));
-        }
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        let byte = *self.payload.get(self.at)?;
-        self.at += 1;
-        Some(byte)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let bytes = self.payload.get(self.at..self.at.checked_add(N)?)?;
-        self.at += N;
-        bytes.try_into().ok()
-    }
-
-    fn fixed(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let low = u64::from(byte & 0x7f);
-            if shift == 63 && low > 1 {
-                return None;
-            }
-            value |= low << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
-    }
-
-    /// Reads an offset in a string. No string has a TiB, and the end of the change must not overflow.
-    fn offset(&mut self) -> Option<u64> {
-        self.varint().filter(|offset| *offset < 1 << 40)
-    }
-
-    fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.varint()?).ok()?;
-        let bytes = self.payload.get(self.at..self.at.checked_add(length)?)?;
-        self.at += length;
-        Some(bytes)
-    }
-
-    fn stamp(&mut self) -> Option<Stamp> {
-        let version = Version::from_bits(self.fixed()?);
-        let actor = Actor(u16::try_from(self.varint()?).ok()?);
-        Some(Stamp::new(version, actor))
-    }
-
-    fn database_id(&mut self) -> Option<DatabaseId> {
-        Some(DatabaseId(u16::try_from(self.varint()?).ok()?))
-    }
-}
-
-impl<'a> Iterator for Effects<'a> {
-    type Item = Result<(DatabaseId, Effect<'a>), MalformedEffect>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.at >= self.payload.len() {
-            return None;
-        }
-        let at = self.at;
-        let effect = self
-            .read()
-            .filter(|(_, effect)| self.half.is_none_or(|half| effect.suits(half)));
-        let effect = effect.ok_or(MalformedEffect { at });
-        if effect.is_err() {
-            self.at = self.payload.len();
-        }
-        Some(effect)
-    }
-}
-
-/// Whether an element's length is valid for this type of collection; false for strings.
-fn has_elements_like(kind: Kind, element: &[u8]) -> bool {
-    match kind {
-        Kind::String => false,
-        Kind::Hash | Kind::Set | Kind::SortedSet => true,
-        Kind::List => element.len() == 10,
-        Kind::Stream => element.len() == 16,
-    }
-}
-
 fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -562,24 +270,9 @@ fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
 }
 
-fn unzigzag(value: u64) -> i64 {
-    (value >> 1) as i64 ^ -((value & 1) as i64)
-}
-
 /// Appends an actor. Payloads of replicated records begin with the actor that made them.
 pub fn encode_actor(actor: Actor, out: &mut Vec<u8>) {
     put_varint(out, actor.0.into());
-}
-
-/// Splits off the actor at the beginning of a payload.
-pub fn split_actor(payload: &[u8]) -> Option<(Actor, &[u8])> {
-    // The first byte is no tag here, whatever it looks like.
-    let mut reader = Effects {
-        at: 0,
-        ..Effects::new(DatabaseId(0), payload)
-    };
-    let actor = Actor(u16::try_from(reader.varint()?).ok()?);
-    Some((actor, &payload[reader.at..]))
 }
 
 fn put_stamp(out: &mut Vec<u8>, stamp: Stamp) {

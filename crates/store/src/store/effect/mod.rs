@@ -6,16 +6,20 @@
 //! version, so that every change in a cluster has a [`Stamp`] of its own.
 
 mod codec;
+mod decode;
 #[cfg(test)]
 mod tests;
 mod timing;
 
+use std::borrow::Cow;
+
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::Half;
+use super::module::Tag;
 
-pub use codec::{EXPIRY, encode_expiry, is_expiry};
-pub use codec::{Effects, Stamped, encode_actor, encode_database, encode_stamp, split_actor};
+pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_stamp};
+pub use decode::{Effects, Stamped, is_expiry, split_actor};
 pub use timing::Timing;
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
@@ -156,6 +160,26 @@ pub enum Effect<'a> {
         offset: u64,
         /// The new bytes.
         bytes: &'a [u8],
+    },
+    /// The key holds exactly this module value and this expiry, whatever it held before.
+    ModulePut {
+        /// Type of the value.
+        tag: Tag,
+        /// The key.
+        key: &'a [u8],
+        /// The whole value, as its type encodes it.
+        value: &'a [u8],
+        /// When the key expires; `None` for never.
+        expire_at: Option<u64>,
+    },
+    /// An existing module value is edited. Not in replicated partitions.
+    ModuleEdit {
+        /// Type of the value.
+        tag: Tag,
+        /// The key.
+        key: &'a [u8],
+        /// The edit, as the type encodes it.
+        edit: &'a [u8],
     },
     /// An existing key expires at this time, or never.
     ExpireAt {
@@ -334,6 +358,35 @@ pub enum Effect<'a> {
     },
 }
 
+/// An [`Effect`], or the enum that was released under that name and can't get new variants. Released functions take both.
+pub trait AsEffect: Sized {
+    /// Returns the effect that it stands for.
+    fn as_effect(&self) -> Effect<'_>;
+
+    /// The same for several.
+    fn as_effects(all: &[Self]) -> Cow<'_, [Effect<'_>]> {
+        all.iter().map(Self::as_effect).collect()
+    }
+}
+
+impl AsEffect for Effect<'_> {
+    #[inline(always)]
+    fn as_effect(&self) -> Effect<'_> {
+        *self
+    }
+
+    #[inline(always)]
+    fn as_effects(all: &[Self]) -> Cow<'_, [Effect<'_>]> {
+        Cow::Borrowed(all)
+    }
+}
+
+impl<E: AsEffect> AsEffect for &E {
+    fn as_effect(&self) -> Effect<'_> {
+        E::as_effect(self)
+    }
+}
+
 /// Error for bytes that are not an effect: a program error or a newer format, since records are checksummed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("malformed effect at byte {at} of a record")]
@@ -350,6 +403,8 @@ impl<'a> Effect<'a> {
             Effect::Put { .. }
                 | Effect::PutPadded { .. }
                 | Effect::Splice { .. }
+                | Effect::ModulePut { .. }
+                | Effect::ModuleEdit { .. }
                 | Effect::ElementSet { .. }
                 | Effect::BlockSet { .. }
                 | Effect::FieldUntil { .. }
@@ -360,11 +415,23 @@ impl<'a> Effect<'a> {
         )
     }
 
+    /// Whether the key has a new value or none afterwards, whatever it held before.
+    pub fn replaces_key(&self) -> bool {
+        matches!(
+            self,
+            Effect::Put { .. }
+                | Effect::PutPadded { .. }
+                | Effect::ModulePut { .. }
+                | Effect::Delete { .. }
+        )
+    }
+
     /// Whether this half of a partition can take the change.
     fn suits(&self, half: Half) -> bool {
         match self {
             Effect::PutPadded { .. }
             | Effect::Splice { .. }
+            | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
             | Effect::RangeDelete { .. }
             | Effect::Swap { .. } => half == Half::Ordered,
@@ -384,6 +451,8 @@ impl<'a> Effect<'a> {
             Effect::Put { key, .. }
             | Effect::PutPadded { key, .. }
             | Effect::Splice { key, .. }
+            | Effect::ModulePut { key, .. }
+            | Effect::ModuleEdit { key, .. }
             | Effect::ExpireAt { key, .. }
             | Effect::ElementSet { key, .. }
             | Effect::FieldUntil { key, .. }

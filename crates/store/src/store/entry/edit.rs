@@ -176,6 +176,9 @@ impl Entry {
                 None if self.is_boxed_collection() => {
                     Tail::Collection(Box::from_raw(self.collection_pointer()))
                 }
+                None if let Some(value) = self.module_pointer() => {
+                    Tail::Module(Box::from_raw(value))
+                }
                 None => Tail::Stub(Box::from_raw(self.stub_pointer()?)),
             }
         };

@@ -210,6 +210,17 @@ impl Entry {
 
     /// Appends the effects that give a missing key this value and expiry. With `in_bulk`, blocks stay whole.
     pub fn encode_as(&self, key: &[u8], in_bulk: bool, out: &mut Vec<u8>) {
+        if let Some(value) = self.module() {
+            let (tag, expire_at) = (value.data_type().tag(), self.expire_at());
+            let value = &value.encoded();
+            return Effect::ModulePut {
+                tag,
+                key,
+                value,
+                expire_at,
+            }
+            .encode(out);
+        }
         let Some(form) = self.form() else {
             let put = Effect::Put {
                 key,
@@ -246,7 +257,7 @@ impl Entry {
         })
     }
 
-    /// Type of the value.
+    /// Returns how the value is stored, which for a module value is as a string. Clients see [`Entry::value_type`].
     #[inline]
     pub fn kind(&self) -> Kind {
         if !self.is_object() {
@@ -254,7 +265,9 @@ impl Entry {
         }
         match self.own_form() {
             Some(form) => form.kind(),
-            None => self.summary().map_or(Kind::String, |it| it.kind),
+            None => self
+                .summary()
+                .map_or(Kind::String, |it| it.value_type.kind()),
         }
     }
 
@@ -359,7 +372,7 @@ impl Entry {
             Some(large) => (large.kind() == kind).then_some(Form::Object(large)),
             None => match self.own_small() {
                 Some(small) => (small.kind() == kind).then_some(Form::Small(small)),
-                None if self.summary()?.kind == kind => self.loaded_form(),
+                None if self.summary()?.value_type == kind => self.loaded_form(),
                 None => None,
             },
         }

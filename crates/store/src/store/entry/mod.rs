@@ -19,6 +19,8 @@
 //!
 //! A small collection is not a separate object: with the flag `PACKED` it is stored inline like a string.
 //!
+//! With the flags `MODULE`, the pointer leads to a module value.
+//!
 //! With the flags `STUB`, the value is cold. In its place are 16 bytes that locate it, or a pointer to more (`cold/stub.rs`).
 //!
 //! A 16-byte key with a 32-byte value takes 63 bytes: one 64-byte size class. A separate pointer for key
@@ -29,6 +31,7 @@
 mod buffer;
 mod edit;
 mod elements;
+mod module;
 mod outline;
 mod raw;
 mod saved;
@@ -204,6 +207,7 @@ impl Entry {
             Tail::Exact(bytes) => (&[][..], Some(Box::into_raw(bytes).cast::<u8>() as usize)),
             Tail::Buffer(buffer) => (&[][..], Some(Box::into_raw(buffer) as usize)),
             Tail::Collection(collection) => (&[][..], Some(Box::into_raw(collection) as usize)),
+            Tail::Module(value) => (&[][..], Some(Box::into_raw(value) as usize)),
         };
         let tail_bytes = pointer.map_or(inline.len(), |_| size_of::<usize>());
         let entry = Entry(allocate(allocation_bytes(
@@ -266,6 +270,7 @@ impl Entry {
             .map(|metadata| Box::new(metadata.duplicate()));
         let tail = match self.own_collection() {
             Some(collection) => Tail::Collection(Box::new(collection.duplicate())),
+            None if let Some(value) = self.own_module() => Tail::Module(Box::new(value.clone())),
             None if self.is_object() => self.inline_tail(),
             None => Tail::of(self.value()),
         };
@@ -343,7 +348,7 @@ impl Entry {
         is_same_key(self.key(), key)
     }
 
-    /// The value of a string, or the newest of its siblings; empty for a collection.
+    /// The value of a string, or the newest of its siblings; empty for a collection or a module value.
     ///
     /// # Panics
     /// If the string is on disk or compressed, and has not been loaded.
@@ -488,6 +493,9 @@ impl Entry {
         if self.is_object() {
             bytes += match self.own_collection() {
                 Some(collection) => collection.allocated_bytes(),
+                None if let Some(value) = self.own_module() => {
+                    size_of_val(value) + value.allocated_bytes()
+                }
                 None => self.boxed_stub().map_or(0, |stub| stub.allocated_bytes()),
             };
         }
@@ -501,7 +509,9 @@ impl Entry {
     pub(super) fn is_costly_to_free(&self) -> bool {
         match self.own_collection() {
             Some(collection) => collection.allocations() > FREE_ELEMENTS_MAX,
-            None if self.is_stub() => self.allocated_bytes() > FREE_BYTES_MAX,
+            None if self.is_stub() || self.own_module().is_some() => {
+                self.allocated_bytes() > FREE_BYTES_MAX
+            }
             None => self.value().len() > FREE_BYTES_MAX,
         }
     }

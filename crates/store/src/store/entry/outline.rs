@@ -55,6 +55,10 @@ impl Entry {
     /// Appends the effects that create a key with the same type and expiry. A list has the same positions at its ends, and
     /// a set has `member` only if this one does.
     pub fn encode_outline(&self, member: &[u8], out: &mut Vec<u8>) {
+        if self.module_tag().is_some() {
+            // The store knows no smaller value of its type.
+            return self.encode(out);
+        }
         let (key, kind) = (self.key(), self.kind());
         let mut add = |element: &[u8], value: &[u8]| {
             element_effect(kind, key, (element, value, None)).encode(out)

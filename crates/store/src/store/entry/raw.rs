@@ -3,6 +3,7 @@
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::ops::Range;
 use std::ptr::NonNull;
+use std::sync::Arc;
 
 use super::Entry;
 use super::buffer::Buffer;
@@ -11,6 +12,7 @@ use crate::store::cold::Stub;
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
 use crate::store::metadata::Metadata;
+use crate::store::module::Value;
 
 pub(super) const ENCODING_MASK: u8 = 0b11;
 /// Value of the encoding bits for collections; all other values are encodings of strings.
@@ -25,6 +27,8 @@ pub(super) const PACKED: u8 = 1 << 7;
 /// All of these mark a stub. It counts as an object, so that the paths of strings need no test of their own.
 pub(super) const STUB: u8 = OBJECT | PACKED | BOXED;
 
+/// The flags of a stub without `PACKED` mark a module value.
+pub(super) const MODULE: u8 = OBJECT | BOXED;
 /// With the encoding of a string: the entry has the short header of an element without a stamp.
 pub(super) const BARE: u8 = PACKED;
 /// With the flag `BARE`: the value is not empty, and has a length.
@@ -99,7 +103,7 @@ impl Entry {
         usize::from_ne_bytes(self.read(self.fields().metadata_at)) as *mut Metadata
     }
 
-    /// Whether the value is a collection or a stub.
+    /// Whether the value is a collection, a module value or a stub.
     pub(super) fn is_object(&self) -> bool {
         self.flags() & ENCODING_MASK == OBJECT
     }
@@ -123,6 +127,13 @@ impl Entry {
         is_pointer.then(|| usize::from_ne_bytes(self.read(fields.value_at())) as *mut Stub)
     }
 
+    /// Returns where a module value is.
+    #[inline]
+    pub(super) fn module_pointer(&self) -> Option<*mut Arc<dyn Value>> {
+        let fields = (self.flags() & STUB == MODULE).then(|| self.fields())?;
+        Some(usize::from_ne_bytes(self.read(fields.value_at())) as *mut Arc<dyn Value>)
+    }
+
     /// Whether the entry has no room for a version and access bits.
     #[inline]
     pub(super) fn is_bare(&self) -> bool {
@@ -131,7 +142,7 @@ impl Entry {
 
     /// Whether the value is a collection that the entry points to.
     pub(super) fn is_boxed_collection(&self) -> bool {
-        self.flags() & (ENCODING_MASK | PACKED) == OBJECT
+        self.flags() & STUB == OBJECT
     }
 
     pub(super) fn flags(&self) -> u8 {
@@ -178,7 +189,7 @@ impl Entry {
     /// Returns where a string is that is not inline.
     #[inline]
     pub(super) fn boxed(&self) -> Option<Boxed> {
-        if self.flags() & (BOXED | PACKED) != BOXED {
+        if self.flags() & (BOXED | PACKED) != BOXED || self.is_object() {
             return None;
         }
         let fields = self.fields();

@@ -92,6 +92,7 @@ impl Entry {
             (_, Some(Form::Object(collection))) if !self.has_siblings() => {
                 collection.allocated_bytes() + self.cold_shelf_bytes()
             }
+            _ if let Some(value) = self.own_module() => value.allocated_bytes(),
             _ => self.value().len(),
         }
     }
@@ -101,7 +102,7 @@ impl Entry {
     pub(super) fn loaded_text(&self) -> &[u8] {
         match self.loaded() {
             Some(Value::Text(text)) => text,
-            _ if self.kind() != Kind::String => &[],
+            _ if self.stored_type() != Kind::String => &[],
             _ => panic!("a cold string was read before it was loaded"),
         }
     }
@@ -118,7 +119,7 @@ impl Entry {
     }
 
     /// Replaces nothing but the value. Returns an entry with the former one.
-    fn replace_tail(&mut self, tail: Tail<'_>) -> Entry {
+    pub(super) fn replace_tail(&mut self, tail: Tail<'_>) -> Entry {
         let metadata = self.take_metadata();
         let new = Entry::build(&self.parts(), tail, metadata);
         std::mem::replace(self, new)
@@ -152,6 +153,7 @@ impl Entry {
         match value {
             Value::Text(text) => self.replace_tail(Tail::of(&text)),
             Value::Packed(bytes) => self.replace_tail(Tail::Packed(&bytes)),
+            Value::Module(value) => self.replace_tail(Tail::Module(Box::new(value))),
             Value::Collection(shared) => {
                 let mut collection = Arc::try_unwrap(shared).unwrap_or_else(|it| it.duplicate());
                 if let Some(versions) = only_polled {

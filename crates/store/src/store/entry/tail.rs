@@ -1,12 +1,15 @@
 //! Chooses where the value of an entry is kept.
 
+use std::sync::Arc;
+
 use super::INLINE_VALUE_BYTES_MAX;
 use super::buffer::Buffer;
-use super::raw::{BOXED, OBJECT, PACKED, STUB};
+use super::raw::{BOXED, MODULE, OBJECT, PACKED, STUB};
 use crate::allocator::size_class;
 use crate::store::cold::{Stub, Summary};
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
+use crate::store::module::Value;
 
 /// Values up to this length are always inline: a few bytes are not worth another wait for memory.
 const SHORT_VALUE_BYTES_MAX: usize = 128;
@@ -19,6 +22,8 @@ pub(super) enum Tail<'a> {
     Exact(Box<[u8]>),
     Buffer(Box<Buffer>),
     Collection(Box<Collection>),
+    /// Boxed, so that the pointer is as short as the others.
+    Module(Box<Arc<dyn Value>>),
     /// A stub that is nothing but its summary.
     Summary([u8; Summary::BYTES]),
     Stub(Box<Stub>),
@@ -69,6 +74,7 @@ impl Tail<'_> {
             Tail::Exact(_) | Tail::Buffer(_) => encoding as u8 | BOXED,
             Tail::Packed(_) => OBJECT | PACKED,
             Tail::Collection(_) => OBJECT,
+            Tail::Module(_) => MODULE,
             Tail::Summary(_) | Tail::Stub(_) => STUB,
         }
     }
@@ -82,7 +88,7 @@ impl Tail<'_> {
                 assert!((1..=usize::from(u16::MAX)).contains(&bytes.len()));
                 bytes.len() as u16
             }
-            Tail::Buffer(_) | Tail::Collection(_) => 0,
+            Tail::Buffer(_) | Tail::Collection(_) | Tail::Module(_) => 0,
             Tail::Summary(bytes) => bytes.len() as u16,
             Tail::Stub(_) => size_of::<usize>() as u16,
         }

@@ -9,7 +9,7 @@ use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
 use crate::store::collection::{Bounds, Collection, SmallMut};
-use crate::store::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
+use crate::store::effect::{AsEffect, Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::keyspace::Keyspace;
 
@@ -17,7 +17,19 @@ impl Partition {
     /// Applies a change. The same effects in the same order result in the same state on any node. Versions
     /// increase for each key. Other keys may have later ones in a replay: from a checkpoint, or from requests
     /// that went on beside a long command.
+    #[inline]
     pub fn apply(
+        &mut self,
+        database: DatabaseId,
+        effect: &impl AsEffect,
+        version: Version,
+        access: &AccessClock,
+    ) {
+        let effect = &effect.as_effect();
+        self.apply_effect(database, effect, version, access)
+    }
+
+    fn apply_effect(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -110,6 +122,9 @@ impl Partition {
             | Effect::Lapsed { .. }
             | Effect::Anew { .. } => {
                 debug_assert!(false, "only in replicated partitions");
+            }
+            Effect::ModulePut { .. } | Effect::ModuleEdit { .. } => {
+                self.apply_module(database, effect, (version, access));
             }
             Effect::Operation { .. } => self.note_operation(database, effect, version),
             Effect::ExpireAt { key, at } => {
@@ -378,7 +393,12 @@ impl Partition {
     }
 
     #[inline(always)]
-    fn put(&mut self, database: DatabaseId, parts: &Parts<'_>, access: &AccessClock) {
+    pub(in crate::store) fn put(
+        &mut self,
+        database: DatabaseId,
+        parts: &Parts<'_>,
+        access: &AccessClock,
+    ) {
         let hash = self.hash(parts.key);
         if let Some(Some(keyspace)) = self.databases.get_mut(database.index())
             && keyspace.overwrite(hash, parts, access)
@@ -427,7 +447,7 @@ impl Partition {
         }
     }
 
-    fn update(
+    pub(in crate::store) fn update(
         &mut self,
         database: DatabaseId,
         key: &[u8],

@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Stamp, Version};
 use super::{Partition, discard};
 use crate::seams::Limit;
 use crate::store::collection::{Bounds, Collection, Extent, SavedElements, Trims};
-use crate::store::effect::{Effect, Kind};
+use crate::store::effect::{AsEffect, Effect, Kind};
 use crate::store::entry::{Entry, SavedText};
 use crate::store::metadata::Expiry;
 use crate::store::register::Register;
@@ -156,7 +156,18 @@ impl Partition {
     /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
     /// which is then removed, if the change does not need it and copying would take long. In a replicated
     /// partition it is always a copy.
+    #[inline]
     pub fn set_aside(
+        &mut self,
+        database: DatabaseId,
+        effect: &impl AsEffect,
+        version: Version,
+    ) -> Aside {
+        let effect = &effect.as_effect();
+        self.save_before(database, effect, version)
+    }
+
+    fn save_before(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -304,7 +315,7 @@ impl Partition {
 fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
     match effect {
         Effect::Delete { .. } => true,
-        Effect::Put { .. } | Effect::PutPadded { .. } => {
+        Effect::Put { .. } | Effect::PutPadded { .. } | Effect::ModulePut { .. } => {
             entry.is_costly_to_free() || entry.kind() != Kind::String
         }
         // The key is of another type, which the change replaces.

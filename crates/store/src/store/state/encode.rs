@@ -7,6 +7,7 @@ use super::{Context, KeyState};
 use crate::store::collection::{Slice, Told};
 use crate::store::effect::{Effect, Kind, encode_database, encode_stamp};
 use crate::store::entry::Entry;
+use crate::store::module;
 use crate::store::register::Content;
 
 impl KeyState {
@@ -22,7 +23,8 @@ impl KeyState {
     }
 
     fn encode_effects(&self, key: &[u8], context: Context, out: &mut Vec<u8>) {
-        self.known(context).encode_head(key, out);
+        self.known(context)
+            .encode_head(key, self.module().map(|it| &**it), out);
         if let Some(collection) = &self.collection {
             collection.encode_state(key, out);
         }
@@ -45,7 +47,7 @@ pub(in crate::store) fn encode_slice(
     if told.is_none()
         && let Some(known) = Known::of_collection(entry, context)
     {
-        known.encode_head(key, out);
+        known.encode_head(key, None, out);
     }
     // The key may have become a string since the first slice, but its tombstones of elements are still needed.
     let shadow = entry
@@ -63,7 +65,7 @@ pub(in crate::store) fn encode_slice(
 
 impl Known<'_> {
     /// Appends the effects for everything but the elements of a collection.
-    fn encode_head(&self, key: &[u8], out: &mut Vec<u8>) {
+    fn encode_head(&self, key: &[u8], module: Option<&dyn module::Value>, out: &mut Vec<u8>) {
         let mark = self.mark;
         let mut add = |stamp, effect: Effect<'_>| {
             encode_stamp(stamp, out);
@@ -85,15 +87,25 @@ impl Known<'_> {
             );
         }
         match &self.register.last {
-            Some((stamp, Content::Text(value, encoding))) => add(
-                *stamp,
-                Effect::Put {
-                    key,
-                    value,
-                    encoding: *encoding,
-                    expire_at: self.expiry.filter(|(at, _)| at == stamp).and_then(|e| e.1),
-                },
-            ),
+            Some((stamp, Content::Text(value, encoding))) => {
+                let expire_at = self.expiry.filter(|(at, _)| at == stamp).and_then(|e| e.1);
+                let encoded = module.map(|it| (it.data_type().tag(), it.encoded()));
+                let put = match &encoded {
+                    Some((tag, value)) => Effect::ModulePut {
+                        tag: *tag,
+                        key,
+                        value,
+                        expire_at,
+                    },
+                    None => Effect::Put {
+                        key,
+                        value,
+                        encoding: *encoding,
+                        expire_at,
+                    },
+                };
+                add(*stamp, put);
+            }
             Some((stamp, Content::Dropped { at })) => add(*stamp, Effect::Lapsed { key, at: *at }),
             _ => {}
         }

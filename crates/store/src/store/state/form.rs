@@ -1,5 +1,7 @@
 //! Conversion between entries and [`KeyState`].
 
+use std::sync::Arc;
+
 use coterie_protocol::{Actor, Stamp};
 
 use super::{Context, KeyState};
@@ -7,13 +9,14 @@ use crate::store::cold::Stub;
 use crate::store::effect::{Kind, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::metadata::Metadata;
+use crate::store::module;
 use crate::store::register::{Content, NOBODY, Register};
 
 impl KeyState {
     /// Unpacks an entry; `is_live` is whether it is among those that are visible to clients.
     pub fn of(mut entry: Entry, is_live: bool) -> Self {
         debug_assert!(!entry.is_stub() || entry.kind() == Kind::String);
-        let stub = entry.take_stub().map(Box::new);
+        let (stub, module) = (entry.take_stub().map(Box::new), entry.take_module());
         let mut state = KeyState::new(entry.access());
         let stamp = entry.stamp();
         state.highest = stamp;
@@ -55,6 +58,7 @@ impl KeyState {
             None => state.mark = stamp,
         }
         state.stub = stub.map(|stub| (state.register.stamp(), stub));
+        state.module = module.map(|value| (state.register.stamp(), value));
         state
     }
 
@@ -80,23 +84,27 @@ impl KeyState {
                 if let Some((written, _)) = &mut state.stub {
                     *written = stamp;
                 }
+                if let Some((written, _)) = &mut state.module {
+                    *written = stamp;
+                }
             }
         }
         state
     }
 
-    /// Removes the stub, and returns it unless its text has been replaced, deleted or dropped.
-    fn take_stub(&mut self) -> Option<Box<Stub>> {
-        let (written, stub) = self.stub.take()?;
-        matches!(self.register.last, Some((stamp, Content::Text(..))) if stamp == written)
-            .then_some(stub)
+    /// Returns what stands for the register's text, unless that has been replaced, deleted or dropped.
+    fn take_stand_in(&mut self) -> Option<StandIn> {
+        match self.stub.take().filter(|it| self.has_text_of(it.0)) {
+            Some((_, stub)) => Some(StandIn::Stub(stub)),
+            None => self.module().cloned().map(StandIn::Module),
+        }
     }
 
     /// Packs the state into an entry, and returns whether it is visible to clients. `None` if there is nothing
     /// to store.
     pub fn into_entry(mut self, key: &[u8], context: Context) -> Option<(Entry, bool)> {
         let mark = self.mark(context);
-        let stub = self.take_stub();
+        let stand_in = self.take_stand_in();
         let (shown, register) = std::mem::take(&mut self.register).show(mark);
         let shows_collection = self.shows_collection();
         debug_assert!(!shows_collection || shown.is_none());
@@ -127,7 +135,7 @@ impl KeyState {
         };
         if has_plain_text && self.collection.is_none() {
             (parts.version, parts.actor) = (written.version, written.actor);
-            return Some((with_stub(Entry::with_text(&parts, text, None), stub), true));
+            return Some((with(Entry::with_text(&parts, text, None), stand_in), true));
         }
         let mut metadata = Box::new(Metadata {
             mark: self.mark,
@@ -159,7 +167,7 @@ impl KeyState {
             shadow => {
                 metadata.shadow = shadow;
                 Some((
-                    with_stub(Entry::with_text(&parts, text, Some(metadata)), stub),
+                    with(Entry::with_text(&parts, text, Some(metadata)), stand_in),
                     is_live,
                 ))
             }
@@ -181,7 +189,7 @@ impl KeyState {
     /// Packs the state into an entry for a database that is not replicated, which keeps only what clients see.
     pub fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
         let mark = self.mark(context);
-        let stub = self.take_stub();
+        let stand_in = self.take_stand_in();
         let (mut shown, _) = std::mem::take(&mut self.register).show(mark);
         if let Some(newest) = self.collection.as_ref().and_then(|it| it.newest_sibling()) {
             shown = Some((newest.to_vec(), StringEncoding::of(newest)));
@@ -202,14 +210,22 @@ impl KeyState {
                 collection.end_history();
                 Some(Entry::with_packed(&parts, collection))
             }
-            _ => Some(with_stub(Entry::with_text(&parts, text, None), stub)),
+            _ => Some(with(Entry::with_text(&parts, text, None), stand_in)),
         }
     }
 }
 
-fn with_stub(mut entry: Entry, stub: Option<Box<Stub>>) -> Entry {
-    if let Some(stub) = stub {
-        entry.set_stub(*stub);
+/// The value of a key whose register has an empty text in its place.
+enum StandIn {
+    Stub(Box<Stub>),
+    Module(Arc<dyn module::Value>),
+}
+
+fn with(mut entry: Entry, stand_in: Option<StandIn>) -> Entry {
+    match stand_in {
+        Some(StandIn::Stub(stub)) => drop(entry.set_stub(*stub)),
+        Some(StandIn::Module(value)) => entry.set_module(value),
+        None => {}
     }
     entry
 }

@@ -10,6 +10,8 @@ mod encode;
 mod form;
 mod known;
 
+use std::sync::Arc;
+
 use coterie_protocol::{Stamp, Version};
 
 pub(super) use self::encode::encode_slice;
@@ -23,6 +25,7 @@ use super::cold::Stub;
 use super::collection::Collection;
 use super::digest::Sums;
 use super::metadata::Expiry;
+use super::module::{self, Tag};
 use super::partition::ElementsBefore;
 use super::register::{Content, NOBODY, Part, Register, before, behind};
 use crate::store::effect::{Effect, Kind, StringEncoding};
@@ -34,6 +37,8 @@ pub(super) struct KeyState {
     register: Register,
     /// Stands for the text of the write with this stamp, which is empty in the register.
     stub: Option<(Stamp, Box<Stub>)>,
+    /// The same for a module value.
+    module: Option<(Stamp, Arc<dyn module::Value>)>,
     expiry: Option<Expiry>,
     collection: Option<Box<Collection>>,
     /// Highest stamp of a change that took effect.
@@ -81,6 +86,7 @@ impl KeyState {
             kind: None,
             register: Register::default(),
             stub: None,
+            module: None,
             expiry: None,
             collection: None,
             highest: Stamp::ZERO,
@@ -135,17 +141,16 @@ impl KeyState {
                 expire_at,
                 ..
             } => {
-                // Another replica's copy of the same write repairs it.
-                if self
-                    .stub
-                    .take_if(|(written, stub)| *written == stamp && stub.is_damaged())
-                    .is_some()
-                {
-                    self.register.last = None;
-                }
+                self.forget_damage(stamp);
                 let content = Content::Text(value.to_vec(), encoding);
                 self.write(stamp, content, expire_at, context)
             }
+            Effect::ModulePut {
+                tag,
+                value,
+                expire_at,
+                ..
+            } => self.write_module(stamp, (tag, value), expire_at, context),
             Effect::Lapsed { at, .. } => {
                 let content = Content::Dropped { at };
                 self.write(stamp, content, Some(at), context)
@@ -226,6 +231,7 @@ impl KeyState {
             Effect::Delete { .. } => self.delete(stamp, context),
             Effect::PutPadded { .. }
             | Effect::Splice { .. }
+            | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
             | Effect::RangeDelete { .. }
             | Effect::Clear
@@ -292,6 +298,44 @@ impl KeyState {
             self.expiry = Some((stamp, expire_at));
         }
         merged
+    }
+
+    fn write_module(
+        &mut self,
+        stamp: Stamp,
+        (tag, value): (Tag, &[u8]),
+        expire_at: Option<u64>,
+        context: Context,
+    ) -> Merged {
+        self.forget_damage(stamp);
+        let empty = Content::Text(Vec::new(), StringEncoding::Raw);
+        let merged = self.write(stamp, empty, expire_at, context);
+        if merged == Merged::New {
+            match module::decode(tag, value) {
+                Ok(value) => self.module = Some((stamp, value)),
+                Err(damaged) => self.stub = Some((stamp, damaged)),
+            }
+        }
+        merged
+    }
+
+    /// Forgets a write whose value is damaged, so that another replica's copy of it repairs the key.
+    fn forget_damage(&mut self, stamp: Stamp) {
+        let damaged = (self.stub).take_if(|(written, stub)| *written == stamp && stub.is_damaged());
+        if damaged.is_some() {
+            self.register.last = None;
+        }
+    }
+
+    /// Whether the register still has the text of the write with this stamp.
+    fn has_text_of(&self, written: Stamp) -> bool {
+        matches!(self.register.last, Some((stamp, Content::Text(..))) if stamp == written)
+    }
+
+    /// Returns the module value, unless it has been replaced, deleted or dropped.
+    fn module(&self) -> Option<&Arc<dyn module::Value>> {
+        let (written, value) = self.module.as_ref()?;
+        self.has_text_of(*written).then_some(value)
     }
 
     /// Merges a change into the register of an element or attribute. `kind` is the type that a write gives the

@@ -253,7 +253,7 @@ impl About<'_> {
         let Some(entry) = entry else {
             return self.say("DEL", &[]);
         };
-        if entry.visible_kind() == crate::store::Kind::String {
+        if entry.value_type() == crate::store::Kind::String {
             return self.string(entry.value(), entry.expire_at());
         }
         let at = digits(entry.expire_at().map_or(0, |at| at.max(1)));

@@ -35,6 +35,8 @@ pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>
             }
             out.say("SETRANGE", &[&digits(offset), bytes]);
         }
+        (Effect::ModulePut { .. }, _) => out.restate(),
+        (Effect::ModuleEdit { edit, .. }, _) => tell_edit(out, old, edit),
         (Effect::ExpireAt { at: Some(at), .. }, _) => out.say("PEXPIREAT", &[&digits(at)]),
         (Effect::ExpireAt { at: None, .. }, _) => out.say("PERSIST", &[]),
         (Effect::Delete { .. }, Some(_)) => out.say("DEL", &[]),
@@ -45,6 +47,16 @@ pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>
             Some(Kind::Stream) => streams::tell(out, old.and_then(Entry::stream), effect),
             _ => tell_unordered(out, old, effect),
         },
+    }
+}
+
+fn tell_edit(out: &mut About<'_>, old: Option<&Entry>, edit: &[u8]) {
+    let Some(commands) = old.and_then(|it| it.module()?.commands_for(edit)) else {
+        return out.restate();
+    };
+    for command in commands {
+        let arguments = Vec::from_iter(command.arguments.iter().map(Vec::as_slice));
+        out.say(command.name, &arguments);
     }
 }
 

@@ -106,7 +106,7 @@ fn prepare(
     let seen = contexts(call).decode(call.request.arg(2)).ok_or(FOREIGN)?;
     let entry = string_of(call.transaction.get(call.database, key))?;
     // A string from before the policy is logged again.
-    let plain = entry.filter(|entry| entry.kind() == Kind::String);
+    let plain = entry.filter(|entry| entry.stored_type() == Kind::String);
     let copied_bytes = plain.map_or(0, |entry| entry.value().len());
     let here = call.transaction.sibling_stamps(call.database, key);
     // The partition's clock moves past unknown stamps. A client may move it no further than another node could.

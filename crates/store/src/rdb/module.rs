@@ -1,0 +1,112 @@
+//! Module values as Redis' modules save them: the ID of their type, and then numbers and strings, each behind a tag.
+
+use std::sync::Arc;
+
+use coterie_types::RdbField;
+
+use super::reader::{Read, Reader};
+use super::write::{put_number, put_string};
+use super::{BYTES_MAX, DecodeError, Dialect, Value, collections, kinds};
+use crate::store::module::{self, DataType};
+
+/// The characters of a type's name, each of which takes six bits of its ID.
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// The lowest bits of an ID have the version of the encoding.
+const VERSION_BITS: u32 = 10;
+
+const END: u64 = 0;
+const SIGNED: u64 = 1;
+const UNSIGNED: u64 = 2;
+const FLOAT: u64 = 3;
+const DOUBLE: u64 = 4;
+const TEXT: u64 = 5;
+
+/// A decoded value of any type. [`Value`] was released as exhaustive.
+pub enum AnyValue {
+    Core(Value),
+    Module(Arc<dyn module::Value>),
+}
+
+/// Like [`super::decode`], but also for the types of modules that this program has.
+pub fn decode_any((value, dialect): (&[u8], Dialect)) -> Read<AnyValue> {
+    let mut reader = Reader::new(value, BYTES_MAX);
+    let kind = reader.byte()?;
+    decode_as(&mut reader, kind, dialect)
+}
+
+/// The same for a value whose RDB type has been read.
+pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<AnyValue> {
+    if kind != kinds::MODULE {
+        return collections::decode_as(reader, kind, dialect).map(AnyValue::Core);
+    }
+    let id = reader.number().map_err(|_| DecodeError::Module)?;
+    let data_type = type_of(id).ok_or(DecodeError::Module)?;
+    let mut fields = Vec::new();
+    while let Some(field) = field(reader)? {
+        reader.charge(size_of::<RdbField<'_>>())?;
+        fields.push(field);
+    }
+    let version = (id % (1 << VERSION_BITS)) as u16;
+    let value = (data_type.read_rdb(version, &fields)).map_err(|_| DecodeError::Malformed)?;
+    Reader::new(&[], BYTES_MAX).charge_element(value.encoded_bytes_max())?;
+    Ok(AnyValue::Module(value))
+}
+
+fn field<'a>(reader: &mut Reader<'a>) -> Read<Option<RdbField<'a>>> {
+    Ok(Some(match reader.number()? {
+        END => return Ok(None),
+        SIGNED => RdbField::Signed(reader.number()?.cast_signed()),
+        UNSIGNED => RdbField::Unsigned(reader.number()?),
+        FLOAT => RdbField::Float(f32::from_le_bytes(reader.array()?)),
+        DOUBLE => RdbField::Double(f64::from_le_bytes(reader.array()?)),
+        TEXT => RdbField::Text(reader.string()?),
+        _ => return Err(DecodeError::Malformed),
+    }))
+}
+
+/// Appends the RDB type and the value.
+pub(super) fn put_module(value: &dyn module::Value, out: &mut Vec<u8>) {
+    out.push(kinds::MODULE);
+    put_number(id_of(value.data_type()), out);
+    for field in value.to_rdb() {
+        match field {
+            RdbField::Signed(number) => [SIGNED, number.cast_unsigned()]
+                .into_iter()
+                .for_each(|it| put_number(it, out)),
+            RdbField::Unsigned(number) => [UNSIGNED, number]
+                .into_iter()
+                .for_each(|it| put_number(it, out)),
+            RdbField::Float(number) => {
+                put_number(FLOAT, out);
+                out.extend(number.to_le_bytes());
+            }
+            RdbField::Double(number) => {
+                put_number(DOUBLE, out);
+                out.extend(number.to_le_bytes());
+            }
+            RdbField::Text(text) => {
+                put_number(TEXT, out);
+                put_string(&text, out);
+            }
+        }
+    }
+    put_number(END, out);
+}
+
+fn id_of(data_type: &dyn DataType) -> u64 {
+    let place = |character| ALPHABET.iter().position(|it| *it == character);
+    let digits = data_type.name().bytes().filter_map(place);
+    let name = digits.fold(0, |id, digit| id << 6 | digit as u64);
+    name << VERSION_BITS | u64::from(data_type.rdb_version())
+}
+
+/// Returns the type that an ID names, if this program has it.
+pub(super) fn type_of(id: u64) -> Option<&'static dyn DataType> {
+    module::registered().find(|it| id_of(*it) >> VERSION_BITS == id >> VERSION_BITS)
+}
+
+/// Spells the name in the upper bits of an ID.
+pub(super) fn module_name(id: u64, characters: u32) -> String {
+    let character = |place| char::from(ALPHABET[(id >> (64 - 6 * place)) as usize & 63]);
+    (1..=characters).map(character).collect()
+}

@@ -1,0 +1,346 @@
+//! Reads the effects of a payload. `codec.rs` describes their encoding.
+
+use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+
+use super::codec::{DATABASE, EXPIRY};
+use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding, Timing};
+use crate::store::Half;
+use crate::store::blocks::BlockView;
+use crate::store::module::known_tag;
+
+/// Returns whether a payload begins as [`encode_expiry`](super::encode_expiry) begins it.
+pub fn is_expiry(payload: &[u8]) -> bool {
+    let mut reader = Effects::new(DatabaseId::DEFAULT, payload);
+    reader.byte() == Some(15) && reader.stamp().is_some_and(|stamp| stamp.actor == EXPIRY)
+}
+
+/// Iterator over the effects of a payload, each with its database. The first database is that of the record.
+pub struct Effects<'a> {
+    payload: &'a [u8],
+    at: usize,
+    database: DatabaseId,
+    /// Stamp of the next effect.
+    stamp: Stamp,
+    /// The half of a partition that the effects are for, if it is known.
+    half: Option<Half>,
+}
+
+/// Iterator over the effects of a payload, each with its database and stamp. Both start as those of the record.
+pub struct Stamped<'a>(Effects<'a>);
+
+impl<'a> Stamped<'a> {
+    /// Reads the effects of a record's payload.
+    pub fn new(database: DatabaseId, stamp: Stamp, payload: &'a [u8]) -> Self {
+        Stamped(Effects {
+            stamp,
+            ..Effects::new(database, payload)
+        })
+    }
+
+    /// See [`Effects::of`].
+    pub fn of(self, half: Half) -> Self {
+        Stamped(self.0.of(half))
+    }
+
+    /// Number of bytes read so far.
+    pub fn consumed(&self) -> usize {
+        self.0.at
+    }
+}
+
+impl<'a> Iterator for Stamped<'a> {
+    type Item = Result<(DatabaseId, Effect<'a>, Stamp), MalformedEffect>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let read = self.0.next()?;
+        // The reader has already advanced to the stamp of the next effect.
+        let version = Version::from_bits(self.0.stamp.version.to_bits().saturating_sub(1));
+        let stamp = Stamp::new(version, self.0.stamp.actor);
+        Some(read.map(|(database, effect)| (database, effect, stamp)))
+    }
+}
+
+impl<'a> Effects<'a> {
+    /// Reads the effects of a record's payload.
+    #[inline]
+    pub fn new(database: DatabaseId, payload: &'a [u8]) -> Self {
+        Effects {
+            payload,
+            at: payload.len() - Timing::split(payload).1.len(),
+            half: None,
+            database,
+            stamp: Stamp::ZERO,
+        }
+    }
+
+    /// Counts effects as malformed that this half of a partition can't take.
+    pub fn of(self, half: Half) -> Self {
+        Effects {
+            half: Some(half),
+            ..self
+        }
+    }
+
+    /// Number of bytes read so far.
+    pub fn consumed(&self) -> usize {
+        self.at
+    }
+
+    fn read(&mut self) -> Option<(DatabaseId, Effect<'a>)> {
+        loop {
+            let effect = match self.byte()? {
+                tag @ (1 | 2) => {
+                    let encoding = StringEncoding::from_u8(self.byte()?)?;
+                    let expire_at = if tag == 2 { Some(self.fixed()?) } else { None };
+                    Effect::Put {
+                        encoding,
+                        expire_at,
+                        key: self.bytes()?,
+                        value: self.bytes()?,
+                    }
+                }
+                3 => Effect::Splice {
+                    offset: self.offset()?,
+                    key: self.bytes()?,
+                    bytes: self.bytes()?,
+                },
+                4 => Effect::ExpireAt {
+                    at: Some(self.fixed()?),
+                    key: self.bytes()?,
+                },
+                5 => Effect::ExpireAt {
+                    at: None,
+                    key: self.bytes()?,
+                },
+                6 => Effect::Delete { key: self.bytes()? },
+                7 => Effect::Clear,
+                8 => Effect::Swap {
+                    with: self.database_id()?,
+                },
+                DATABASE => {
+                    self.database = self.database_id()?;
+                    continue;
+                }
+                10 => Effect::PutPadded {
+                    offset: self.offset()?,
+                    key: self.bytes()?,
+                    bytes: self.bytes()?,
+                },
+                11 => {
+                    let kind = Kind::from_u8(self.byte()?)?;
+                    let (key, element) = (self.bytes()?, self.bytes()?);
+                    if !has_elements_like(kind, element) {
+                        return None;
+                    }
+                    Effect::ElementSet {
+                        kind,
+                        key,
+                        element,
+                        value: self.bytes()?,
+                    }
+                }
+                12 => Effect::ElementDelete {
+                    kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,
+                    key: self.bytes()?,
+                    element: self.bytes()?,
+                },
+                13 => Effect::Count {
+                    base: self.stamp()?,
+                    total: self.fixed()? as i64,
+                    delta: unzigzag(self.varint()?),
+                    key: self.bytes()?,
+                },
+                14 => Effect::HashCount {
+                    base: self.stamp()?,
+                    total: self.fixed()? as i64,
+                    delta: unzigzag(self.varint()?),
+                    key: self.bytes()?,
+                    field: self.bytes()?,
+                },
+                22 => Effect::Sketch {
+                    base: self.stamp()?,
+                    key: self.bytes()?,
+                    value: self.bytes()?,
+                },
+                15 => {
+                    self.stamp = self.stamp()?;
+                    continue;
+                }
+                16 => Effect::Lapsed {
+                    at: self.fixed()?,
+                    key: self.bytes()?,
+                },
+                17 => Effect::AttributeSet {
+                    key: self.bytes()?,
+                    name: self.bytes()?,
+                    value: self.bytes()?,
+                },
+                18 => Effect::AttributeDelete {
+                    key: self.bytes()?,
+                    name: self.bytes()?,
+                },
+                19 => Effect::StreamTrim {
+                    below: self.array()?,
+                    key: self.bytes()?,
+                },
+                24 => Effect::Anew {
+                    settled: Version::from_bits(u64::from_le_bytes(self.array()?)),
+                    key: self.bytes()?,
+                },
+                20 => Effect::Assertion {
+                    kind: Kind::from_u8(self.byte()?)?,
+                    key: self.bytes()?,
+                },
+                21 => {
+                    let flags = self.byte()?;
+                    Effect::Operation {
+                        kind: OperationKind {
+                            again: flags & 1 != 0,
+                            many: flags & 2 != 0,
+                        },
+                        id: OperationId {
+                            origin: Actor(u16::try_from(self.varint()?).ok()?),
+                            number: self.varint()?,
+                        },
+                        settled: self.varint()?,
+                        key: self.bytes()?,
+                        reply: self.bytes()?,
+                    }
+                }
+                23 => Effect::FieldUntil {
+                    at: self.fixed()?,
+                    key: self.bytes()?,
+                    field: self.bytes()?,
+                    value: self.bytes()?,
+                },
+                25 => {
+                    let kind = Kind::from_u8(self.byte()?)?;
+                    let (key, block) = (self.bytes()?, self.bytes()?);
+                    let effect = Effect::BlockSet { kind, key, block };
+                    if effect.copied_key().is_none() {
+                        BlockView::checked(kind, block)?;
+                    }
+                    effect
+                }
+                26 => Effect::RangeDelete {
+                    kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,
+                    key: self.bytes()?,
+                    first: self.bytes()?,
+                    last: self.bytes()?,
+                },
+                tag @ (29 | 30) => Effect::ModulePut {
+                    tag: known_tag(self.byte()?)?,
+                    expire_at: if tag == 30 { Some(self.fixed()?) } else { None },
+                    key: self.bytes()?,
+                    value: self.bytes()?,
+                },
+                31 => Effect::ModuleEdit {
+                    tag: known_tag(self.byte()?)?,
+                    key: self.bytes()?,
+                    edit: self.bytes()?,
+                },
+                _ => return None,
+            };
+            self.stamp.version = self.stamp.version.successor();
+            return Some((self.database, effect));
+        }
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        let byte = *self.payload.get(self.at)?;
+        self.at += 1;
+        Some(byte)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let bytes = self.payload.get(self.at..self.at.checked_add(N)?)?;
+        self.at += N;
+        bytes.try_into().ok()
+    }
+
+    fn fixed(&mut self) -> Option<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn varint(&mut self) -> Option<u64> {
+        let mut value = 0u64;
+        for shift in (0..64).step_by(7) {
+            let byte = self.byte()?;
+            let low = u64::from(byte & 0x7f);
+            if shift == 63 && low > 1 {
+                return None;
+            }
+            value |= low << shift;
+            if byte & 0x80 == 0 {
+                return Some(value);
+            }
+        }
+        None
+    }
+
+    /// Reads an offset in a string. No string has a TiB, and the end of the change must not overflow.
+    fn offset(&mut self) -> Option<u64> {
+        self.varint().filter(|offset| *offset < 1 << 40)
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.varint()?).ok()?;
+        let bytes = self.payload.get(self.at..self.at.checked_add(length)?)?;
+        self.at += length;
+        Some(bytes)
+    }
+
+    fn stamp(&mut self) -> Option<Stamp> {
+        let version = Version::from_bits(self.fixed()?);
+        let actor = Actor(u16::try_from(self.varint()?).ok()?);
+        Some(Stamp::new(version, actor))
+    }
+
+    fn database_id(&mut self) -> Option<DatabaseId> {
+        Some(DatabaseId(u16::try_from(self.varint()?).ok()?))
+    }
+}
+
+impl<'a> Iterator for Effects<'a> {
+    type Item = Result<(DatabaseId, Effect<'a>), MalformedEffect>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.at >= self.payload.len() {
+            return None;
+        }
+        let at = self.at;
+        let effect = self
+            .read()
+            .filter(|(_, effect)| self.half.is_none_or(|half| effect.suits(half)));
+        let effect = effect.ok_or(MalformedEffect { at });
+        if effect.is_err() {
+            self.at = self.payload.len();
+        }
+        Some(effect)
+    }
+}
+
+/// Whether an element's length is valid for this type of collection; false for strings.
+fn has_elements_like(kind: Kind, element: &[u8]) -> bool {
+    match kind {
+        Kind::String => false,
+        Kind::Hash | Kind::Set | Kind::SortedSet => true,
+        Kind::List => element.len() == 10,
+        Kind::Stream => element.len() == 16,
+    }
+}
+
+fn unzigzag(value: u64) -> i64 {
+    (value >> 1) as i64 ^ -((value & 1) as i64)
+}
+
+/// Splits off the actor at the beginning of a payload.
+pub fn split_actor(payload: &[u8]) -> Option<(Actor, &[u8])> {
+    // The first byte is no tag here, whatever it looks like.
+    let mut reader = Effects {
+        at: 0,
+        ..Effects::new(DatabaseId(0), payload)
+    };
+    let actor = Actor(u16::try_from(reader.varint()?).ok()?);
+    Some((actor, &payload[reader.at..]))
+}
