@@ -104,6 +104,20 @@ impl<T, const PLACE: u8> RwLock<T, PLACE> {
         let guard = self.0.write();
         Guard { guard, held }
     }
+
+    /// Like [`RwLock::read`], but gives up after a time.
+    pub fn read_within(&self, time: Duration) -> Option<ReadGuard<'_, T>> {
+        let held = Held::next(PLACE, 0);
+        let guard = self.0.try_read_for(time)?;
+        Some(Guard { guard, held })
+    }
+
+    /// Like [`RwLock::write`], but gives up after a time.
+    pub fn write_within(&self, time: Duration) -> Option<WriteGuard<'_, T>> {
+        let held = Held::next(PLACE, 0);
+        let guard = self.0.try_write_for(time)?;
+        Some(Guard { guard, held })
+    }
 }
 
 impl<T: Default, const PLACE: u8> Default for Mutex<T, PLACE> {
@@ -152,6 +166,16 @@ impl<T> MutexGuard<'_, T> {
         let done = parking_lot::MutexGuard::unlocked(&mut this.guard, work);
         this.held.resume();
         done
+    }
+}
+
+impl<'a, T> WriteGuard<'a, T> {
+    /// Lets other readers in, but no writer.
+    pub fn downgrade(this: Self) -> ReadGuard<'a, T> {
+        Guard {
+            guard: parking_lot::RwLockWriteGuard::downgrade(this.guard),
+            held: this.held,
+        }
     }
 }
 

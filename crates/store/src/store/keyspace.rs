@@ -9,6 +9,7 @@ use super::collection::{Collection, SmallMut};
 use super::deadlines::Deadlines;
 use super::effect::Kind;
 use super::entry::{Entry, Parts};
+use super::marks::Subscribers;
 use super::table::{Hashed, Place, Table};
 
 impl Hashed for Entry {
@@ -50,6 +51,8 @@ pub struct Keyspace {
     /// Hash and location of the key that was looked up last. Most commands go on to change that key.
     last_found: (u64, Place),
     seed: u64,
+    /// The indexes that learn of every change of a key.
+    pub(super) subscribers: Subscribers,
 }
 
 impl Keyspace {
@@ -63,6 +66,7 @@ impl Keyspace {
             usage: Usage::default(),
             last_found: Default::default(),
             seed,
+            subscribers: Subscribers::default(),
         }
     }
 
@@ -159,6 +163,7 @@ impl Keyspace {
     pub fn insert(&mut self, hash: u64, entry: Entry) {
         self.entry_bytes += entry.allocated_bytes();
         self.usage.count(&entry, 1);
+        self.subscribers.note(&entry);
         let times = Times::of(&entry);
         self.entries.insert(hash, entry);
         self.note_times(hash, Times::default(), times);
@@ -179,6 +184,7 @@ impl Keyspace {
     fn note_removed(&mut self, hash: u64, entry: &Entry) {
         self.entry_bytes -= entry.allocated_bytes();
         self.usage.count(entry, -1);
+        self.subscribers.note(entry);
         self.note_times(hash, Times::of(entry), Times::default());
     }
 
@@ -189,10 +195,34 @@ impl Keyspace {
         hash: u64,
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
+        self.change::<true, R>(key, hash, change)
+    }
+
+    /// The same for a change of how a value is kept, which marks nothing.
+    pub(super) fn convert<R>(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        change: impl FnOnce(&mut Entry) -> R,
+    ) -> Option<R> {
+        self.change::<false, R>(key, hash, change)
+    }
+
+    #[inline(always)]
+    fn change<const MARKS: bool, R>(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        change: impl FnOnce(&mut Entry) -> R,
+    ) -> Option<R> {
         let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
         let (bytes, before) = (entry.allocated_bytes(), Times::of(entry));
+        let was_wanted = MARKS && self.subscribers.may_want(entry);
         self.usage.count(entry, -1);
         let result = change(entry);
+        if was_wanted || MARKS && self.subscribers.may_want(entry) {
+            self.subscribers.mark(key);
+        }
         self.usage.count(entry, 1);
         self.entry_bytes = self.entry_bytes - bytes + entry.allocated_bytes();
         let after = Times::of(entry);
@@ -235,6 +265,7 @@ impl Keyspace {
         };
         self.entry_bytes = self.entry_bytes.wrapping_add_signed(grown);
         entry.set_version(version);
+        self.subscribers.note(entry);
         if let Some(clock) = access {
             Self::touch(entry, clock);
         }

@@ -491,7 +491,7 @@ impl Partition {
     pub fn set_access(&mut self, database: DatabaseId, key: &[u8], access: u32) {
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
-            keyspace.update(key, hash, |entry| entry.set_access(access))
+            keyspace.convert(key, hash, |entry| entry.set_access(access))
         });
     }
 

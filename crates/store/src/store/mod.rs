@@ -24,6 +24,7 @@ mod keyspace;
 mod known;
 mod last_writes;
 pub mod log_index;
+pub mod marks;
 mod merge;
 #[cfg(test)]
 mod merge_tests;

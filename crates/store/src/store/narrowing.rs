@@ -74,9 +74,13 @@ impl Store {
     /// Locks a partition or its rest, for a look at anything but its keys. Gives up after a moment, since the holder may be
     /// about to narrow its lock.
     pub fn lock_briefly(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
-        let whole = || (self.partitions[id.index()].0).lock_nth_within(id.0, MOMENT);
-        self.lock_rest(id)
-            .or_else(|| Some(self.guard(id, whole()?)))
+        self.lock_rest(id).or_else(|| self.lock_within(id, MOMENT))
+    }
+
+    /// Locks a whole partition, unless that takes longer than this.
+    pub fn lock_within(&self, id: PartitionId, time: Duration) -> Option<PartitionGuard<'_>> {
+        let whole = (self.partitions[id.index()].0).lock_nth_within(id.0, time)?;
+        Some(self.guard(id, whole))
     }
 
     /// Locks the rest of a key's partition if there is one with the key.

@@ -316,6 +316,11 @@ impl<'a> Transaction<'a> {
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionGuard<'a>> {
         self.guards.iter()
     }
+
+    /// The same in ascending order, for work that changes no key, such as taking the marks of an index.
+    pub fn partitions_mut(&mut self) -> &mut [PartitionGuard<'a>] {
+        &mut self.guards
+    }
 }
 
 /// Shows the half of each partition that has the moment's database, which is only certain once they are locked. Returns the

@@ -82,7 +82,7 @@ impl Partition {
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
         let hash = self.hash(key);
-        self.change(database, |keyspace, _| keyspace.update(key, hash, change))?
+        self.change(database, |keyspace, _| keyspace.convert(key, hash, change))?
     }
 
     /// Returns the address that [`Partition::load`] would read.

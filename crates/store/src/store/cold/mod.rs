@@ -24,8 +24,7 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use smallvec::SmallVec;
 
-pub(crate) use self::pinned::Pinned;
-pub use self::pinned::{PinnedQueue, UnreadableKey};
+pub use self::pinned::{Pinned, PinnedQueue, UnreadableKey};
 pub use self::replicas::encode_damaged;
 pub use self::spilling::ValueCopy;
 pub(super) use self::stub::{Stub, Summary};

@@ -270,7 +270,8 @@ impl Partition {
 
     /// Removes and returns all keys of a database, and subtracts them from the memory account.
     pub fn take_keyspace(&mut self, database: DatabaseId) -> Option<Box<Keyspace>> {
-        let keyspace = self.databases.get_mut(database.index())?.take()?;
+        let mut keyspace = self.databases.get_mut(database.index())?.take()?;
+        keyspace.subscribers.clear();
         self.allocated_bytes -= keyspace.allocated_bytes();
         Some(keyspace)
     }
@@ -428,7 +429,7 @@ impl Partition {
         }
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
-            keyspace.update(key, hash, |it| {
+            keyspace.convert(key, hash, |it| {
                 it.collection_mut().map(Collection::index_order)
             })
         });
@@ -438,6 +439,9 @@ impl Partition {
     pub fn swap(&mut self, one: DatabaseId, other: DatabaseId) {
         self.make_database(one.max(other));
         self.databases.swap(one.index(), other.index());
+        for database in [one, other].into_iter().filter(|_| one != other) {
+            self.change(database, |keyspace, _| keyspace.subscribers.clear());
+        }
         self.unlogged
             .all
             .iter_mut()

@@ -177,7 +177,7 @@ impl Partition {
         }
         let hash = self.hash(key);
         let read = self.change(database, |keyspace, _| {
-            keyspace.update(key, hash, |entry| {
+            keyspace.convert(key, hash, |entry| {
                 read_plain((key, entry), slices, slice, out)
             })
         });

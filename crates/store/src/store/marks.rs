@@ -1,0 +1,332 @@
+//! Marks the changed keys of secondary indexes, below commands, replication, rollback and expiry.
+//!
+//! An index has one [`Subscription`], and [`Marks`] in the keyspace of each partition. A keyspace loses them when it leaves
+//! its place, as in a flush, a swap or a full resynchronization. The index then starts over in that partition.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+
+use super::{Entry, Kind, Partition};
+
+/// Number of marks in a keyspace from which duplicates are looked for.
+const DEDUPLICATED_FROM: usize = 4096;
+
+/// The interest of one index in the keys with some prefixes.
+pub struct Subscription {
+    prefixes: Vec<Vec<u8>>,
+    /// For each partition, whether it has marks to take or has lost them. A flag is set and cleared only under the
+    /// partition's lock, so a transaction has set all of its flags before it releases any lock.
+    changed: Box<[AtomicBool]>,
+    is_cancelled: AtomicBool,
+    wake: Box<dyn Fn() + Send + Sync>,
+    issued: Counter,
+}
+
+/// A number that shares no cache line with what writers of other keys read.
+#[derive(Default)]
+#[repr(align(128))]
+struct Counter(AtomicU64);
+
+impl Subscription {
+    /// Every partition counts as changed at first. `wake` is called under a partition's lock when that changes again.
+    pub fn new(
+        prefixes: Vec<Vec<u8>>,
+        partitions: Partitions,
+        wake: Box<dyn Fn() + Send + Sync>,
+    ) -> Arc<Self> {
+        Arc::new(Subscription {
+            prefixes,
+            changed: partitions.iter().map(|_| AtomicBool::new(true)).collect(),
+            is_cancelled: AtomicBool::new(false),
+            wake,
+            issued: Counter::default(),
+        })
+    }
+
+    /// Returns whether a key has one of its prefixes.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Returns the partitions that have changed, in ascending order.
+    pub fn changed(&self) -> impl Iterator<Item = PartitionId> {
+        let flags = (0..).map(PartitionId).zip(&self.changed);
+        flags.filter_map(|(id, flag)| flag.load(Ordering::Acquire).then_some(id))
+    }
+
+    /// Notes that the marks of a locked partition have all been taken.
+    pub fn settle(&self, partition: &Partition) {
+        self.changed[partition.id().index()].store(false, Ordering::Release);
+    }
+
+    /// Ends it. Keyspaces drop its marks when they next meet them.
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    fn note_change(&self, id: PartitionId) {
+        let flag = &self.changed[id.index()];
+        if !flag.load(Ordering::Relaxed) {
+            flag.store(true, Ordering::Release);
+            (self.wake)();
+        }
+    }
+}
+
+/// A key that has changed, or has been removed.
+struct Mark {
+    /// Its place among the marks of all partitions.
+    number: u64,
+    key: Box<[u8]>,
+}
+
+/// The marks of one subscription in one keyspace, oldest first. A key may have several.
+pub struct Marks {
+    subscription: Arc<Subscription>,
+    partition: PartitionId,
+    queue: VecDeque<Mark>,
+    /// The length of the queue when its duplicates were last removed.
+    distinct: usize,
+    /// The position from which the index has yet to scan the keys that were there before it.
+    pub unscanned: Option<u64>,
+}
+
+impl Marks {
+    pub fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Returns the number of the oldest mark, which orders it among the marks of all partitions.
+    pub fn oldest(&self) -> Option<u64> {
+        self.queue.front().map(|mark| mark.number)
+    }
+
+    /// Removes the oldest mark, and returns its key.
+    pub fn take(&mut self) -> Option<Box<[u8]>> {
+        let mark = self.queue.pop_front()?;
+        if self.queue.is_empty() {
+            self.distinct = 0;
+            self.queue.shrink_to(16);
+        }
+        Some(mark.key)
+    }
+
+    /// Marks a key of its keyspace.
+    pub fn add(&mut self, key: &[u8]) {
+        self.subscription.note_change(self.partition);
+        let number = self.subscription.issued.0.fetch_add(1, Ordering::Relaxed);
+        match self.queue.back_mut() {
+            Some(last) if *last.key == *key => last.number = number,
+            _ => self.queue.push_back(Mark {
+                number,
+                key: key.into(),
+            }),
+        }
+        if self.queue.len() >= DEDUPLICATED_FROM.max(2 * self.distinct) {
+            self.deduplicate();
+        }
+    }
+
+    /// Keeps the last mark of each key, so that an index that lags needs no more marks than twice its keys.
+    #[cold]
+    fn deduplicate(&mut self) {
+        let mut all = Vec::from(std::mem::take(&mut self.queue));
+        all.sort_unstable_by(|a, b| a.key.cmp(&b.key).then(b.number.cmp(&a.number)));
+        all.dedup_by(|a, b| a.key == b.key);
+        all.sort_unstable_by_key(|mark| mark.number);
+        self.distinct = all.len();
+        self.queue = all.into();
+    }
+}
+
+impl Drop for Marks {
+    fn drop(&mut self) {
+        self.subscription.note_change(self.partition);
+    }
+}
+
+/// The marks of all subscriptions in a keyspace.
+#[derive(Default)]
+pub(super) struct Subscribers(Vec<Marks>);
+
+impl Subscribers {
+    /// Returns whether any index may care about a change from or to this entry.
+    #[inline(always)]
+    pub fn may_want(&self, entry: &Entry) -> bool {
+        !self.0.is_empty() && is_document(entry)
+    }
+
+    /// Marks the key of an entry that is added, changed or removed.
+    #[inline(always)]
+    pub fn note(&mut self, entry: &Entry) {
+        if self.may_want(entry) {
+            self.mark(entry.key());
+        }
+    }
+
+    #[inline(never)]
+    pub fn mark(&mut self, key: &[u8]) {
+        self.0.retain_mut(|marks| {
+            let is_live = !marks.subscription.is_cancelled();
+            if is_live && marks.subscription.covers(key) {
+                marks.add(key);
+            }
+            is_live
+        });
+    }
+
+    /// Ends all subscriptions here, because the keyspace leaves its place.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+/// Returns whether an entry has a type that indexes read.
+#[inline]
+fn is_document(entry: &Entry) -> bool {
+    entry.kind() == Kind::Hash || entry.kind() == Kind::String
+}
+
+impl Partition {
+    /// Returns the marks of a subscription in a database; `None` if it has yet to [subscribe](Self::subscribe) here.
+    pub fn marks(
+        &mut self,
+        database: DatabaseId,
+        subscription: &Arc<Subscription>,
+    ) -> Option<&mut Marks> {
+        let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
+        let mut all = keyspace.subscribers.0.iter_mut();
+        all.find(|marks| Arc::ptr_eq(&marks.subscription, subscription))
+    }
+
+    /// Has the later changes of a database marked. Returns whether it has keys already, which the index has to scan.
+    pub fn subscribe(&mut self, database: DatabaseId, subscription: &Arc<Subscription>) -> bool {
+        let partition = self.id();
+        self.make_keyspace(database);
+        let has_keys = self.change(database, |keyspace, _| {
+            let has_keys = !keyspace.is_empty();
+            let all = &mut keyspace.subscribers.0;
+            all.retain(|marks| !marks.subscription.is_cancelled());
+            all.push(Marks {
+                subscription: subscription.clone(),
+                partition,
+                queue: VecDeque::new(),
+                distinct: 0,
+                unscanned: has_keys.then_some(0),
+            });
+            has_keys
+        });
+        has_keys == Some(true)
+    }
+
+    /// Returns the entry of a key, even if it has expired.
+    pub fn entry(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
+        self.keyspace(database)?.find(key, self.hash(key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::Version;
+
+    use super::*;
+    use crate::store::effect::Effect;
+    use crate::store::{AccessClock, Store};
+
+    const DATABASE: DatabaseId = DatabaseId(0);
+    const ID: PartitionId = PartitionId(0);
+
+    fn subscribed() -> (Store, Arc<Subscription>) {
+        let store = Store::new(Partitions::new(1).unwrap(), 2, 7);
+        let prefixes = vec![b"a".to_vec()];
+        let subscription = Subscription::new(prefixes, store.layout(), Box::new(|| ()));
+        assert!(!store.lock(ID).subscribe(DATABASE, &subscription));
+        subscription.settle(&store.lock(ID));
+        (store, subscription)
+    }
+
+    fn apply(partition: &mut Partition, effect: &Effect<'_>) {
+        let version = partition.version().max(Version::new(1, 0)).successor();
+        partition.apply(DATABASE, effect, version, &AccessClock::new(0, None));
+    }
+
+    fn set(partition: &mut Partition, key: &[u8], element: &[u8]) {
+        let (kind, value) = (Kind::Hash, &b"value"[..]);
+        let effect = Effect::ElementSet {
+            kind,
+            key,
+            element,
+            value,
+        };
+        apply(partition, &effect);
+    }
+
+    fn take(store: &Store, subscription: &Arc<Subscription>) -> Vec<Vec<u8>> {
+        let mut partition = store.lock(ID);
+        let marks = partition.marks(DATABASE, subscription).unwrap();
+        let all = std::iter::from_fn(|| marks.take());
+        all.map(Vec::from).collect()
+    }
+
+    #[test]
+    fn changes_of_keys_with_a_prefix_are_marked_in_their_order() {
+        let (store, subscription) = subscribed();
+        set(&mut store.lock(ID), b"b", b"f");
+        assert_eq!(subscription.changed().count(), 0);
+        for (key, field) in [(b"a2", b"f"), (b"a2", b"g"), (b"a1", b"f"), (b"a2", b"h")] {
+            set(&mut store.lock(ID), key, field);
+        }
+        assert_eq!(Vec::from_iter(subscription.changed()), [ID]);
+        assert_eq!(take(&store, &subscription), [b"a2", b"a1", b"a2"]);
+        let (kind, key, element) = (Kind::Hash, &b"a2"[..], &b"g"[..]);
+        let removal = Effect::ElementDelete { kind, key, element };
+        apply(&mut store.lock(ID), &removal);
+        apply(&mut store.lock(ID), &Effect::Delete { key: b"a1" });
+        assert_eq!(take(&store, &subscription), [b"a2", b"a1"]);
+    }
+
+    #[test]
+    fn a_change_under_a_narrowed_lock_is_marked() {
+        let (store, subscription) = subscribed();
+        let mut guard = store.lock(ID);
+        store.narrow(&mut guard, &[b"a"], true);
+        set(&mut guard, b"a", b"f");
+        drop(guard);
+        assert_eq!(take(&store, &subscription), [b"a"]);
+    }
+
+    #[test]
+    fn a_keyspace_that_leaves_its_place_loses_its_marks() {
+        let with = DatabaseId(1);
+        for effect in [Effect::Clear, Effect::Swap { with }] {
+            let (store, subscription) = subscribed();
+            apply(&mut store.lock(ID), &effect);
+            assert_eq!(Vec::from_iter(subscription.changed()), [ID]);
+            for database in [DATABASE, with] {
+                assert!(store.lock(ID).marks(database, &subscription).is_none());
+            }
+        }
+    }
+
+    #[test]
+    fn marks_that_nobody_takes_grow_only_with_the_keys() {
+        let (store, subscription) = subscribed();
+        for _ in 0..DEDUPLICATED_FROM {
+            set(&mut store.lock(ID), b"a1", b"f");
+            set(&mut store.lock(ID), b"a2", b"f");
+        }
+        let keys = take(&store, &subscription);
+        assert!(keys.len() < DEDUPLICATED_FROM && keys.ends_with(&[b"a1".into(), b"a2".into()]));
+    }
+}
