@@ -285,6 +285,23 @@ impl Selector {
             })
     }
 
+    /// Whether access to all keys with a prefix is allowed: a pattern matches the prefix, and ends with a wildcard.
+    pub fn allows_prefix(&self, prefix: &[u8], needed: Access) -> bool {
+        let covers = |pattern: &[u8]| {
+            let before = pattern.strip_suffix(b"*");
+            // A class that is never closed, or a backslash, would take the asterisk literally.
+            let is_open = |it: &[u8]| {
+                let last = |byte| it.iter().rposition(|other| *other == byte);
+                !it.ends_with(b"\\")
+                    && last(b'[').is_none_or(|_| !it.contains(&b'\\'))
+                    && last(b'[') <= last(b']')
+            };
+            before.is_some_and(is_open) && glob::matches(pattern, prefix, Case::Sensitive)
+        };
+        self.all_keys
+            || (self.keys.iter()).any(|it| it.access.covers(needed) && covers(&it.pattern))
+    }
+
     /// Whether access to a channel is allowed. For a subscription to a pattern, the same pattern must be in the
     /// rules.
     pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {

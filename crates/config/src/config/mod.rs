@@ -71,8 +71,8 @@ pub use table::Config;
 pub use table::ROUND_TRIP_MAX_MS;
 pub use values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
-    LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect,
-    Secret, Spill, Supervisor,
+    LogLevel, MaxmemoryPolicy, MemoryLimit, OnTimeout, OutputBufferLimit, OutputBufferLimits,
+    Redirect, Secret, Spill, Supervisor,
 };
 
 // Types of fields that other modules define.

@@ -7,8 +7,8 @@ use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Field, Layout,
-    LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Spill,
-    Supervisor,
+    LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OnTimeout, OutputBufferLimits, Redirect,
+    Secret, Spill, Supervisor,
 };
 use crate::events::EventClasses;
 use crate::redis_version::RedisVersion;
@@ -454,6 +454,20 @@ parameters! {
         disk_tier_max_size: u64 = "0", memory(0, LARGEST), Live;
         /// Bytes per second at which value files are checked for damage, at most once a day; 0 disables the check.
         disk_tier_scrub_rate: u64 = "4mb", memory(0, LARGEST), Live;
+    }
+    "Search" {
+        /// Milliseconds that a query may take, including its wait for an index that is being built; 0 is no limit. The
+        /// query's option TIMEOUT overrides it.
+        search_timeout: u32 = "10000", natural(), ClusterWide;
+        /// Whether a query that runs out of time, or that a leader does not answer, gets an error (fail) or the results
+        /// of the leaders that have answered, which may be none (return).
+        search_on_timeout: OnTimeout = "fail", Kind::Keyword(OnTimeout::WORDS), ClusterWide;
+        /// Dialect of the queries that name none.
+        search_default_dialect: u32 = "1", integer(1, 4), ClusterWide;
+        /// Largest number of results of a query, including those that its LIMIT skips.
+        search_max_search_results: u32 = "1000000", natural(), ClusterWide;
+        /// Smallest number of characters in a prefix that a query searches for.
+        search_min_prefix: u32 = "2", integer(1, i32::MAX as i64), ClusterWide;
     }
     "Background work" {
         /// How many times per second background tasks run, such as removing expired keys. Values outside the range are

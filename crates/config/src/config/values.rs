@@ -531,6 +531,14 @@ keywords! {
         Always = "always",
     }
 
+    /// The reply to a query that runs out of time, or that a leader does not answer.
+    pub enum OnTimeout {
+        /// An error.
+        Fail = "fail",
+        /// The results of the leaders that have answered.
+        Return = "return",
+    }
+
     /// Which channels a new user may use.
     pub enum ChannelDefault {
         /// All of them.
