@@ -11,7 +11,7 @@ use super::{acl, config, functions};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
 use crate::executor::consensus::{Drafted, amend, catch_up};
-use crate::executor::{CommandError, Control};
+use crate::executor::{CommandError, Control, catalog};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::clients::Client;
@@ -109,6 +109,7 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         acl::agreed::put_in_force(node, &common, &earlier);
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
+        catalog::put_in_force(node, &common, &earlier);
         inbound::plan::put_in_force(node, &common, &earlier);
         control::storage::put_in_force(node, &common, &earlier);
         node.engine
@@ -127,6 +128,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
+    entries.extend(catalog::unagreed(node, common));
     entries.extend(inbound::plan::unagreed(node, common));
     entries.extend(control::storage::unagreed(node, common));
     entries.extend(last_backup::unagreed(node, common));

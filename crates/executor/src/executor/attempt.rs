@@ -22,7 +22,7 @@ use super::session::{Session, multi, track_read};
 use super::spec::{Flags, Handler, Parts};
 use super::statistics::{self, Pending};
 use super::table::{self, Command};
-use super::{CommandError, Deferred, blocking, distributed, offload};
+use super::{CommandError, Deferred, blocking, catalog, distributed, offload};
 use crate::node::Node;
 use crate::node::outstanding::Order;
 
@@ -85,6 +85,14 @@ pub fn attempt_prepared(
         return enqueue(node, session, command, request, out, batch);
     }
     session.writes_elsewhere |= batch.routes.is_some() && multi::flags(session, spec).may_write();
+    if matches!(spec.parts, Parts::Cleared { .. })
+        && let Some(reply) = catalog::flush(node, session, spec, request)
+    {
+        return match session.outstanding.orders_commands() {
+            true => Outcome::Later(Delay::EarlierReplies),
+            false => Outcome::Deferred(defer(node, session, command, request, batch, reply)),
+        };
+    }
     if multi::is_exec(spec)
         && let Some(unit) = multi::as_unit(node, session, batch)
     {

@@ -19,6 +19,7 @@ pub mod attempt;
 pub mod batch;
 pub mod blocking;
 pub mod call;
+pub mod catalog;
 pub mod cold;
 pub mod commit;
 pub mod consensus;

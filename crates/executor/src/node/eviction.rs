@@ -108,6 +108,7 @@ impl Node {
         let links = peers.iter().flat_map(|peers| peers.iter());
         let links = links.filter_map(|peer| peer.link());
         let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
-        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize
+        let uncompacted = self.indexes.garbage_bytes.load(Ordering::Relaxed);
+        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize + uncompacted
     }
 }

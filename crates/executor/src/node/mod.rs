@@ -15,6 +15,7 @@ mod eviction;
 pub mod feed;
 pub mod following;
 pub(crate) mod forward_batch;
+pub mod indexes;
 pub mod key_count;
 pub mod last_backup;
 pub mod latency;
@@ -144,6 +145,8 @@ pub struct Node {
     pub scripts: Arc<Scripts>,
     /// `FUNCTION`.
     pub functions: Functions,
+    /// `FT.CREATE`.
+    pub indexes: indexes::Indexes,
     /// Subscriptions of this node's clients.
     pub pubsub: PubSub,
     /// Subscriptions of other nodes' clients.
@@ -273,6 +276,7 @@ impl Node {
             pause: Pause::default(),
             scripts: Arc::default(),
             functions: Functions::default(),
+            indexes: indexes::Indexes::default(),
             pubsub: PubSub::default(),
             remote: Remote::default(),
             messages: messages::Messages::default(),

@@ -111,6 +111,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let applied_elsewhere = [
         inbound::plan::NAME.as_bytes(),
         crate::node::last_backup::NAME.as_bytes(),
+        crate::executor::catalog::NAME.as_bytes(),
         healing::NAME,
         layout::NAME,
         layout::OUTGROWN,

@@ -1,4 +1,4 @@
-//! Replaces a standby's users, function libraries and policies by those of its primary.
+//! Replaces a standby's users, function libraries, indexes and policies by those of its primary.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,10 +11,11 @@ use crate::aside::try_aside;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
 use crate::commands::{acl, functions};
 use crate::executor::consensus::{Drafted, agree_for_node, refusal};
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::Proposal;
+use crate::node::indexes::Catalog;
 use crate::regions::control::metadata::{Metadata, Policies};
 use crate::regions::control::{Refusal, catch_up, users};
 use crate::topology::Entries;
@@ -33,6 +34,7 @@ pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError
 }
 
 async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> CommandResult {
+    adopt_indexes(&node, epoch, std::mem::take(&mut metadata.indexes)).await?;
     let (policies, own) = (metadata.policies.take(), node.clone());
     let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
@@ -47,6 +49,25 @@ async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> Comma
     match policies.or_else(|| Policies::of(&node).map(Policies::linearizable)) {
         Some(policies) => adopt_policies(&node, &policies).await,
         None => Ok(()),
+    }
+}
+
+async fn adopt_indexes(node: &Arc<Node>, epoch: u64, wanted: Catalog) -> CommandResult {
+    if *node.indexes.catalog() == wanted {
+        return Ok(());
+    }
+    catalog::change(node, move |node, catalog| {
+        catalog.clone_from(&wanted);
+        check_epoch(node, epoch)
+    })
+    .await
+}
+
+/// Checks that the role has not changed since the metadata was asked for.
+fn check_epoch(node: &Node, epoch: u64) -> CommandResult {
+    match node.region.state().is_some_and(|it| it.epoch == epoch) {
+        true => Ok(()),
+        false => Err(CommandError::err(Refusal::Superseded)),
     }
 }
 
@@ -82,9 +103,7 @@ impl Wanted {
 
     /// Replaces libraries, unless the role has changed. Equal ones stay, so that they don't count as changes.
     fn replace(&self, node: &Node, libraries: &mut Libraries) -> CommandResult {
-        if node.region.state().is_none_or(|it| it.epoch != self.epoch) {
-            return Err(CommandError::err(Refusal::Superseded));
-        }
+        check_epoch(node, self.epoch)?;
         let present = std::mem::take(libraries);
         for wanted in self.libraries.iter() {
             let equal = present

@@ -96,6 +96,12 @@ pub fn admit(
     {
         return Ok(delay);
     }
+    if node.indexes.is_any_lagging()
+        && source.is_new()
+        && resources::outruns_indexer(node, session, spec, request)
+    {
+        return Ok(Some(Delay::Append));
+    }
     if let Source::Pipelined(bytes) = source {
         return Ok((!surely_fits(node, request, bytes)).then(|| Delay::Room(bytes)));
     }

@@ -73,6 +73,28 @@ pub(super) fn delay_for_tier(
         .then(|| Delay::Room(0))
 }
 
+/// Returns whether a client's request writes a key whose index lags far behind. Other nodes hold back their own clients.
+#[cold]
+pub(super) fn outruns_indexer(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    let writes_lagging = |spec: &CommandSpec, request: Request<'_>| {
+        let lags = |key| node.indexes.lags_on(session.origin.database, key);
+        spec.flags.is_write() && spec.keys.of(request).any(lags)
+    };
+    let waits = match &session.queue {
+        Some(queue) => {
+            let mut queued = queue.commands.iter();
+            multi::is_exec(spec) && queued.any(|it| writes_lagging(it.spec(), it.request()))
+        }
+        None => writes_lagging(spec, request),
+    };
+    waits && !session.origin.forwarded && !spec.flags.contains(Flags::TWO_PHASE)
+}
+
 /// Returns whether the log has room for `earlier_bytes` and more than [`record_bytes`], without a look at the arguments.
 #[inline]
 pub(crate) fn surely_fits(node: &Node, request: Request<'_>, earlier_bytes: usize) -> bool {

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, PartitionId};
 
-use super::conditions::await_commit;
+use super::conditions::{await_commit, await_own_log};
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Origin;
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
+use crate::order::Term;
 use crate::store::{Partition, View};
+use crate::wal::LogOffset;
 
 /// A node's data, and the changes that a walk has met in the partitions that it leads.
 pub struct Walked {
@@ -28,21 +30,36 @@ impl Walked {
         })
     }
 
-    fn note(&self, partition: &Partition) {
+    /// Notes the changes of a locked partition.
+    pub fn note(&self, partition: &Partition) {
         let led = partition.copy().filter(|it| it.leads());
-        let (Some(copy), Some(replication)) = (led, self.node.replication()) else {
+        if let Some(position) = led.map(|copy| copy.position()) {
+            self.note_change(partition.id(), position.term, position.end);
+        }
+    }
+
+    /// Notes that the reply may be based on a change of a partition, which this node has logged as its leader.
+    pub fn note_change(&self, id: PartitionId, term: Term, end: LogOffset) {
+        let Some(replication) = self.node.replication() else {
             return;
         };
-        let (id, position) = (partition.id(), copy.position());
         let synced = replication.is_synced(self.origin.database);
-        if synced || !replication.ordered.leaders.was_committed(id, position.end) {
+        if synced || !replication.ordered.leaders.was_committed(id, end) {
             let levels = Levels {
-                term: Some(position.term),
+                term: Some(term),
                 ..Levels::default()
             };
             let cluster = (&**replication, &*replication.routes());
-            let seen = (None, Some(position.end));
+            let seen = (None, Some(end));
             await_commit(cluster, &mut self.seen.lock(), (id, &levels), synced, seen);
+        }
+    }
+
+    /// Notes that the reply may be based on anything in this node's own log, as that of a standalone server or a follower is.
+    pub fn note_own_log(&self) {
+        let synced = (self.node).is_synced(&self.node.config.load(), self.origin.database);
+        if synced || self.node.others().is_some() {
+            await_own_log(&self.node, &mut self.seen.lock(), synced);
         }
     }
 
@@ -52,6 +69,15 @@ impl Walked {
         seen.writes.push(0..reply.len());
         super::wait_for_quorum(&mut seen, &self.node, &self.origin, &mut reply).await;
         reply
+    }
+
+    /// The same, but it also waits for this node's own log, and corrects the reply in place.
+    pub async fn settle(&self, reply: &mut Vec<u8>) {
+        let mut seen = self.seen.lock().take();
+        if !seen.is_empty() {
+            seen.writes.push(0..reply.len());
+            Box::pin(super::wait(seen, &self.node, &self.origin, reply)).await;
+        }
     }
 }
 

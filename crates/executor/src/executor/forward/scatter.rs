@@ -2,6 +2,7 @@
 //! the replies.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use coterie_protocol::{
     Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion, frame,
 };
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::flush::{self, Pass};
 use super::time_limit::{answer_within, request_bytes, time_limit};
@@ -226,6 +228,28 @@ pub async fn everywhere(
     request: OwnedRequest,
     pass: Option<Arc<Pass>>,
 ) -> Vec<Vec<u8>> {
+    gather(node, origin, asked, request, pass, Duration::ZERO).await
+}
+
+/// The same for a read that may take this much longer at each node. A node that has failed is not waited for.
+pub async fn everywhere_within(
+    node: &Arc<Node>,
+    origin: &Origin,
+    asked: Option<Arc<[PartitionId]>>,
+    request: OwnedRequest,
+    patience: Duration,
+) -> Vec<Vec<u8>> {
+    gather(node, origin, asked, request, None, patience).await
+}
+
+async fn gather(
+    node: &Arc<Node>,
+    origin: &Origin,
+    asked: Option<Arc<[PartitionId]>>,
+    request: OwnedRequest,
+    pass: Option<Arc<Pass>>,
+    patience: Duration,
+) -> Vec<Vec<u8>> {
     let Some(replication) = node.replication() else {
         return Vec::new();
     };
@@ -242,7 +266,7 @@ pub async fn everywhere(
             tasks.spawn(execute_share(
                 node.clone(),
                 origin.clone(),
-                request.clone(),
+                (request.clone(), patience),
                 pass.clone(),
                 peer,
                 partitions,
@@ -280,8 +304,15 @@ pub async fn where_it_is(
     for _ in 0..TRIES {
         let peer = WholePartitions::new(&node, &origin).and_then(|whole| whole.peer(partition));
         if let Some(peer) = peer
-            && let Some(reply) =
-                execute_on(&node, &origin, &request, None, &peer, asked.as_deref()).await
+            && let Some(reply) = execute_on(
+                &node,
+                &origin,
+                (&request, Duration::ZERO),
+                None,
+                &peer,
+                asked.as_deref(),
+            )
+            .await
             && reply.status != Status::Refused(Refusal::WrongNode)
         {
             return reply.bytes;
@@ -318,13 +349,21 @@ fn share_out(
 async fn execute_share(
     node: Arc<Node>,
     origin: Origin,
-    request: OwnedRequest,
+    (request, patience): (OwnedRequest, Duration),
     pass: Option<Arc<Pass>>,
     peer: Arc<Peer>,
     partitions: Vec<PartitionId>,
 ) -> (Vec<PartitionId>, Option<Reply>) {
     let pass = pass.as_deref();
-    let reply = execute_on(&node, &origin, &request, pass, &peer, Some(&partitions)).await;
+    let reply = execute_on(
+        &node,
+        &origin,
+        (&request, patience),
+        pass,
+        &peer,
+        Some(&partitions),
+    )
+    .await;
     (partitions, reply)
 }
 
@@ -332,7 +371,7 @@ async fn execute_share(
 async fn execute_on(
     node: &Arc<Node>,
     origin: &Origin,
-    request: &OwnedRequest,
+    (request, patience): (&OwnedRequest, Duration),
     pass: Option<&Pass>,
     peer: &Peer,
     partitions: Option<&[PartitionId]>,
@@ -366,7 +405,13 @@ async fn execute_on(
         None,
         request.request(),
     );
-    let reply = answer_within(limit, peer, answer).await;
+    let (mut answer, began) = (pin!(answer), Instant::now());
+    let reply = loop {
+        let reply = answer_within(limit, peer, &mut answer).await;
+        if reply.is_some() || !peer.is_live() || began.elapsed() >= patience {
+            break reply;
+        }
+    };
     reply
         .and_then(Result::ok)
         .map(|reply| Reply::new(reply.to_vec()))

@@ -109,6 +109,8 @@ pub struct RequestState {
     pub partitions: Option<Arc<[PartitionId]>>,
     /// Databases that a `FLUSHALL` leaves alone, because other nodes clear them.
     pub spared: Databases,
+    /// Whether it is a flush whose caller drops the indexes.
+    pub keeps_indexes: bool,
     /// Messages that `EXEC` publishes once another node has executed the rest of the transaction; `None` otherwise.
     pub messages: Option<Vec<Message>>,
     /// Whether the command itself has decided which of its replies are withheld.

@@ -56,6 +56,9 @@ const CATEGORIES: &[(&str, Membership)] = &[
     ("scripting", |spec| {
         spec.categories.contains(Categories::SCRIPTING)
     }),
+    ("search", |spec| {
+        spec.categories.contains(Categories::SEARCH)
+    }),
 ];
 
 /// Returns the names of all categories, without `@`.

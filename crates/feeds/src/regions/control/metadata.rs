@@ -1,16 +1,17 @@
-//! The users, function libraries and policies that a standby copies. They are in no partition, and so in no feed.
+//! The users, function libraries, indexes and policies that a standby copies. They are in no partition, and so in no feed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_protocol::DatabaseId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::message::encode;
 use super::storage::latest;
 use super::{ControlError, Refusal, run};
 use crate::node::Node;
+use crate::node::indexes::Catalog;
 use crate::topology::Policy;
 
 /// The internal command that puts metadata in force. Its argument is the standby's epoch and the metadata.
@@ -30,6 +31,13 @@ pub struct Metadata {
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// `None` for a standalone server, where they have no effect.
     pub policies: Option<Policies>,
+    /// Earlier versions end their message before it, and ignore it in ours.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub indexes: Catalog,
+}
+
+fn empty_if_absent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Catalog, D::Error> {
+    Ok(Catalog::deserialize(deserializer).unwrap_or_default())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,9 +105,11 @@ impl Metadata {
             .map(|(name, user)| (name, user.rules()));
         let (users, policies) = (BTreeMap::from_iter(users), Policies::of(node));
         let libraries = Vec::from_iter(node.functions.libraries().iter().map(|it| it.id));
+        let indexes = Catalog::clone(&node.indexes.catalog());
+        let all = (&node.run_id, &users, libraries, &policies, &indexes);
         Metadata {
-            fingerprint: Sha256::digest(encode(&(&node.run_id, &users, libraries, &policies)))
-                .into(),
+            fingerprint: Sha256::digest(encode(&all)).into(),
+            indexes,
             users,
             libraries: BTreeMap::new(),
             policies,

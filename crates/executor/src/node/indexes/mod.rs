@@ -1,0 +1,67 @@
+//! What all layers know of a node's secondary indexes. Their contents belong to the commands.
+
+mod catalog;
+
+use std::any::Any;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use coterie_protocol::DatabaseId;
+
+use super::Node;
+use crate::store::marks::Subscription;
+pub use catalog::{Catalog, IndexName, StoredIndex};
+
+/// Keeps the indexes that a catalog defines. A build without search has none, and only stores the catalog.
+pub trait Indexer: Any + Send + Sync {
+    /// Creates and drops indexes until they are those of the catalog. Calls never overlap, and may block.
+    fn adopt(&self, node: &Node, catalog: &Catalog);
+}
+
+#[derive(Default)]
+pub struct Indexes {
+    catalog: ArcSwap<Catalog>,
+    pub indexer: OnceLock<Arc<dyn Indexer>>,
+    /// The indexes whose writers have to wait for the indexer.
+    lagging: ArcSwap<Vec<(DatabaseId, Arc<Subscription>)>>,
+    is_any_lagging: AtomicBool,
+    /// The memory that compaction will free, in bytes.
+    pub garbage_bytes: AtomicUsize,
+}
+
+impl Indexes {
+    /// Returns the catalog in force.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.load_full()
+    }
+
+    /// Sets the indexes whose writers have to wait.
+    pub fn set_lagging(&self, lagging: Vec<(DatabaseId, Arc<Subscription>)>) {
+        if self.is_any_lagging.swap(!lagging.is_empty(), Relaxed) || !lagging.is_empty() {
+            self.lagging.store(Arc::new(lagging));
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_any_lagging(&self) -> bool {
+        self.is_any_lagging.load(Relaxed)
+    }
+
+    /// Returns whether the writers of a key have to wait.
+    pub(crate) fn lags_on(&self, database: DatabaseId, key: &[u8]) -> bool {
+        let lagging = self.lagging.load();
+        (lagging.iter()).any(|it| it.0 == database && it.1.covers(key))
+    }
+}
+
+impl Node {
+    /// Puts a catalog in force. This may block.
+    pub(crate) fn put_catalog(&self, catalog: Catalog) {
+        if let Some(indexer) = self.indexes.indexer.get() {
+            indexer.adopt(self, &catalog);
+        }
+        self.indexes.catalog.store(Arc::new(catalog));
+    }
+}
