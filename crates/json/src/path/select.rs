@@ -1,0 +1,208 @@
+//! Finds the values that a path matches.
+
+use std::cell::{Cell, RefCell};
+
+use super::pattern::Patterns;
+use super::{Path, Segment, Selector};
+use crate::LEVELS_MAX;
+use crate::budget::{Budget, Exhausted};
+use crate::location::{Location, Step};
+use crate::node::{Array, Node};
+
+/// The deepest recursion. Each filter may start again from the root, so the depth of the document is no bound.
+const DEPTH_MAX: usize = 3 * LEVELS_MAX;
+/// The steps that a match is charged for its memory.
+const MATCH_STEPS: usize = 4;
+
+/// A value that a path has matched, with its place.
+pub struct Match<'a> {
+    pub node: Node<'a>,
+    pub encoded_location: Vec<u8>,
+}
+
+impl Match<'_> {
+    pub fn location(&self) -> Location<'_> {
+        Location(&self.encoded_location)
+    }
+}
+
+/// The steps that have led to a value, the last one first.
+#[derive(Clone, Copy)]
+pub(super) struct Trail<'t>(pub Option<(Step<'t>, &'t Trail<'t>)>);
+
+impl Trail<'_> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        if let Some((step, parent)) = self.0 {
+            parent.encode(out);
+            step.encode(out);
+        }
+    }
+}
+
+type Found<'f, 'a> = dyn FnMut(Node<'a>, &Trail<'_>) -> Result<(), Exhausted> + 'f;
+
+/// One evaluation of a path.
+pub(super) struct Selection<'b, 'a> {
+    pub root: Node<'a>,
+    pub budget: &'b Budget,
+    pub patterns: RefCell<Patterns>,
+    depth: Cell<usize>,
+}
+
+impl Path {
+    pub(crate) fn select_within<'a>(
+        &self,
+        root: Node<'a>,
+        budget: &Budget,
+    ) -> Result<Vec<Node<'a>>, Exhausted> {
+        let mut nodes = Vec::new();
+        self.for_each(root, budget, &mut |node, _| {
+            nodes.push(node);
+            budget.spend(MATCH_STEPS)
+        })?;
+        Ok(nodes)
+    }
+
+    /// Returns the matches with their places.
+    pub(crate) fn locate<'a>(
+        &self,
+        root: Node<'a>,
+        budget: &Budget,
+    ) -> Result<Vec<Match<'a>>, Exhausted> {
+        let mut matches = Vec::new();
+        self.for_each(root, budget, &mut |node, trail| {
+            let mut encoded_location = Vec::new();
+            trail.encode(&mut encoded_location);
+            budget.spend_bytes(encoded_location.len())?;
+            matches.push(Match {
+                node,
+                encoded_location,
+            });
+            budget.spend(2 * MATCH_STEPS)
+        })?;
+        Ok(matches)
+    }
+
+    fn for_each<'a>(
+        &self,
+        root: Node<'a>,
+        budget: &Budget,
+        found: &mut Found<'_, 'a>,
+    ) -> Result<(), Exhausted> {
+        let selection = Selection {
+            root,
+            budget,
+            patterns: RefCell::default(),
+            depth: Cell::new(0),
+        };
+        selection.walk(root, &Trail(None), &self.segments, found)
+    }
+}
+
+impl<'a> Selection<'_, 'a> {
+    /// Does one step of work, one level deeper in the recursion.
+    pub fn nested<T>(&self, work: impl FnOnce() -> Result<T, Exhausted>) -> Result<T, Exhausted> {
+        self.budget.spend(1)?;
+        if self.depth.replace(self.depth.get() + 1) == DEPTH_MAX {
+            return Err(Exhausted);
+        }
+        let result = work();
+        self.depth.update(|depth| depth - 1);
+        result
+    }
+
+    /// Reports the matches of some segments, depth first.
+    pub fn walk(
+        &self,
+        node: Node<'a>,
+        trail: &Trail<'_>,
+        segments: &[Segment],
+        found: &mut Found<'_, 'a>,
+    ) -> Result<(), Exhausted> {
+        self.nested(|| {
+            let Some((segment, rest)) = segments.split_first() else {
+                return found(node, trail);
+            };
+            for selector in &segment.selectors {
+                self.choose(node, selector, &mut |step, child| {
+                    self.walk(child, &Trail(Some((step, trail))), rest, found)
+                })?;
+            }
+            match segment.is_recursive {
+                true => children(node, |step, child| {
+                    self.walk(child, &Trail(Some((step, trail))), segments, found)
+                }),
+                false => Ok(()),
+            }
+        })
+    }
+
+    /// Visits the children that a selector chooses.
+    fn choose(
+        &self,
+        node: Node<'a>,
+        selector: &Selector,
+        visit: &mut dyn FnMut(Step<'_>, Node<'a>) -> Result<(), Exhausted>,
+    ) -> Result<(), Exhausted> {
+        let look_among = |count: usize| self.budget.spend_lookup(count, 0);
+        match (selector, node) {
+            (Selector::Name(name), Node::Object(object)) => {
+                self.budget.spend_lookup(object.len(), name.len())?;
+                object
+                    .get(name)
+                    .map_or(Ok(()), |value| visit(Step::Name(name.as_bytes()), value))
+            }
+            (&Selector::Index(index), Node::Array(array)) => {
+                look_among(array.len())?;
+                let index = position(index, array);
+                array
+                    .get(index)
+                    .map_or(Ok(()), |element| visit(Step::Index(index), element))
+            }
+            (&Selector::Slice { start, end, step }, Node::Array(array)) => {
+                look_among(array.len())?;
+                let start = start.map_or(0, |it| position(it, array));
+                let end = end.map_or(array.len(), |it| position(it, array));
+                let mut chosen = (start..end)
+                    .step_by(step)
+                    .zip(array.iter().skip(start).step_by(step));
+                chosen.try_for_each(|(index, element)| {
+                    look_among(step).and_then(|()| visit(Step::Index(index), element))
+                })
+            }
+            (Selector::Wildcard, _) => self.budget.spend(1).and_then(|()| children(node, visit)),
+            (Selector::Filter(filter), _) => {
+                self.budget.spend(1)?;
+                children(node, |step, child| {
+                    if self.holds(filter, child)? {
+                        visit(step, child)
+                    } else {
+                        Ok(())
+                    }
+                })
+            }
+            _ => self.budget.spend(1),
+        }
+    }
+}
+
+/// Counts a negative index from the end. As in Redis, one before the start means the first element.
+fn position(index: i64, array: Array<'_>) -> usize {
+    usize::try_from(index)
+        .unwrap_or_else(|_| array.len().saturating_sub(index.unsigned_abs() as usize))
+}
+
+fn children<'a>(
+    node: Node<'a>,
+    mut visit: impl FnMut(Step<'_>, Node<'a>) -> Result<(), Exhausted>,
+) -> Result<(), Exhausted> {
+    match node {
+        Node::Array(array) => {
+            (array.iter().enumerate()).try_for_each(|(index, it)| visit(Step::Index(index), it))
+        }
+        Node::Object(object) => object
+            .iter()
+            .try_for_each(|(name, it)| visit(Step::Name(name), it)),
+        _ => Ok(()),
+    }
+}
