@@ -195,7 +195,7 @@ impl Subscribers {
 /// Returns whether an entry has a type that indexes read.
 #[inline]
 fn is_document(entry: &Entry) -> bool {
-    entry.kind() == Kind::Hash || entry.kind() == Kind::String
+    entry.kind() == Kind::Hash || entry.module_tag().is_some()
 }
 
 impl Partition {
