@@ -4,6 +4,7 @@ mod api;
 mod backup;
 mod changes;
 mod cluster;
+mod conformance;
 mod crash;
 mod ctl_data;
 mod disk_tier;

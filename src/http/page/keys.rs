@@ -115,7 +115,8 @@ pub async fn value(
     let reading = async move {
         let kind = shown(&visitor.call(&[b"TYPE", &key]).await?);
         let (measure, rows) = beginning(&mut visitor, &kind, &key).await?;
-        let size = integer(&visitor.call(&[measure.as_bytes(), &key]).await?);
+        let measure = Vec::from_iter(measure.split(' ').map(str::as_bytes).chain([&key[..]]));
+        let size = integer(&visitor.call(&measure).await?);
         let ttl_ms = integer(&visitor.call(&[b"PTTL", &key]).await?).filter(|ms| *ms >= 0);
         Ok(Json(
             json!({ "type": kind, "size": size, "ttlMs": ttl_ms, "rows": rows }),
@@ -138,6 +139,7 @@ async fn beginning(
                 .await?;
             return Ok(("STRLEN", vec![vec![text(bytes(&head), STRING_BYTES)]]));
         }
+        "ReJSON-RL" => return Ok(("MEMORY USAGE", document(visitor, key).await?)),
         "list" => "LLEN",
         "set" => "SCARD",
         "hash" => "HLEN",
@@ -157,6 +159,16 @@ async fn beginning(
     }
     all.truncate(ROWS);
     Ok((measure, all))
+}
+
+/// Returns the beginning of a JSON document as one row, or none if it is too large to be read for that.
+async fn document(visitor: &mut Visitor, key: &[u8]) -> Result<Vec<Vec<String>>, Refusal> {
+    let memory = integer(&visitor.call(&[b"MEMORY", b"USAGE", key]).await?);
+    if memory.is_none_or(|it| it > READ_BYTES_MAX as i64) {
+        return Ok(Vec::new());
+    }
+    let whole = visitor.call(&[b"JSON.GET", key]).await?;
+    Ok(vec![vec![text(bytes(&whole), STRING_BYTES)]])
 }
 
 /// Returns the request for the element of a collection at an index, a cursor or an id.

@@ -196,7 +196,12 @@ fn describe(client: &mut Client, key: &mut Key) -> Result<(), ClientError> {
         b"set" => ("set", "SCARD"),
         b"zset" => ("zset", "ZCARD"),
         b"stream" => ("stream", "XLEN"),
-        _ => return Ok(()),
+        b"none" => return Ok(()),
+        // A module value has no length.
+        other => {
+            key.kind = Some(String::from_utf8_lossy(other).into_owned());
+            return Ok(());
+        }
     };
     let answers = client.call_all(&[vec![command.as_bytes(), &key.name]])?;
     key.kind = Some(kind.to_owned());

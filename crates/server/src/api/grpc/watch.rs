@@ -65,5 +65,6 @@ fn convert(event: &Event) -> pb::Event {
         slot: number(Field::Slot) as u32,
         last_slot: number(Field::LastSlot) as u32,
         time_ms: event.number(Field::Time),
+        count: number(Field::Count),
     })
 }

@@ -1,0 +1,104 @@
+//! Module values between nodes.
+
+use coterie_harness::{Cluster, Connection, Setup, wait_until};
+
+use super::{assert_edited, create, edit, for_each_key, run};
+use crate::backup::tool::server;
+use crate::regions::{self, assert_same, caught_up, follow, side};
+
+/// Each node in turn misses some edits, and the last one loses its disk.
+fn survives_failovers_and_resynchronization(setup: Setup) {
+    let mut cluster = Cluster::start(setup);
+    create(&mut cluster.client(1));
+    for node in 0..3 {
+        cluster.kill(node);
+        edit(&mut cluster.client((node + 1) % 3));
+        match node {
+            2 => cluster.restart_empty(node),
+            _ => cluster.restart(node),
+        }
+        cluster.wait_until_settled(3);
+        cluster.wait_until_replicas_agree(3);
+    }
+    // These keys are in different partitions.
+    for_each_key(|key, _, _| {
+        for command in [
+            "RENAME @ {a}@",
+            "COPY {a}@ {b}@",
+            "RENAME {b}@ @",
+            "DEL {a}@ {b}@",
+        ] {
+            run(&mut cluster.client(1), command, key);
+        }
+    });
+    cluster.kill(0);
+    assert_edited(&mut cluster.client(2), 3);
+}
+
+#[test]
+fn in_the_single_layout() {
+    survives_failovers_and_resynchronization(regions::setup(3));
+}
+
+#[test]
+fn in_the_sharded_layout() {
+    survives_failovers_and_resynchronization(regions::setup(3).sharded());
+}
+
+#[test]
+fn replicas_that_merge_keep_the_last_write() {
+    let setup = regions::setup(3).flag("anti-entropy-interval", "1");
+    let mut cluster = Cluster::start(setup.flag("disk-tier", "yes"));
+    create(&mut cluster.client(0));
+    cluster.client(1).expect_ok("DEBUG SPILL");
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    cluster.kill(2);
+    edit(&mut cluster.client(0));
+    cluster.restart(2);
+    cluster.wait_until_replicas_agree(3);
+    for command in ["SAVE", "DEBUG SPILL", "SAVE"] {
+        cluster.client(2).expect_ok(command);
+        cluster.kill(2);
+        cluster.restart(2);
+        cluster.wait_until_replicas_agree(3);
+        assert_edited(&mut cluster.client(2), 1);
+    }
+    edit(&mut cluster.client(2));
+    cluster.set_policy("0", "consistency strict");
+    cluster.wait_until_merging(false);
+    assert_edited(&mut cluster.client(1), 2);
+}
+
+#[test]
+fn a_standby_gets_the_copy_and_the_edits() {
+    let (primary, standby) = (side(1), side(1));
+    create(&mut primary.client(0));
+    follow(&standby, &primary);
+    edit(&mut primary.client(0));
+    caught_up(&primary);
+    assert_same(&primary, &standby);
+    assert_edited(&mut standby.client(0), 1);
+}
+
+/// The replica is a server of this build, which follows as Redis would.
+#[test]
+fn a_redis_replica_gets_the_snapshot_and_the_commands() {
+    let (master, replica) = (server(), server());
+    let (writer, reader) = (&mut master.connect(), &mut replica.connect());
+    let mut reaches = |writer: &mut Connection, mark: &str| {
+        writer.expect_ok(&format!("SET mark {mark}"));
+        wait_until("the replica has the mark", || {
+            reader.run("GET mark").text() == mark
+        });
+    };
+    create(writer);
+    (replica.connect()).expect_ok(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
+    reaches(writer, "copied");
+    edit(writer);
+    reaches(writer, "edited");
+    assert_edited(&mut replica.connect(), 1);
+    create(writer);
+    reaches(writer, "replaced");
+    assert_edited(&mut replica.connect(), 0);
+}

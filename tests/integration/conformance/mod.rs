@@ -1,0 +1,62 @@
+//! Takes each type of module value through all that stores, copies or moves a value.
+
+mod clusters;
+mod samples;
+mod single;
+
+use coterie_harness::{Connection, Reply};
+
+use self::samples::Sample;
+
+/// Calls `visit` with each key of the samples, its type, and the command that creates it.
+fn for_each_key(mut visit: impl FnMut(&str, &Sample, &str)) {
+    for sample in samples::all() {
+        for (form, creation) in sample.creations.iter().enumerate() {
+            visit(&format!("{}:{form}", sample.name), &sample, creation);
+        }
+    }
+}
+
+#[track_caller]
+fn run(client: &mut Connection, command: &str, key: &str) -> Reply {
+    let reply = client.run(&command.replace('@', key));
+    assert!(!reply.is_error(""), "{command:.80} on {key}: {reply}");
+    reply
+}
+
+/// Creates all keys, with an expiry.
+fn create(client: &mut Connection) {
+    for_each_key(|key, _, creation| {
+        run(client, creation, key);
+        run(client, "PEXPIREAT @ 9000000000000", key);
+    });
+}
+
+fn edit(client: &mut Connection) {
+    for_each_key(|key, sample, _| {
+        for edit in sample.edits {
+            run(client, edit, key);
+        }
+    });
+}
+
+/// Returns the type, the expiry and the value of each key.
+fn read(client: &mut Connection) -> Vec<String> {
+    let mut all = Vec::new();
+    for_each_key(|key, sample, _| {
+        all.extend(["TYPE @", "PEXPIRETIME @", sample.read].map(|it| run(client, it, key).text()));
+    });
+    all
+}
+
+/// Checks that the keys are as on a server that has only created them, and edited them this often.
+#[track_caller]
+fn assert_edited(client: &mut Connection, times: usize) {
+    let reference = crate::backup::tool::server();
+    let plain = &mut reference.connect();
+    create(plain);
+    (0..times).for_each(|_| edit(plain));
+    for (found, expected) in read(client).iter().zip(read(plain)) {
+        assert!(*found == expected, "{found:.200}\nis not\n{expected:.200}");
+    }
+}

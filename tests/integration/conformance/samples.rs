@@ -1,0 +1,42 @@
+//! The data types under test, each as commands in which `@` stands for a key.
+
+/// Commands of one data type.
+pub struct Sample {
+    /// The reply of `TYPE`.
+    pub name: &'static str,
+    /// Each creates a value in another of the type's forms in memory.
+    pub creations: Vec<String>,
+    /// Together they make each kind of edit. They fit each value any number of times, and always change it.
+    pub edits: &'static [&'static str],
+    /// Replies with the whole value.
+    pub read: &'static str,
+    /// The types of the events that a creation and the edits cause.
+    pub events: &'static [&'static str],
+}
+
+pub fn all() -> Vec<Sample> {
+    vec![json()]
+}
+
+fn json() -> Sample {
+    let document = |rows: usize| {
+        let rows =
+            (0..rows).map(|it| format!(r#"{{"id":{it},"name":"row {it}","at":[{it}.5,2]}}"#));
+        let rows = Vec::from_iter(rows).join(",");
+        format!(r#"JSON.SET @ $ '{{"n":0,"text":"é","list":[1,2],"rows":[{rows}]}}'"#)
+    };
+    Sample {
+        name: "ReJSON-RL",
+        creations: vec![document(1), document(1500)],
+        edits: &[
+            "JSON.NUMINCRBY @ $.n 1",
+            r#"JSON.ARRAPPEND @ $.list '"x"' 2.5"#,
+            "JSON.ARRPOP @ $.list 0",
+            r#"JSON.STRAPPEND @ $.text '"+"'"#,
+            r#"JSON.SET @ $.rows[0].new '{"a":null}'"#,
+            "JSON.DEL @ $.rows[0].new.a",
+        ],
+        read: "JSON.GET @",
+        events: &["jsonset", "jsonsplice", "jsondel"],
+    }
+}

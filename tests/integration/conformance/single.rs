@@ -1,0 +1,178 @@
+//! Module values on one server.
+
+use coterie_harness::{Cluster, Connection, Server, cold, split_line};
+
+use super::{assert_edited, create, edit, for_each_key, read, run};
+use crate::backup::data::{digest, moment};
+use crate::backup::tool::{Backup, options, server};
+
+fn with_disk_tier() -> Server {
+    Server::start(options().flag("disk-tier", "yes"))
+}
+
+fn spill(client: &mut Connection) {
+    client.expect_ok("DEBUG SPILL");
+}
+
+#[test]
+fn the_log_and_checkpoints_keep_each_edit_once() {
+    let mut server = server();
+    create(&mut server.connect());
+    for (round, saves) in [false, true, false, true].into_iter().enumerate() {
+        let client = &mut server.connect();
+        let before = (read(client), digest(client));
+        edit(client);
+        assert!(read(client) != before.0 && digest(client) != before.1);
+        if saves {
+            client.expect_ok("SAVE");
+        }
+        edit(client);
+        server.kill();
+        server.restart();
+        assert_edited(&mut server.connect(), 2 * round + 2);
+    }
+}
+
+#[test]
+fn cold_values_are_read_edited_copied_and_recovered() {
+    let mut server = with_disk_tier();
+    let client = &mut server.connect();
+    create(client);
+    spill(client);
+    for_each_key(|key, sample, _| assert_eq!(run(client, "TYPE @", key).text(), sample.name));
+    assert_edited(client, 0);
+    assert!(cold::reads(client) > 0);
+    spill(client);
+    edit(client);
+    spill(client);
+    for_each_key(|key, _, _| _ = run(client, "RENAME @ other:@", key));
+    spill(client);
+    for_each_key(|key, _, _| _ = run(client, "COPY other:@ @", key));
+    spill(client);
+    client.expect_ok("SAVE");
+    // Recovery has to load the values for these.
+    edit(client);
+    server.kill();
+    server.restart();
+    assert_edited(&mut server.connect(), 2);
+}
+
+/// A script that meets a cold key which it has not declared is rolled back, and runs again.
+#[test]
+fn an_edit_that_is_rolled_back_leaves_no_trace() {
+    let server = with_disk_tier();
+    let client = &mut server.connect();
+    create(client);
+    client.expect_ok(&format!("SET cold {}", "x".repeat(5000)));
+    for_each_key(|key, sample, _| {
+        for edit in sample.edits {
+            spill(client);
+            let script = "redis.call(unpack(ARGV)); return #redis.call('GET', 'cold')";
+            let mut words = ["EVAL", script, "1", key].map(Vec::from).to_vec();
+            words.extend(split_line(&edit.replace('@', key)).expect("a command"));
+            assert_eq!(client.call(&words).integer(), Some(5000));
+        }
+    });
+    assert_edited(client, 1);
+}
+
+#[test]
+fn commands_of_other_types_refuse_the_value_or_replace_it() {
+    for server in [server(), with_disk_tier()] {
+        let client = &mut server.connect();
+        create(client);
+        for_each_key(|key, sample, creation| {
+            for command in [
+                "GET @",
+                "STRLEN @",
+                "APPEND @ x",
+                "INCR @",
+                "GETRANGE @ 0 1",
+                "PFADD @ x",
+                "HSET @ a 1",
+                "LPUSH @ x",
+                "SORT @",
+            ] {
+                client.run("DEBUG SPILL");
+                let reply = client.run(&command.replace('@', key));
+                assert!(reply.is_error("WRONGTYPE"), "{command}: {reply}");
+            }
+            assert!(run(client, "MGET @", key).items()[0].bytes().is_none());
+            let scan = format!("SCAN 0 MATCH @ COUNT 1000 TYPE {}", sample.name);
+            assert_eq!(run(client, &scan, key).items()[1].items().len(), 1);
+            run(client, "SET @ text", key);
+            assert_eq!(run(client, "GET @", key).text(), "text");
+            assert!(client.run(&creation.replace('@', key)).is_error(""));
+        });
+    }
+}
+
+#[test]
+fn a_backup_has_each_moment() {
+    let (original, backup) = (with_disk_tier(), Backup::new());
+    let client = &mut original.connect();
+    create(client);
+    spill(client);
+    backup.run("backup", original.port());
+    edit(client);
+    let between = moment();
+    edit(client);
+    backup.run("backup", original.port());
+    backup.run("backup --verify", 0);
+    assert_edited(&mut backup.restored("restore").connect(), 2);
+    let earlier = backup.restored(&format!("restore --until {between}"));
+    assert_edited(&mut earlier.connect(), 1);
+}
+
+#[test]
+fn dumps_and_rdb_files_carry_the_value() {
+    let (original, restored, imported) = (with_disk_tier(), server(), server());
+    let client = &mut original.connect();
+    create(client);
+    edit(client);
+    spill(client);
+    for_each_key(|key, _, _| {
+        let dump = run(client, "DUMP @", key);
+        let dump = dump.bytes().expect("a payload");
+        let restore = [
+            b"RESTORE",
+            key.as_bytes(),
+            b"9000000000000",
+            dump,
+            b"ABSTTL",
+        ];
+        assert!(restored.connect().call(&restore).is_ok());
+    });
+    assert_edited(&mut restored.connect(), 1);
+
+    let folder = tempfile::tempdir().expect("a folder");
+    for (verb, server) in [("export", &original), ("import", &imported)] {
+        let mut ctl = Cluster::ctl_command();
+        ctl.arg(verb).arg(folder.path().join("dump.rdb"));
+        ctl.args(["--address", &format!("127.0.0.1:{}", server.port())]);
+        let output = ctl.output().expect("coterie-ctl runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_edited(&mut imported.connect(), 1);
+    assert_eq!(digest(&mut imported.connect()), digest(client));
+}
+
+#[test]
+fn a_watch_describes_each_change() {
+    let server = Server::start(options().flag("change-log-size", "64mb"));
+    let client = &mut server.connect();
+    for_each_key(|key, sample, creation| {
+        let cursor = client.run("COTERIE.WATCH now").items()[0].text();
+        for command in [creation].iter().chain(sample.edits) {
+            run(client, command, key);
+        }
+        let events = client.run(&format!("COTERIE.WATCH {cursor}")).items()[1].items();
+        let mut types = Vec::from_iter(events.iter().map(|it| it.items()[1].text()));
+        assert_eq!(types.len(), 1 + sample.edits.len(), "{types:?}");
+        types.sort();
+        types.dedup();
+        let mut expected = sample.events.to_vec();
+        expected.sort_unstable();
+        assert_eq!(types, expected);
+    });
+}
