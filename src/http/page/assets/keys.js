@@ -76,11 +76,12 @@ function opener(db, { name, id }) {
 
 /** @param {Value} value */
 function described({ type, size, ttlMs, rows }) {
-  const isString = type === "string";
+  const isString = type === "string" || type === "ReJSON-RL";
   const expiry = ttlMs === null ? "no expiry" : `expires in ${Math.ceil(ttlMs / 1000)} s`;
   const facts = [type, counted(size, isString ? "byte" : "element"), expiry];
-  if (isString && size > 64 * 1024) facts.push("the first 64 KiB are shown");
+  if (isString && rows.length === 0) facts.push("too large to be shown");
+  else if (isString && size > 64 * 1024) facts.push("the first 64 KiB are shown");
   if (!isString && size > rows.length) facts.push(`${rows.length} are shown`);
-  const content = isString ? element("div", "data", rows[0][0]) : table(COLUMNS[type], rows, () => true);
+  const content = isString ? element("div", "data", rows[0]?.[0] ?? "") : table(COLUMNS[type], rows, () => true);
   return [element("p", "quiet", facts.join(" · ")), content];
 }
