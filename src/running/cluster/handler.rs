@@ -10,7 +10,6 @@ use coterie_protocol::internal::{
 };
 use coterie_protocol::{ClusterId, NodeId};
 
-use super::start::topology_directory;
 use super::{ClusterNode, agreement, healing, ports, recovery, restore, search};
 use crate::changes;
 use crate::commands;
@@ -23,7 +22,7 @@ use crate::server::forwarded::Executors;
 use crate::server::native::NativeClients;
 use crate::topology::bootstrap::{Answer, Bootstrap, Question};
 use crate::topology::{
-    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+    self, BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
 };
 use crate::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 
@@ -78,8 +77,10 @@ impl Handler for Dispatch {
             (Service::PubSub, None, _) => self.node.hear(from.node(), &body),
             (Service::Membership, Some(call), _) if body == restore::QUESTION => {
                 let own = own_id(self.node.engine.log().id());
-                let (directory, from) =
-                    (topology_directory(&self.node.config.load()), from.clone());
+                let (directory, from) = (
+                    topology::directory(&self.node.config.load().dir),
+                    from.clone(),
+                );
                 tokio::spawn(
                     async move { from.reply(call, &restore::answer(own, directory).await) },
                 );

@@ -117,14 +117,9 @@ pub enum ClusterError {
     Thread(#[from] std::io::Error),
 }
 
-/// Returns the directory of the topology's files.
-pub(super) fn topology_directory(config: &Config) -> PathBuf {
-    config.dir.join("topology")
-}
-
 /// Returns the hash seed of the cluster that the data directory belongs to; `None` if it belongs to none.
 pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
-    let directory = topology_directory(config);
+    let directory = topology::directory(&config.dir);
     if !directory.is_dir() {
         // If something is wrong with the directory, opening the data reports it.
         return Ok(None);
@@ -138,7 +133,7 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
 pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
     check_size(&config)?;
-    let directory = topology_directory(&config);
+    let directory = topology::directory(&config.dir);
     if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
         wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
     }
@@ -191,10 +186,8 @@ pub fn check_size(config: &Config) -> Result<(), ClusterError> {
 
 /// Returns whether a server that has always been alone is told to join others, which it can't do with its directory.
 pub fn is_occupied(config: &Config, topology: &topology::Topology) -> bool {
-    let awaits_others =
-        config.cluster_size > 0 && TopologyHandle::is_founder(&topology_directory(config));
     // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
-    config.joins() && !topology.has_grown() && !awaits_others
+    topology::joins_others(config) && !topology.has_grown()
 }
 
 /// Reads the latest topology from the disk, without the consensus.

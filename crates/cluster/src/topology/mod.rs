@@ -6,6 +6,7 @@ mod change;
 mod common;
 pub mod conflicts;
 mod consensus;
+mod directory;
 mod encoding;
 mod flow;
 pub mod healing;
@@ -28,6 +29,7 @@ pub use consensus::{
     Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
+pub use directory::{directory, joins_others};
 pub use join::{ADMITTED_MAX, answer_to_outdated, encode_answer};
 pub use join::{JOIN_VERSION, JoinError, JoinRequest, Joined, decode_answer};
 pub use moves::waits::Wait;

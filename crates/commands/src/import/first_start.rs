@@ -19,7 +19,7 @@ use super::{Accepted, ImportError, Source};
 use crate::config::{Config, redis_files};
 use crate::engine::Scope;
 use crate::node::Node;
-use crate::wal;
+use crate::{topology, wal};
 
 /// Name of the mark in the data directory.
 const MARK: &str = "IMPORTING";
@@ -160,7 +160,7 @@ fn choose(found: redis_files::Found, config: &Config) -> Result<Option<Source>, 
 
 /// Tells whether a node has got further than the load in a directory. Earlier releases do so in spite of the mark.
 fn has_served(directory: &Path) -> bool {
-    directory.join("topology").exists()
+    topology::directory(directory).exists()
 }
 
 /// Ties the mark to the node's log. Returns `false` if the node has data that was not loaded under this mark.

@@ -10,9 +10,8 @@ use crate::aside::try_aside;
 use crate::node::Node;
 use crate::node::cluster_view::{log_failure, own_id};
 use crate::replication::ordered::wire::Claim;
-use crate::running::cluster::start::topology_directory;
 use crate::running::cluster::{ClusterNode, removal};
-use crate::topology::RecoveryPlan;
+use crate::topology::{self, RecoveryPlan};
 
 /// Beginning of requests and responses. Earlier versions answer as to a search for members.
 pub(in crate::running::cluster) const PREFIX: &[u8] = b"recovery 1";
@@ -108,7 +107,7 @@ impl ClusterNode {
     }
 
     fn directory(&self) -> PathBuf {
-        topology_directory(&self.node().config.load())
+        topology::directory(&self.node().config.load().dir)
     }
 
     fn check_restart(&self) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use coterie_cluster::topology::Salvage;
+use coterie_cluster::topology::{self, Salvage};
 use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie_disk::wal::{Inspection, LogOffset, inspect};
 use coterie_engine::engine::{MANY, value_files};
@@ -27,7 +27,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let topology = arguments.directory.join("topology");
+    let topology = topology::directory(&arguments.directory);
     let damaged = Salvage::damaged_files(&topology)?;
     let damaged = damaged.into_iter().map(|name| topology.join(name));
     let damaged: Vec<String> = damaged.map(|path| path.display().to_string()).collect();

@@ -12,7 +12,7 @@ use crate::executor::admission::region::unblock_writers;
 use crate::executor::{CommandError, consensus};
 use crate::node::Node;
 use crate::node::region::{Region, Role};
-use crate::topology::{Common, Entries, Topic, region::NAME};
+use crate::topology::{Common, Entries, Topic, joins_others, region::NAME};
 
 /// The `change-log-size` of a linked side that has set none.
 const CHANGE_LOG_BYTES: u64 = 1 << 30;
@@ -38,8 +38,7 @@ pub fn read(config: &mut Config) -> io::Result<Option<Region>> {
             path.display()
         ))
     })?;
-    if config.joins() && !crate::topology::TopologyHandle::is_founder(&config.dir.join("topology"))
-    {
+    if joins_others(config) {
         return Err(io::Error::other(
             "this server was linked to another region, so it can join a cluster only with an empty data directory",
         ));
