@@ -1,10 +1,11 @@
 //! Starts a node in its cluster: the one that its data directory belongs to, the one that it is told to join, or a new
 //! one of its own.
 
+mod address;
 mod bootstrap;
 mod join;
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,7 +22,7 @@ use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
 use crate::aside::{aside, try_aside};
 use crate::commands;
 use crate::config::Config;
-use crate::config::doors::{self, Door};
+use crate::config::doors::Door;
 use crate::membership::Membership;
 use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
@@ -109,6 +110,12 @@ pub enum ClusterError {
     /// An address to listen on can't be resolved.
     #[error("'{0}' in 'cluster-bind' or 'bind' is neither an IP address nor the name of a host")]
     Bind(String),
+    /// The node listens on several addresses, and nothing tells which of them the others reach.
+    #[error(
+        "this machine has the addresses {0:?}, but no default route and no route to a node in 'join': \
+         set 'cluster-announce-ip' to the one that other nodes reach"
+    )]
+    Ambiguous(Vec<IpAddr>),
     /// There is no port for other nodes.
     #[error("no cluster port is available: set 'cluster-port'")]
     Port,
@@ -225,7 +232,7 @@ fn start_on(
 ) -> Result<Arc<ClusterNode>, ClusterError> {
     let own = own_id(node.engine.log().id());
     let dispatch = Dispatch::new(node.clone());
-    let description = describe(config);
+    let description = address::describe(config)?;
     let options = transport_options(node, config, own, &description)?;
     if options.secret.is_none() {
         tracing::info!("no cluster-secret: this node only talks to nodes on this machine");
@@ -343,47 +350,6 @@ fn warn_if_unreachable(internal: SocketAddr, listen: &[Door]) {
              'cluster-bind'"
         );
     }
-}
-
-/// Returns this node's description for the topology.
-fn describe(config: &Config) -> Description {
-    let mut member = cluster_view::own_member(config, config.client_port());
-    let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
-    if !has_secret && !member.internal.ip().is_loopback() {
-        // Without a secret, only loopback addresses are of use.
-        let open = internal_doors(internal_bind(config), 0, has_secret).unwrap_or_default();
-        let mut open = open.iter().map(|door| door.address.ip());
-        let local = open.find(IpAddr::is_loopback);
-        member
-            .internal
-            .set_ip(local.unwrap_or(doors::local(member.internal.ip())));
-    }
-    for address in [&mut member.address, &mut member.internal] {
-        if address.ip().is_unspecified() {
-            address.set_ip(outgoing_ip(address.ip()));
-        }
-    }
-    Description {
-        address: member.address,
-        hostname: member.hostname,
-        internal: member.internal,
-        zone: member.zone,
-        weight: member.weight,
-    }
-}
-
-/// Returns the address that this machine uses to reach others of this address family. Sends nothing: connecting a UDP
-/// socket only selects a route, and the target is an address for documentation.
-fn outgoing_ip(any: IpAddr) -> IpAddr {
-    let other = match any {
-        IpAddr::V4(_) => "192.0.2.1:9",
-        IpAddr::V6(_) => "[2001:db8::1]:9",
-    };
-    let found = UdpSocket::bind(SocketAddr::new(any, 0)).and_then(|socket| {
-        socket.connect(other)?;
-        socket.local_addr()
-    });
-    found.map_or(doors::local(any), |address| address.ip())
 }
 
 /// The part of the start that runs on the cluster's own runtime.

@@ -1,0 +1,99 @@
+//! Chooses the addresses that a node announces.
+
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+
+use super::{ClusterError, internal_bind, internal_doors};
+use crate::config::{Config, doors};
+use crate::node::cluster_view;
+use crate::topology::Description;
+
+/// Returns this node's description for the topology.
+pub(super) fn describe(config: &Config) -> Result<Description, ClusterError> {
+    let mut member = cluster_view::own_member(config, config.client_port());
+    let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
+    if !has_secret && !member.internal.ip().is_loopback() {
+        // Without a secret, only loopback addresses are of use.
+        let open = internal_doors(internal_bind(config), 0, has_secret).unwrap_or_default();
+        let mut open = open.iter().map(|door| door.address.ip());
+        let local = open.find(IpAddr::is_loopback);
+        member
+            .internal
+            .set_ip(local.unwrap_or(doors::local(member.internal.ip())));
+    }
+    let bound = member.address.ip();
+    member
+        .address
+        .set_ip(announced_ip(bound, config, has_secret)?);
+    member.internal.set_ip(match member.internal.ip() {
+        ip if ip == bound => member.address.ip(),
+        ip => announced_ip(ip, config, has_secret)?,
+    });
+    Ok(member.description())
+}
+
+/// Returns the address to announce for a listener on `bound`.
+fn announced_ip(bound: IpAddr, config: &Config, has_secret: bool) -> Result<IpAddr, ClusterError> {
+    if !bound.is_unspecified() {
+        return Ok(bound);
+    }
+    match own_ip(bound, &config.join) {
+        // A single server, or a cluster on one machine, works nevertheless.
+        Err(error) if !has_secret || !config.joins() => {
+            tracing::warn!("announcing a loopback address: {error}");
+            Ok(doors::local(bound))
+        }
+        found => found,
+    }
+}
+
+/// Returns the address at which other machines reach a listener on `any`, the unspecified address of a family.
+fn own_ip(any: IpAddr, join: &[String]) -> Result<IpAddr, ClusterError> {
+    // These are reserved for documentation, so only a default route leads there.
+    let far = match any {
+        IpAddr::V4(_) => IpAddr::from([192, 0, 2, 1]),
+        IpAddr::V6(_) => IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1]),
+    };
+    if let Some(ip) = source_towards(any, far) {
+        return Ok(ip);
+    }
+    let ips = interface_ips(any);
+    if let [only] = ips[..] {
+        return Ok(only);
+    }
+    match source_towards_nodes(any, join) {
+        Some(ip) => Ok(ip),
+        None if ips.is_empty() => Ok(doors::local(any)),
+        None => Err(ClusterError::Ambiguous(ips)),
+    }
+}
+
+/// Returns the addresses of this family, other than loopback ones, of the interfaces that are up.
+fn interface_ips(any: IpAddr) -> Vec<IpAddr> {
+    // A sandbox may forbid the listing.
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let ips = interfaces
+        .iter()
+        .filter(|it| it.is_oper_up())
+        .map(|it| it.ip());
+    ips.filter(|ip| ip.is_ipv4() == any.is_ipv4() && !ip.is_loopback())
+        .collect()
+}
+
+/// Returns the source address of the route to a node in `join`. Looks names up, which blocks.
+fn source_towards_nodes(any: IpAddr, join: &[String]) -> Option<IpAddr> {
+    let nodes = join
+        .iter()
+        .filter_map(|name| name.to_socket_addrs().ok())
+        .flatten();
+    let routes = nodes.filter_map(|node| Some((source_towards(any, node.ip())?, node.ip())));
+    // This node's own name may resolve to a network that the others are not in.
+    let best = routes.min_by_key(|(source, node)| (source.is_loopback(), source == node));
+    best.map(|(source, _)| source)
+}
+
+/// Returns the source address of the route to `target`. Sends nothing: connecting a UDP socket only selects a route.
+fn source_towards(any: IpAddr, target: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
+    socket.connect(SocketAddr::new(target, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
