@@ -21,7 +21,12 @@ pub async fn ready(State(site): State<Arc<Site>>) -> (StatusCode, String) {
     if obstacles.is_empty() {
         return (StatusCode::OK, "ready\n".to_owned());
     }
-    let text = format!("not ready\n{}\n", obstacles.join("\n"));
+    not_ready(&obstacles.join("\n"))
+}
+
+/// Returns the answer of a node that is not ready.
+pub fn not_ready(reasons: &str) -> (StatusCode, String) {
+    let text = format!("not ready\n{reasons}\n");
     (StatusCode::SERVICE_UNAVAILABLE, text)
 }
 

@@ -8,6 +8,7 @@ mod listener;
 mod metrics;
 mod page;
 mod refusal;
+mod starting;
 mod visitor;
 
 use std::io;
@@ -28,6 +29,7 @@ use data_thread::DataThread;
 pub use listener::bind;
 use page::History;
 pub(crate) use page::answer as answer_survey;
+pub(crate) use starting::while_starting;
 
 /// The page may load its own files and ask its own node, and can't turn text into markup.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -76,21 +78,12 @@ impl Http {
             data: DataThread::new(reading.handle().clone()),
             history: Mutex::default(),
         });
-        let routes = routes(site.clone());
-        let certificates = node.certificates.get();
-        let certificates = certificates.filter(|_| node.config.load().tls_http);
-        // The sockets belong to the runtime that they are registered in.
-        let entered = serving.handle().enter();
-        for listener in listeners {
+        for listener in &listeners {
             tracing::info!(address = %listener.local_addr()?, "serving HTTP");
-            let listener = Arc::new(tokio::net::TcpListener::from_std(listener)?);
-            let (routes, certificates) = (routes.clone(), certificates.cloned());
-            tokio::spawn(lasting("accept-http", move || {
-                listener::accept(listener.clone(), routes.clone(), certificates.clone())
-            }));
         }
-        tokio::spawn(lasting("sample-load", move || page::sample(site.clone())));
-        drop(entered);
+        accept_all(&serving, node, listeners, &routes(site.clone()))?;
+        let sample = lasting("sample-load", move || page::sample(site.clone()));
+        serving.handle().spawn(sample);
         Ok(Some(Http { serving, reading }))
     }
 
@@ -99,6 +92,27 @@ impl Http {
         self.serving.stop();
         self.reading.stop();
     }
+}
+
+/// Has a worker serve these sockets until it stops.
+fn accept_all(
+    worker: &Worker,
+    node: &Node,
+    listeners: Vec<TcpListener>,
+    routes: &Router,
+) -> io::Result<()> {
+    let certificates = node.certificates.get();
+    let certificates = certificates.filter(|_| node.config.load().tls_http);
+    // The sockets belong to the runtime that they are registered in.
+    let _entered = worker.handle().enter();
+    for listener in listeners {
+        let listener = Arc::new(tokio::net::TcpListener::from_std(listener)?);
+        let (routes, certificates) = (routes.clone(), certificates.cloned());
+        tokio::spawn(lasting("accept-http", move || {
+            listener::accept(listener.clone(), routes.clone(), certificates.clone())
+        }));
+    }
+    Ok(())
 }
 
 fn routes(site: Arc<Site>) -> Router {

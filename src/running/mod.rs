@@ -171,7 +171,8 @@ impl Prepared {
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
-        let cluster = cluster::start(&node)?;
+        let start = |report| cluster::start(&node, report);
+        let cluster = http::while_starting(&node, &http_listeners, start)??;
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();
         settle_repair(&node.engine);

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::{ClusterId, NodeId};
+use tokio::sync::watch;
 
 use super::handler::{Calls, Dispatch};
 use super::plane::Plane;
@@ -136,8 +137,12 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
 }
 
 /// Makes the node part of its cluster. Returns `None` if the node was removed from its cluster, or if no other node can
-/// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster.
-pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
+/// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster. While it
+/// waits for other nodes, it sends the reason to `report`.
+pub fn start(
+    node: &Arc<Node>,
+    report: watch::Sender<String>,
+) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
     check_size(&config)?;
     let directory = topology::directory(&config.dir);
@@ -172,7 +177,7 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         // Its port for nodes would let any process of this machine in without a certificate.
         return Ok(None);
     }
-    let started = start_on(node, &config, directory);
+    let started = start_on(node, &config, directory, report);
     match started {
         Ok(cluster) => Ok(Some(cluster)),
         Err(error @ (ClusterError::Transport(_) | ClusterError::Port)) if !must => {
@@ -229,6 +234,7 @@ fn start_on(
     node: &Arc<Node>,
     config: &Arc<Config>,
     directory: PathBuf,
+    report: watch::Sender<String>,
 ) -> Result<Arc<ClusterNode>, ClusterError> {
     let own = own_id(node.engine.log().id());
     let dispatch = Dispatch::new(node.clone());
@@ -248,6 +254,7 @@ fn start_on(
         config: config.clone(),
         description,
         directory,
+        report,
     };
     // All tasks of the cluster run on the transport's runtime.
     let (send, receive) = std::sync::mpsc::sync_channel(1);
@@ -360,6 +367,8 @@ struct Begin {
     config: Arc<Config>,
     description: Description,
     directory: PathBuf,
+    /// The reason why the node is not ready, for health checks.
+    report: watch::Sender<String>,
 }
 
 impl Begin {

@@ -74,6 +74,7 @@ impl Begin {
             let reason = round.failures.join("; ");
             if reason != logged {
                 pause = PAUSE_MIN;
+                self.report_wait(&reason);
             }
             if reason != logged || logged_at.elapsed() >= REMIND_EVERY {
                 tracing::warn!("waiting for the cluster: {reason}");

@@ -31,6 +31,7 @@ impl Begin {
                     }
                     Err(error) => error.to_string(),
                 };
+                self.report_wait(&error);
                 // Logged once, not for each attempt.
                 if *told != error {
                     tracing::warn!("not joined yet: {error}");
@@ -39,6 +40,12 @@ impl Begin {
             }
             tokio::time::sleep(JOIN_PAUSE).await;
         }
+    }
+
+    /// Tells health checks why no cluster has admitted this node yet.
+    pub(super) fn report_wait(&self, reason: &str) {
+        let sentence = format!("The node is waiting for the cluster: {reason}.");
+        self.report.send_replace(sentence);
     }
 
     /// Makes one attempt at each address of a name, other than this node's own.
