@@ -116,6 +116,14 @@ async fn check_account(
         .map_err(Ended::Refusing)
 }
 
+/// Returns the refusal by which a node learns that an address is its own.
+pub(super) fn own_connection(node: NodeId) -> Refusal {
+    Refusal::new(
+        Reason::Duplicate,
+        format!("node {node} connected to itself"),
+    )
+}
+
 fn loopback_only() -> Refusal {
     Refusal::new(
         Reason::Loopback,
@@ -368,14 +376,13 @@ fn unproven(error: IntroductionError) -> Ended {
 fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Result<i64, Refusal> {
     let options = &shared.options;
     if who.node == options.node {
-        let detail = if who.life == shared.life {
-            format!("node {} connected to itself", who.node)
-        } else {
-            format!(
-                "two processes claim to be node {}, at {} and {}: was a data directory copied?",
-                who.node, who.address, shared.advertised
-            )
-        };
+        if who.life == shared.life {
+            return Err(own_connection(who.node));
+        }
+        let detail = format!(
+            "two processes claim to be node {}, at {} and {}: was a data directory copied?",
+            who.node, who.address, shared.advertised
+        );
         return Err(Refusal::new(Reason::Duplicate, detail));
     }
     shared.copies.check(who)?;

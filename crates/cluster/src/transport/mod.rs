@@ -206,6 +206,9 @@ impl Shared {
 
     /// Counts and logs that this node refuses a peer.
     fn refusing(&self, address: SocketAddr, refusal: &Refusal) {
+        if self.is_own_connection(refusal) {
+            return tracing::debug!(%address, "{refusal}");
+        }
         Counts::one(&self.counts.refused);
         if refusal.reason == Reason::Cluster && self.cluster() == ClusterId(0) {
             // Peers dial a node before it knows its cluster, and try again.
@@ -215,13 +218,19 @@ impl Shared {
         }
     }
 
+    /// Returns whether this node has dialled itself, which is normal: all nodes may have the same list in `join`.
+    fn is_own_connection(&self, refusal: &Refusal) -> bool {
+        *refusal == handshake::own_connection(self.options.node)
+    }
+
     fn is_news(&self, refused: Refused) -> bool {
         self.refusals.is_news(refused, self.started.elapsed())
     }
 
     /// Logs that a peer refuses this node, and informs the handler.
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {
-        if self.is_news(Refused::Connection(address.ip(), refusal.reason)) {
+        let refused = Refused::Connection(address.ip(), refusal.reason);
+        if !self.is_own_connection(refusal) && self.is_news(refused) {
             tracing::warn!(%address, reason = ?refusal.reason, "another node refused this node's connection: {refusal}");
         }
         self.handler().refused(address, refusal);
