@@ -25,6 +25,9 @@ impl ClusterNode {
     }
 
     fn predecessor(&self, view: &ClusterView) -> Option<String> {
+        if !self.is_successor() {
+            return None;
+        }
         let (topology, answers) = (&view.topology, |id| view.peer(id).answers);
         let mut members = topology.members.keys().copied();
         let old = members.find(|id| {

@@ -105,7 +105,8 @@ impl Handler for Dispatch {
             }
             (Service::Membership, Some(call), _) if body == healing::QUESTION => {
                 let (node, from) = (self.node.clone(), from.clone());
-                tokio::spawn(async move { from.reply(call, &healing::answer(node).await) });
+                let answer = healing::answer(node, cluster.is_some_and(|it| it.is_successor()));
+                tokio::spawn(async move { from.reply(call, &answer.await) });
             }
             (Service::Join, Some(call), _) if let Some(answer) = self.answer_bootstrap(&body) => {
                 from.reply(call, &answer.encode());
@@ -189,6 +190,7 @@ impl Handler for Dispatch {
             cluster.membership.link_changed(peer, up);
             cluster.replication.link_changed(peer, up);
             self.node.remote.steer(&cluster.replication);
+            cluster.check_namesakes();
         }
         if up {
             self.node.remote.reconnected(peer);

@@ -18,7 +18,7 @@ use crate::topology::healing::{Blocked, Observed, Remedy, Room};
 use crate::topology::{Amendment, Change, MemberState, Topology};
 use crate::transport::Service;
 
-/// Body of the call that asks a node for its [`Room`], and start of the answer.
+/// Body of the call that asks a node for its [`Room`] and whether it is a successor, and start of the answer.
 pub(super) const QUESTION: &[u8] = b"room";
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -50,6 +50,7 @@ impl Timers {
                     is_up,
                     is_steady,
                     room,
+                    is_successor: false,
                 },
             )
         });
@@ -68,6 +69,8 @@ pub(super) async fn heal(upkeep: Upkeep) {
             // It may be this node that is cut off.
             timers.0.clear();
         }
+        // A link may have come up before the names were the same.
+        cluster.check_namesakes();
         let observed = timers.observe(cluster, &topology);
         let acts = status.has_quorum && status.leader == Some(cluster.own);
         let remedy = match acts && cluster.node().config.load().auto_heal {
@@ -83,10 +86,10 @@ pub(super) async fn heal(upkeep: Upkeep) {
 }
 
 /// Answers a call with [`QUESTION`].
-pub(super) async fn answer(node: Arc<Node>) -> Vec<u8> {
-    let room = room_of(node).await;
+pub(super) async fn answer(node: Arc<Node>, is_successor: bool) -> Vec<u8> {
+    let report = (room_of(node).await, is_successor);
     // Numbers can always be serialized.
-    [QUESTION, &postcard::to_stdvec(&room).unwrap_or_default()].concat()
+    [QUESTION, &postcard::to_stdvec(&report).unwrap_or_default()].concat()
 }
 
 async fn room_of(node: Arc<Node>) -> Room {
@@ -113,19 +116,28 @@ impl ClusterNode {
         if !has_returned && observed.values().all(|it| it.is_up) {
             return Ok(None);
         }
-        if has_returned || observed.values().any(|it| !it.is_up && it.is_steady) {
+        let is_up = |id: NodeId| observed.get(&id).is_none_or(|it| it.is_up);
+        let is_due = |(id, it): (&NodeId, &Observed)| {
+            !it.is_up && (it.is_steady || topology.successor(*id, is_up).is_some())
+        };
+        if has_returned || observed.iter().any(is_due) {
             let up = observed.iter_mut().filter(|(_, it)| it.is_up);
-            join_all(up.map(async |(id, it)| it.room = self.ask_room(*id).await)).await;
+            join_all(up.map(async |(id, it)| {
+                if let Some((room, is_successor)) = self.ask_report(*id).await {
+                    (it.room, it.is_successor) = (Some(room), is_successor);
+                }
+            }))
+            .await;
         }
         let topology = topology.clone();
         // Planning takes milliseconds in a large cluster.
         aside(move || topology.remedy(&observed)).await
     }
 
-    async fn ask_room(&self, id: NodeId) -> Option<Room> {
+    async fn ask_report(&self, id: NodeId) -> Option<(Room, bool)> {
         let asked = async {
             if id == self.own {
-                return Some(room_of(self.node()).await);
+                return Some((room_of(self.node()).await, self.is_successor()));
             }
             let answer = self
                 .transport

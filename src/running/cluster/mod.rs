@@ -9,6 +9,7 @@ mod handler;
 mod healing;
 mod introduction;
 mod layout;
+mod namesakes;
 pub(crate) mod plane;
 mod ports;
 mod recovery;
@@ -58,6 +59,8 @@ pub struct ClusterNode {
     membership: Arc<Membership>,
     /// Whether the node has joined in this run, and has not yet been seen with all of its first partitions.
     is_new: Arc<AtomicBool>,
+    /// Whether the node may take the place of a member with its name. See [`namesakes`].
+    is_successor: Arc<AtomicBool>,
     /// For each partition, how many more checks may find its replica out of sync before the node is not ready. 0 at the start.
     in_sync_credit: Arc<[AtomicU8]>,
     healing_blocked: Arc<Mutex<Option<Blocked>>>,

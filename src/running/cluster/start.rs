@@ -417,6 +417,7 @@ impl Begin {
             replication: replication.clone(),
             membership: membership.clone(),
             is_new: Arc::new(is_new.into()),
+            is_successor: Arc::new(TopologyHandle::is_successor(&self.directory).into()),
             in_sync_credit: members.placements.iter().map(|_| 0.into()).collect(),
             healing_blocked: Arc::default(),
         });
@@ -531,6 +532,9 @@ impl Begin {
             return Ok(founded.await?);
         };
         options.timing = stretch::timing(&self.config, Some(&joined.topology));
+        if joined.topology.namesakes(self.own).next().is_some() {
+            TopologyHandle::note_successor(&self.directory).map_err(topology::StartError::from)?;
+        }
         let id = joined.topology.cluster;
         self.transport.set_cluster(id);
         self.dispatch.node.engine.store().reseed(id.seed());

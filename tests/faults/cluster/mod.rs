@@ -1,5 +1,6 @@
 //! Clusters under load, whose nodes die, freeze, come back, and lose each other.
 
+mod announced;
 mod cache;
 mod damage;
 mod exact;

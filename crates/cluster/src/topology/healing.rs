@@ -27,6 +27,8 @@ pub struct Observed {
     pub is_steady: bool,
     /// Its own report, if it has given one.
     pub room: Option<Room>,
+    /// Whether it reports that it has joined under the name of a member, and has never met a node of that name.
+    pub is_successor: bool,
 }
 
 /// How much data a node has, and can take.
@@ -125,15 +127,24 @@ impl Topology {
         Entries::from([((Topic::Setting, NAME.into()), value)])
     }
 
-    /// Returns the member that has joined under the name of one that is down.
+    /// Returns the other members that have the name of this one.
+    pub fn namesakes(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let own = self.members.get(&node);
+        (self.members.iter())
+            .filter(move |(id, it)| **id != node && own.is_some_and(|own| it.has_name_of(own)))
+            .map(|(id, _)| *id)
+    }
+
+    /// Returns the member that has joined under the name of one that is down. Only that member knows whether both have
+    /// run at the same time: see [`Observed::is_successor`].
     pub fn successor(&self, old: NodeId, is_up: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let former = self.members.get(&old).filter(|_| !is_up(old))?;
-        let mut namesakes =
-            (self.members.iter()).filter(|it| it.1.has_name_of(former) && is_up(*it.0));
+        let mut namesakes = self.namesakes(old).filter(|it| is_up(*it));
         // A name that several running nodes share, such as a load balancer's, identifies none.
-        let (Some((&id, member)), None) = (namesakes.next(), namesakes.next()) else {
+        let (Some(id), None) = (namesakes.next(), namesakes.next()) else {
             return None;
         };
+        let member = &self.members[&id];
         (member.actor > former.actor && member.state == MemberState::Normal).then_some(id)
     }
 
@@ -169,6 +180,24 @@ impl Healer<'_> {
         self.observed.get(&node)?.room
     }
 
+    fn successor(&self, old: NodeId) -> Option<NodeId> {
+        let new = self.topology.successor(old, |it| self.is_up(it))?;
+        self.observed.get(&new)?.is_successor.then_some(new)
+    }
+
+    /// Returns the members that have stayed down, and are yet to be drained.
+    fn lost(&self) -> BTreeSet<NodeId> {
+        let topology = self.topology;
+        let is_lost = |id: &NodeId| {
+            self.observed
+                .get(id)
+                .is_some_and(|it| !it.is_up && it.is_steady)
+                && topology.members[id].state == MemberState::Normal
+                && topology.holds(*id) > 0
+        };
+        topology.members.keys().copied().filter(is_lost).collect()
+    }
+
     fn remedy_for(&self, node: NodeId) -> Result<Option<Remedy>, Cause> {
         let topology = self.topology;
         let is_leaving = topology.members[&node].state != MemberState::Normal;
@@ -186,7 +215,7 @@ impl Healer<'_> {
                 _ => None,
             });
         }
-        let change = match (topology.successor(node, |it| self.is_up(it)), is_leaving) {
+        let change = match (self.successor(node), is_leaving) {
             (Some(new), false) => Change::Replace { old: node, new },
             (Some(_), true) if !holds_any => Change::RemoveMember { node },
             (None, false) if is_steady && holds_any => Change::Drain { node },
@@ -214,8 +243,11 @@ impl Healer<'_> {
                 let change = it.change.as_ref();
                 change.is_some_and(|it| it.to.contains(&node)) && !it.replicas.contains(&node)
             };
+            // Without a replacement, the two may be different machines that share a name.
+            let is_replaced = !is_drain || matches!(other.state, MemberState::Replaced(_));
+            let is_same_machine = is_replaced && other.has_name_of(&topology.members[&node]);
             other.state != MemberState::Normal
-                && !other.has_name_of(&topology.members[&node])
+                && !is_same_machine
                 && topology.holds(*id) > 0
                 && !held.any(needs_node)
         };

@@ -154,6 +154,21 @@ impl TopologyHandle {
         standing::is_founder(directory)
     }
 
+    /// Notes in the directory that the node joins under the name of a member, whose place it may take.
+    pub fn note_successor(directory: &Path) -> io::Result<()> {
+        standing::note_successor(directory)
+    }
+
+    /// Returns whether that was noted.
+    pub fn is_successor(directory: &Path) -> bool {
+        standing::is_successor(directory)
+    }
+
+    /// Removes that note.
+    pub fn forget_successor(directory: &Path) -> io::Result<()> {
+        standing::forget_successor(directory)
+    }
+
     /// Returns the cluster that a directory belongs to, if there is one.
     pub fn cluster_of(directory: &Path) -> io::Result<Option<ClusterId>> {
         Ok(Salvage::known(directory)?.map(|known| known.cluster))

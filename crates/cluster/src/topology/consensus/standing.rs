@@ -47,6 +47,23 @@ pub(super) fn note_founder(directory: &Path) -> io::Result<()> {
     touch(directory, FOUNDER)
 }
 
+/// Empty file. If it exists, the node has joined under the name of a member, and has never met a node of that name.
+const SUCCESSOR: &str = "successor";
+
+pub(super) fn is_successor(directory: &Path) -> bool {
+    directory.join(SUCCESSOR).exists()
+}
+
+pub(super) fn note_successor(directory: &Path) -> io::Result<()> {
+    touch(directory, SUCCESSOR)
+}
+
+pub(super) fn forget_successor(directory: &Path) -> io::Result<()> {
+    let path = directory.join(SUCCESSOR);
+    std::fs::remove_file(&path)?;
+    files::sync_directory(&path)
+}
+
 fn touch(directory: &Path, name: &str) -> io::Result<()> {
     if !directory.join(name).exists() {
         std::fs::create_dir_all(directory)?;

@@ -22,6 +22,8 @@ struct World {
     /// Whether all have been up, or down, for long enough.
     is_steady: bool,
     limit_bytes: u64,
+    /// The nodes that have met another of their name.
+    sharing: BTreeSet<NodeId>,
 }
 
 impl World {
@@ -31,6 +33,7 @@ impl World {
             down: BTreeSet::new(),
             is_steady: true,
             limit_bytes: 1 << 20,
+            sharing: BTreeSet::new(),
         };
         world.apply(Change::Found {
             cluster: ClusterId(1),
@@ -97,6 +100,7 @@ impl World {
                     is_up,
                     is_steady: self.is_steady,
                     room: is_up.then_some(room),
+                    is_successor: !self.sharing.contains(id),
                 },
             )
         };
