@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::process::Child;
 
+use coterie_harness::site::Site;
 use coterie_harness::{
     Cluster, Connection, Link, Program, Protocol, Reply, Setup, command, free_port, site,
     wait_until,
@@ -28,6 +29,11 @@ impl Alike {
     }
 
     fn start(&mut self, node: usize, size: &str) {
+        self.start_with(node, size, "localhost", &[]);
+    }
+
+    /// Starts a node with further flags, and with this host for all nodes in `join`.
+    fn start_with(&mut self, node: usize, size: &str, host: &str, flags: &[&str]) {
         let log = File::create(self.folder.path().join(format!("{node}.log"))).unwrap();
         let mut command = command(Program::Subject.path());
         command.args(
@@ -40,8 +46,8 @@ impl Alike {
             "--dir",
             &node.to_string(),
         ]);
-        command.args(["--cluster-size", size, "--join"]);
-        command.args(self.ports.map(|port| format!("localhost:{port}")));
+        command.args(flags).args(["--cluster-size", size, "--join"]);
+        command.args(self.ports.map(|port| format!("{host}:{port}")));
         command
             .current_dir(self.folder.path())
             .stdout(log.try_clone().unwrap())
@@ -160,6 +166,59 @@ fn a_single_server_grows_but_servers_with_their_own_data_do_not_merge() {
     expect_keys(&mut nodes.wait_until_ready(1), KEYS);
 }
 
+#[test]
+fn a_node_that_waits_for_the_others_is_live_and_says_why_it_is_not_ready() {
+    for (size, reason) in [
+        ("0", "can't join the cluster at"),
+        ("3", "once every node in 'join' answers"),
+    ] {
+        let (mut nodes, site) = (Alike::new(), Site::at(free_port()));
+        nodes.start_with(
+            0,
+            size,
+            "127.0.0.1",
+            &["--http-port", &site.port.to_string()],
+        );
+        nodes.expect_log(0, reason);
+        assert_eq!(site.text("/health/live"), "live\n");
+        for path in ["/health/ready", "/health/leader", "/metrics"] {
+            let answer = site.get(path);
+            assert_eq!(answer.status, 503, "{path}");
+            assert!(
+                answer
+                    .body
+                    .starts_with("not ready\nThe node is waiting for the cluster: "),
+                "{answer:?}"
+            );
+        }
+        wait_until(reason, || site.get("/health/ready").body.contains(reason));
+        if size == "3" {
+            nodes.start(1, size);
+            nodes.start(2, size);
+            nodes.wait_until_ready(0);
+            wait_until("it is ready", || site.get("/health/ready").status == 200);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_finds_itself_in_join_does_not_warn() {
+    let mut nodes = Alike::new();
+    for node in 0..3 {
+        // It announces the first address, so only a connection shows that the second is its own.
+        nodes.start_with(
+            node,
+            "3",
+            "127.0.0.2",
+            &["--bind", "127.0.0.1", "127.0.0.2"],
+        );
+    }
+    for node in 0..3 {
+        nodes.wait_until_ready(node);
+        assert!(!nodes.log(node).contains("connected to itself"));
+    }
+}
+
 fn doctor(cluster: &Cluster, through: usize, words: &str) {
     cluster.eventually(|| {
         let output = cluster.ctl(through, &["doctor"]);
@@ -206,6 +265,9 @@ fn a_node_that_comes_back_empty_is_ready_only_with_its_data() {
     let old = cluster.node_id(2);
     cluster.kill(2);
     cluster.restart_empty(2);
+    // It remains the successor of the old member.
+    cluster.kill(2);
+    cluster.restart(2);
     doctor(&cluster, 0, "Healing is paused");
     let answer = sites[2].get("/health/ready");
     assert_eq!(answer.status, 503);
@@ -255,4 +317,40 @@ fn a_spare_takes_over_from_a_dead_node_which_is_a_spare_when_it_returns() {
     cluster.operate(0, &["node", "remove", &cluster.address(1).to_string()]);
     cluster.kill(0);
     expect_keys(&mut cluster.client(2), KEYS / 2);
+}
+
+#[test]
+fn a_sharded_cluster_replaces_two_dead_nodes() {
+    let mut setup = Setup::new(5, Link::Loopback)
+        .sharded()
+        .flag("partitions", "16")
+        .flag("heal-after", "3");
+    // Each partition has one replica in the last zone, and so keeps its majority.
+    for (node, zone) in ["a", "b", "c", "c", "c"].into_iter().enumerate() {
+        setup = setup.node_flag(node, "zone", zone);
+    }
+    let mut cluster = Cluster::empty(setup);
+    let ids = [(); 5].map(|()| {
+        let node = cluster.add();
+        cluster.node_id(node)
+    });
+    cluster.eventually(|| {
+        let holders = cluster.try_holders(0).map_err(|it| it.to_string())?;
+        let has_share = |node| holders.iter().filter(|it| it.contains(&node)).count() >= 5;
+        (0..5)
+            .all(has_share)
+            .then_some(())
+            .ok_or(format!("{holders:?}"))
+    });
+    cluster.wait_until_settled(5);
+    fill(&mut cluster.client(0));
+
+    cluster.kill(3);
+    cluster.kill(4);
+    for id in &ids[3..] {
+        wait_for_row(&cluster, 0, id, ["draining", "down", "0"]);
+    }
+    wait_for_row(&cluster, 0, &ids[2], ["normal", "up", "16"]);
+    cluster.kill(0);
+    expect_keys(&mut cluster.client(2), KEYS);
 }

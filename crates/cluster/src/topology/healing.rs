@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::OUTGROWN_PERCENT;
 use super::{Change, Entries, Member, MemberState, Placement, Policy, Topic, Topology};
 
-/// Name of the entry with the ids of the nodes that healing has taken out of use. Only these are resumed automatically.
+/// Name of the entry with the ids of the nodes that healing has taken out of use, or is about to. Only these are resumed automatically.
 pub const NAME: &[u8] = b"healed-nodes";
 /// Number of removed nodes that stay in that entry, so that an operator's command about one of them still succeeds.
 const REMOVED_MAX: usize = 16;
@@ -221,12 +221,16 @@ impl Healer<'_> {
             (None, false) if is_steady && holds_any => Change::Drain { node },
             _ => return Ok(None),
         };
+        let mut affected = vec![node];
         if holds_any {
             self.check(node, &change)?;
+            // The planner must pass over the other lost members, as the check has assumed.
+            affected.extend(self.lost());
         }
-        Ok(Some(match is_recorded {
-            true => Remedy::Propose(change),
-            false => Remedy::Record(topology.healed_entries(node, true)),
+        affected.retain(|id| topology.healed_nodes().all(|it| it != *id));
+        Ok(Some(match affected.first() {
+            Some(id) => Remedy::Record(topology.healed_entries(*id, true)),
+            None => Remedy::Propose(change),
         }))
     }
 
@@ -256,7 +260,7 @@ impl Healer<'_> {
         }
         self.check_survivors(node, is_drain)?;
         let after = topology.apply(change).map_err(|_| Cause::NoNode)?;
-        let targets = self.targets(&after);
+        let targets = self.targets(&after, node);
         let zones = |nodes: &[NodeId]| {
             BTreeSet::from_iter(nodes.iter().map(|it| &topology.members[it].zone)).len()
         };
@@ -298,8 +302,8 @@ impl Healer<'_> {
         }
     }
 
-    /// Returns the replicas that the planner would give each partition.
-    fn targets(&self, topology: &Topology) -> Vec<Vec<NodeId>> {
+    /// Returns the replicas that each partition would have once `node` has left it.
+    fn targets(&self, topology: &Topology, node: NodeId) -> Vec<Vec<NodeId>> {
         let down = topology
             .members
             .keys()
@@ -313,8 +317,18 @@ impl Healer<'_> {
                 None => placement.replicas.clone(),
             });
         let mut targets = Vec::from_iter(meant);
-        for (partition, target) in topology.plan_with(&down.collect()) {
+        for (partition, target) in topology.plan_avoiding(&down.collect(), self.lost()) {
             targets[partition.index()] = target;
+        }
+        // A migration that only rebalances waits for a member that is down, without holding up the others.
+        for (placement, target) in topology.placements.iter().zip(&mut targets) {
+            let present = &placement.replicas;
+            let waits = target
+                .iter()
+                .any(|it| !self.is_up(*it) && !present.contains(it));
+            if waits && !present.contains(&node) && !target.contains(&node) {
+                target.clone_from(present);
+            }
         }
         targets
     }

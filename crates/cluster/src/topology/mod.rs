@@ -21,6 +21,7 @@ mod recovery;
 pub mod region;
 mod replica_set;
 mod state;
+mod substitutes;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
 pub use common::{Amendment, Common, Entries, Topic};

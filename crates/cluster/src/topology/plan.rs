@@ -7,6 +7,7 @@ use coterie_protocol::{NodeId, PartitionId};
 use super::assignment::{Candidate, Present, assign_led_from};
 use super::replica_set;
 use super::state::{MemberState, Topology};
+use super::substitutes::Substitutes;
 
 /// Progress of all moves. Partitions that are neither moving nor done wait for others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,6 +30,16 @@ impl Topology {
 
     /// As [`plan`](Self::plan), given the members that are down.
     pub(crate) fn plan_with(&self, down: &BTreeSet<NodeId>) -> Vec<(PartitionId, Vec<NodeId>)> {
+        self.plan_avoiding(down, BTreeSet::new())
+    }
+
+    /// As [`plan_with`](Self::plan_with), as if healing had recorded these `lost` members too.
+    pub(super) fn plan_avoiding(
+        &self,
+        down: &BTreeSet<NodeId>,
+        mut lost: BTreeSet<NodeId>,
+    ) -> Vec<(PartitionId, Vec<NodeId>)> {
+        lost.extend(self.healed_nodes().filter(|it| down.contains(it)));
         let present: Vec<Present> = (self.placements.iter())
             .map(
                 |placement| match (&placement.change, placement.under_way()) {
@@ -38,7 +49,7 @@ impl Topology {
                 },
             )
             .collect();
-        let targets = self.targets(&present, down);
+        let targets = self.targets(&present, down, &lost);
         let mut plans = Vec::new();
         for (index, target) in targets.into_iter().enumerate() {
             let placement = &self.placements[index];
@@ -54,7 +65,12 @@ impl Topology {
     }
 
     /// Returns the replicas that each partition should have.
-    fn targets(&self, present: &[Present], down: &BTreeSet<NodeId>) -> Vec<Vec<NodeId>> {
+    fn targets(
+        &self,
+        present: &[Present],
+        down: &BTreeSet<NodeId>,
+        lost: &BTreeSet<NodeId>,
+    ) -> Vec<Vec<NodeId>> {
         let (candidates, replicas) = (self.candidates(), self.wanted_replicas());
         if self.aims_at_single(down) {
             let set = replica_set::choose(&candidates, present, replicas, down, self.leader_zone());
@@ -62,7 +78,9 @@ impl Topology {
                 return vec![set; present.len()];
             }
         }
-        assign_led_from(self.leader_zone(), &candidates, present, replicas)
+        let mut targets = assign_led_from(self.leader_zone(), &candidates, present, replicas);
+        Substitutes::new(self, down, lost, &targets).apply(&mut targets);
+        targets
     }
 
     /// Returns the progress of all moves.

@@ -299,6 +299,90 @@ fn a_node_is_known_by_its_hostname_before_its_address() {
     assert!(!world.topology.members.contains_key(&node(1)));
 }
 
+#[test]
+fn nodes_that_share_a_name_are_healed_like_any_others() {
+    let mut world = World::new(Layout::Sharded, &["a", "b", "c", "c", "c"]);
+    for number in [3, 4] {
+        let mut description = describe(number, "c");
+        description.address = ([10, 0, 0, number], 6379).into();
+        description.hostname = Some("balancer".to_owned());
+        let node = node(number);
+        world.apply(Change::UpdateMember { node, description });
+    }
+    world.sharing.insert(node(4));
+    let mut restarting = world.clone().lose(&[3]);
+    restarting.is_steady = false;
+    assert_eq!(restarting.treat(), Ok(false));
+
+    let mut weak = world.clone().lose(&[3]);
+    let policy = Policy {
+        write_quorum: Quorum::Count(1),
+        ..Policy::default()
+    };
+    weak.apply(Change::SetDefaultPolicy { policy });
+    assert_eq!(weak.treat(), Err(Cause::WeakPolicy));
+
+    world.apply(Change::Drain { node: node(4) });
+    assert_eq!(world.lose(&[3]).treat(), Err(Cause::Busy));
+}
+
+#[test]
+fn two_dead_members_of_a_sharded_cluster_are_drained_in_turn() {
+    let mut five_replicas = World::new(Layout::Sharded, &[""; 7]);
+    let policy = Policy {
+        replicas: 5,
+        ..Policy::default()
+    };
+    five_replicas.apply(Change::SetDefaultPolicy { policy });
+    while five_replicas.migrate() {}
+    for world in [
+        World::new(Layout::Sharded, &["a", "b", "c", "c", "c"]),
+        World::new(
+            Layout::Sharded,
+            &["a", "b", "c", "c", "c", "c", "c", "a", "b"],
+        ),
+        five_replicas,
+    ] {
+        let mut world = world.lose(&[3, 4]);
+        for _ in 0..100 {
+            while world.treat() == Ok(true) {}
+            assert!(leaving(&world.topology).len() <= 1);
+            world.migrate();
+        }
+        assert_eq!([3, 4].map(|it| world.topology.holds(node(it))), [0, 0]);
+        let wanted = world.topology.wanted_replicas();
+        assert!(
+            world
+                .topology
+                .placements
+                .iter()
+                .all(|it| it.replicas.len() == wanted)
+        );
+    }
+}
+
+#[test]
+fn the_share_of_a_second_dead_member_goes_only_where_it_fits() {
+    let world = World::new(Layout::Sharded, &["a", "b", "c", "c", "c"]).lose(&[3]);
+    let mut restarting = world.clone();
+    while restarting.treat() == Ok(true) {}
+    restarting.down.insert(node(4));
+    while restarting.migrate() {}
+    assert_eq!(restarting.topology.holds(node(5)), 8);
+
+    let world = world.lose(&[4]);
+    let mut observed = world.observed();
+    let room = observed.get_mut(&node(5)).unwrap().room.as_mut().unwrap();
+    room.limit_bytes = 11 * PARTITION_BYTES;
+    assert_eq!(
+        world.topology.remedy(&observed).unwrap_err().cause,
+        Cause::NoRoom
+    );
+
+    let zone = World::new(Layout::Sharded, &["a", "b", "c", "c", "a", "b"]);
+    assert_eq!(zone.lose(&[3, 4]).treat(), Err(Cause::Zones));
+}
+
 /// Returns the members that are being drained or replaced.
 fn leaving(topology: &Topology) -> Vec<NodeId> {
     let members = topology
