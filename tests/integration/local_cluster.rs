@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use coterie_harness::api::Api;
 use coterie_harness::site::Site;
-use coterie_harness::{Cluster, DEADLINE, Program, free_port};
+use coterie_harness::{Cluster, DEADLINE, Program, free_port, wait_until};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 /// A running `coterie-ctl local`.
@@ -25,7 +25,8 @@ struct Local {
 impl Local {
     /// Starts a local cluster, and waits until it reports that the cluster is ready.
     fn start(directory: &Path, port: u16, nodes: &str) -> Local {
-        let (api, site) = (Api::at(free_port()), Site::at(free_port()));
+        let count = nodes.parse().unwrap();
+        let (api, site) = (Api::at(free_ports(count)), Site::at(free_ports(count)));
         let mut child = Cluster::ctl_command()
             .args(["local", "--nodes", nodes, "--port", &port.to_string()])
             .args(["--api-port", &api.port.to_string()])
@@ -61,9 +62,13 @@ impl Local {
         }
     }
 
-    /// Sends an inline command, and returns its answer of one line.
     fn call(&self, command: &str) -> String {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        self.call_node(0, command)
+    }
+
+    /// Sends an inline command, and returns its answer of one line.
+    fn call_node(&self, node: u16, command: &str) -> String {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port + node)).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
         write!(stream, "{command}\r\n").unwrap();
         let mut answer = String::new();
@@ -94,6 +99,19 @@ impl Drop for Local {
         {
             let _ = kill_process(id, Signal::TERM);
             let _ = self.child.wait();
+        }
+    }
+}
+
+/// Returns the first of `count` consecutive free ports.
+fn free_ports(count: u16) -> u16 {
+    let mut taken = Vec::new();
+    loop {
+        // They are handed out in descending order.
+        let first = free_port();
+        taken.push(first);
+        if (first..first + count).all(|port| taken.contains(&port)) {
+            return first;
         }
     }
 }
@@ -184,6 +202,24 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
         )),
         "{rest}"
     );
+}
+
+#[test]
+fn the_first_node_may_be_killed_as_soon_as_the_cluster_is_announced() {
+    let directory = tempfile::tempdir().unwrap();
+    let local = Local::start(directory.path(), free_ports(3), "3");
+    // It has created the cluster, and at first has the only replica of each partition.
+    kill_process(local.processes[0], Signal::KILL).unwrap();
+    wait_until("it has ended", || {
+        test_kill_process(local.processes[0]).is_err()
+    });
+    wait_until("the others accept writes", || {
+        local.call_node(1, "SET k v") == "+OK\r\n"
+    });
+    wait_until("they answer reads", || {
+        local.call_node(2, "STRLEN k") == ":1\r\n"
+    });
+    local.stop();
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod data;
 mod failback;
 mod guide;
 mod monitoring;
+mod restarts;
 mod roles;
 
 use coterie_harness::{Cluster, Connection, Identity, Link, Reply, Setup};

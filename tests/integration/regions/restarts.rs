@@ -1,0 +1,70 @@
+//! Linked servers that restart at other addresses, or with other settings.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use coterie_harness::{Cluster, DEADLINE, free_port, wait_until};
+
+use super::{caught_up, client, follow, setup, side, status};
+
+/// Takes a waiting connection, and closes it. Returns whether it was to carry changes, rather than questions.
+fn has_link_attempt(listener: &TcpListener) -> bool {
+    let Ok((mut stream, _)) = listener.accept() else {
+        return false;
+    };
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    // This answers the login. The standby may have given up already.
+    let _ = stream.write_all(b"+OK\r\n");
+    let mut lines = BufReader::new(stream).split(b'\n').map_while(Result::ok);
+    let subcommand = lines.find(|line| line == b"HELLO\r" || line == b"PEER\r");
+    subcommand.is_some_and(|line| line == b"HELLO\r")
+}
+
+/// Each silent address costs a timeout, and the operator's may be a service that follows the primary.
+#[test]
+fn a_standby_tries_the_operators_address_between_any_two_former_ones() {
+    let (mut primary, standby) = (side(1), side(1));
+    follow(&standby, &primary);
+    let mut addresses = vec![primary.address(0)];
+    for moves in 1..5 {
+        primary.kill(0);
+        primary.move_elsewhere(0);
+        primary.restart(0);
+        addresses.push(primary.address(0));
+        client(&primary).expect_ok(&format!("SET moves {moves}"));
+        caught_up(&primary);
+    }
+    primary.kill(0);
+    // The operator's address comes first, so that no attempt at it is missed.
+    let listeners = Vec::from_iter(addresses.iter().map(|address| {
+        let listener = TcpListener::bind(address).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        listener
+    }));
+
+    let mut tried = Vec::new();
+    wait_until("the standby has made eight attempts", || {
+        tried.extend((0..listeners.len()).filter(|it| has_link_attempt(&listeners[*it])));
+        tried.len() >= 8
+    });
+    assert!(tried.windows(2).all(|it| it.contains(&0)), "{tried:?}");
+    assert!(tried.iter().any(|it| *it != 0), "{tried:?}");
+}
+
+#[test]
+fn a_linked_server_restarts_with_join_only_if_it_has_created_its_cluster() {
+    let (mut primary, mut standby) = (Cluster::start(setup(1).flag("cluster-size", "1")), side(1));
+    follow(&standby, &primary);
+    let nobody = format!("127.0.0.1:{}", free_port());
+    for side in [&mut primary, &mut standby] {
+        side.kill(0);
+        *side.setup_mut() = setup(1).flag("cluster-size", "3").flag("join", &nobody);
+    }
+    let refusal = standby.try_restart(0).unwrap_err();
+    assert!(
+        refusal.contains("was linked to another region"),
+        "{refusal}"
+    );
+    primary.restart(0);
+    assert_eq!(status(&primary, "role"), "primary");
+}
