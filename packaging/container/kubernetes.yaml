@@ -60,7 +60,7 @@ spec:
           ports:
             - {name: clients, containerPort: 6379}
             - {name: http, containerPort: 9121}
-          # A node does not answer while it waits for the others or loads its data.
+          # A node does not answer while it loads its data.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2

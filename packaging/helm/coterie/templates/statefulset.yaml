@@ -91,7 +91,7 @@ spec:
             {{- if .Values.api.enabled }}
             - {name: api, containerPort: 8080}
             {{- end }}
-          # A node does not answer while it waits for the others or loads its data, which may take up to an hour.
+          # A node does not answer while it loads its data, which may take up to an hour.
           startupProbe:
             httpGet: {path: /health/live, port: monitoring}
             periodSeconds: 1
