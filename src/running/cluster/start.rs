@@ -1,16 +1,18 @@
 //! Starts a node in its cluster: the one that its data directory belongs to, the one that it is told to join, or a new
 //! one of its own.
 
+mod address;
 mod bootstrap;
 mod join;
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::{ClusterId, NodeId};
+use tokio::sync::watch;
 
 use super::handler::{Calls, Dispatch};
 use super::plane::Plane;
@@ -21,7 +23,7 @@ use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
 use crate::aside::{aside, try_aside};
 use crate::commands;
 use crate::config::Config;
-use crate::config::doors::{self, Door};
+use crate::config::doors::Door;
 use crate::membership::Membership;
 use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
@@ -109,6 +111,12 @@ pub enum ClusterError {
     /// An address to listen on can't be resolved.
     #[error("'{0}' in 'cluster-bind' or 'bind' is neither an IP address nor the name of a host")]
     Bind(String),
+    /// The node listens on several addresses, and nothing tells which of them the others reach.
+    #[error(
+        "this machine has the addresses {0:?}, but no default route and no route to a node in 'join': \
+         set 'cluster-announce-ip' to the one that other nodes reach"
+    )]
+    Ambiguous(Vec<IpAddr>),
     /// There is no port for other nodes.
     #[error("no cluster port is available: set 'cluster-port'")]
     Port,
@@ -117,14 +125,9 @@ pub enum ClusterError {
     Thread(#[from] std::io::Error),
 }
 
-/// Returns the directory of the topology's files.
-pub(super) fn topology_directory(config: &Config) -> PathBuf {
-    config.dir.join("topology")
-}
-
 /// Returns the hash seed of the cluster that the data directory belongs to; `None` if it belongs to none.
 pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
-    let directory = topology_directory(config);
+    let directory = topology::directory(&config.dir);
     if !directory.is_dir() {
         // If something is wrong with the directory, opening the data reports it.
         return Ok(None);
@@ -134,11 +137,15 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
 }
 
 /// Makes the node part of its cluster. Returns `None` if the node was removed from its cluster, or if no other node can
-/// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster.
-pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
+/// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster. While it
+/// waits for other nodes, it sends the reason to `report`.
+pub fn start(
+    node: &Arc<Node>,
+    report: watch::Sender<String>,
+) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
     check_size(&config)?;
-    let directory = topology_directory(&config);
+    let directory = topology::directory(&config.dir);
     if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
         wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
     }
@@ -170,7 +177,7 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         // Its port for nodes would let any process of this machine in without a certificate.
         return Ok(None);
     }
-    let started = start_on(node, &config, directory);
+    let started = start_on(node, &config, directory, report);
     match started {
         Ok(cluster) => Ok(Some(cluster)),
         Err(error @ (ClusterError::Transport(_) | ClusterError::Port)) if !must => {
@@ -191,10 +198,8 @@ pub fn check_size(config: &Config) -> Result<(), ClusterError> {
 
 /// Returns whether a server that has always been alone is told to join others, which it can't do with its directory.
 pub fn is_occupied(config: &Config, topology: &topology::Topology) -> bool {
-    let awaits_others =
-        config.cluster_size > 0 && TopologyHandle::is_founder(&topology_directory(config));
     // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
-    config.joins() && !topology.has_grown() && !awaits_others
+    topology::joins_others(config) && !topology.has_grown()
 }
 
 /// Reads the latest topology from the disk, without the consensus.
@@ -229,10 +234,11 @@ fn start_on(
     node: &Arc<Node>,
     config: &Arc<Config>,
     directory: PathBuf,
+    report: watch::Sender<String>,
 ) -> Result<Arc<ClusterNode>, ClusterError> {
     let own = own_id(node.engine.log().id());
     let dispatch = Dispatch::new(node.clone());
-    let description = describe(config);
+    let description = address::describe(config)?;
     let options = transport_options(node, config, own, &description)?;
     if options.secret.is_none() {
         tracing::info!("no cluster-secret: this node only talks to nodes on this machine");
@@ -248,6 +254,7 @@ fn start_on(
         config: config.clone(),
         description,
         directory,
+        report,
     };
     // All tasks of the cluster run on the transport's runtime.
     let (send, receive) = std::sync::mpsc::sync_channel(1);
@@ -352,47 +359,6 @@ fn warn_if_unreachable(internal: SocketAddr, listen: &[Door]) {
     }
 }
 
-/// Returns this node's description for the topology.
-fn describe(config: &Config) -> Description {
-    let mut member = cluster_view::own_member(config, config.client_port());
-    let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
-    if !has_secret && !member.internal.ip().is_loopback() {
-        // Without a secret, only loopback addresses are of use.
-        let open = internal_doors(internal_bind(config), 0, has_secret).unwrap_or_default();
-        let mut open = open.iter().map(|door| door.address.ip());
-        let local = open.find(IpAddr::is_loopback);
-        member
-            .internal
-            .set_ip(local.unwrap_or(doors::local(member.internal.ip())));
-    }
-    for address in [&mut member.address, &mut member.internal] {
-        if address.ip().is_unspecified() {
-            address.set_ip(outgoing_ip(address.ip()));
-        }
-    }
-    Description {
-        address: member.address,
-        hostname: member.hostname,
-        internal: member.internal,
-        zone: member.zone,
-        weight: member.weight,
-    }
-}
-
-/// Returns the address that this machine uses to reach others of this address family. Sends nothing: connecting a UDP
-/// socket only selects a route, and the target is an address for documentation.
-fn outgoing_ip(any: IpAddr) -> IpAddr {
-    let other = match any {
-        IpAddr::V4(_) => "192.0.2.1:9",
-        IpAddr::V6(_) => "[2001:db8::1]:9",
-    };
-    let found = UdpSocket::bind(SocketAddr::new(any, 0)).and_then(|socket| {
-        socket.connect(other)?;
-        socket.local_addr()
-    });
-    found.map_or(doors::local(any), |address| address.ip())
-}
-
 /// The part of the start that runs on the cluster's own runtime.
 struct Begin {
     own: NodeId,
@@ -401,6 +367,8 @@ struct Begin {
     config: Arc<Config>,
     description: Description,
     directory: PathBuf,
+    /// The reason why the node is not ready, for health checks.
+    report: watch::Sender<String>,
 }
 
 impl Begin {
@@ -449,6 +417,7 @@ impl Begin {
             replication: replication.clone(),
             membership: membership.clone(),
             is_new: Arc::new(is_new.into()),
+            is_successor: Arc::new(TopologyHandle::is_successor(&self.directory).into()),
             in_sync_credit: members.placements.iter().map(|_| 0.into()).collect(),
             healing_blocked: Arc::default(),
         });
@@ -563,6 +532,9 @@ impl Begin {
             return Ok(founded.await?);
         };
         options.timing = stretch::timing(&self.config, Some(&joined.topology));
+        if joined.topology.namesakes(self.own).next().is_some() {
+            TopologyHandle::note_successor(&self.directory).map_err(topology::StartError::from)?;
+        }
         let id = joined.topology.cluster;
         self.transport.set_cluster(id);
         self.dispatch.node.engine.store().reseed(id.seed());

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::OUTGROWN_PERCENT;
 use super::{Change, Entries, Member, MemberState, Placement, Policy, Topic, Topology};
 
-/// Name of the entry with the ids of the nodes that healing has taken out of use. Only these are resumed automatically.
+/// Name of the entry with the ids of the nodes that healing has taken out of use, or is about to. Only these are resumed automatically.
 pub const NAME: &[u8] = b"healed-nodes";
 /// Number of removed nodes that stay in that entry, so that an operator's command about one of them still succeeds.
 const REMOVED_MAX: usize = 16;
@@ -27,6 +27,8 @@ pub struct Observed {
     pub is_steady: bool,
     /// Its own report, if it has given one.
     pub room: Option<Room>,
+    /// Whether it reports that it has joined under the name of a member, and has never met a node of that name.
+    pub is_successor: bool,
 }
 
 /// How much data a node has, and can take.
@@ -125,15 +127,24 @@ impl Topology {
         Entries::from([((Topic::Setting, NAME.into()), value)])
     }
 
-    /// Returns the member that has joined under the name of one that is down.
+    /// Returns the other members that have the name of this one.
+    pub fn namesakes(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let own = self.members.get(&node);
+        (self.members.iter())
+            .filter(move |(id, it)| **id != node && own.is_some_and(|own| it.has_name_of(own)))
+            .map(|(id, _)| *id)
+    }
+
+    /// Returns the member that has joined under the name of one that is down. Only that member knows whether both have
+    /// run at the same time: see [`Observed::is_successor`].
     pub fn successor(&self, old: NodeId, is_up: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let former = self.members.get(&old).filter(|_| !is_up(old))?;
-        let mut namesakes =
-            (self.members.iter()).filter(|it| it.1.has_name_of(former) && is_up(*it.0));
+        let mut namesakes = self.namesakes(old).filter(|it| is_up(*it));
         // A name that several running nodes share, such as a load balancer's, identifies none.
-        let (Some((&id, member)), None) = (namesakes.next(), namesakes.next()) else {
+        let (Some(id), None) = (namesakes.next(), namesakes.next()) else {
             return None;
         };
+        let member = &self.members[&id];
         (member.actor > former.actor && member.state == MemberState::Normal).then_some(id)
     }
 
@@ -169,6 +180,24 @@ impl Healer<'_> {
         self.observed.get(&node)?.room
     }
 
+    fn successor(&self, old: NodeId) -> Option<NodeId> {
+        let new = self.topology.successor(old, |it| self.is_up(it))?;
+        self.observed.get(&new)?.is_successor.then_some(new)
+    }
+
+    /// Returns the members that have stayed down, and are yet to be drained.
+    fn lost(&self) -> BTreeSet<NodeId> {
+        let topology = self.topology;
+        let is_lost = |id: &NodeId| {
+            self.observed
+                .get(id)
+                .is_some_and(|it| !it.is_up && it.is_steady)
+                && topology.members[id].state == MemberState::Normal
+                && topology.holds(*id) > 0
+        };
+        topology.members.keys().copied().filter(is_lost).collect()
+    }
+
     fn remedy_for(&self, node: NodeId) -> Result<Option<Remedy>, Cause> {
         let topology = self.topology;
         let is_leaving = topology.members[&node].state != MemberState::Normal;
@@ -186,18 +215,22 @@ impl Healer<'_> {
                 _ => None,
             });
         }
-        let change = match (topology.successor(node, |it| self.is_up(it)), is_leaving) {
+        let change = match (self.successor(node), is_leaving) {
             (Some(new), false) => Change::Replace { old: node, new },
             (Some(_), true) if !holds_any => Change::RemoveMember { node },
             (None, false) if is_steady && holds_any => Change::Drain { node },
             _ => return Ok(None),
         };
+        let mut affected = vec![node];
         if holds_any {
             self.check(node, &change)?;
+            // The planner must pass over the other lost members, as the check has assumed.
+            affected.extend(self.lost());
         }
-        Ok(Some(match is_recorded {
-            true => Remedy::Propose(change),
-            false => Remedy::Record(topology.healed_entries(node, true)),
+        affected.retain(|id| topology.healed_nodes().all(|it| it != *id));
+        Ok(Some(match affected.first() {
+            Some(id) => Remedy::Record(topology.healed_entries(*id, true)),
+            None => Remedy::Propose(change),
         }))
     }
 
@@ -214,8 +247,11 @@ impl Healer<'_> {
                 let change = it.change.as_ref();
                 change.is_some_and(|it| it.to.contains(&node)) && !it.replicas.contains(&node)
             };
+            // Without a replacement, the two may be different machines that share a name.
+            let is_replaced = !is_drain || matches!(other.state, MemberState::Replaced(_));
+            let is_same_machine = is_replaced && other.has_name_of(&topology.members[&node]);
             other.state != MemberState::Normal
-                && !other.has_name_of(&topology.members[&node])
+                && !is_same_machine
                 && topology.holds(*id) > 0
                 && !held.any(needs_node)
         };
@@ -224,7 +260,7 @@ impl Healer<'_> {
         }
         self.check_survivors(node, is_drain)?;
         let after = topology.apply(change).map_err(|_| Cause::NoNode)?;
-        let targets = self.targets(&after);
+        let targets = self.targets(&after, node);
         let zones = |nodes: &[NodeId]| {
             BTreeSet::from_iter(nodes.iter().map(|it| &topology.members[it].zone)).len()
         };
@@ -266,8 +302,8 @@ impl Healer<'_> {
         }
     }
 
-    /// Returns the replicas that the planner would give each partition.
-    fn targets(&self, topology: &Topology) -> Vec<Vec<NodeId>> {
+    /// Returns the replicas that each partition would have once `node` has left it.
+    fn targets(&self, topology: &Topology, node: NodeId) -> Vec<Vec<NodeId>> {
         let down = topology
             .members
             .keys()
@@ -281,8 +317,18 @@ impl Healer<'_> {
                 None => placement.replicas.clone(),
             });
         let mut targets = Vec::from_iter(meant);
-        for (partition, target) in topology.plan_with(&down.collect()) {
+        for (partition, target) in topology.plan_avoiding(&down.collect(), self.lost()) {
             targets[partition.index()] = target;
+        }
+        // A migration that only rebalances waits for a member that is down, without holding up the others.
+        for (placement, target) in topology.placements.iter().zip(&mut targets) {
+            let present = &placement.replicas;
+            let waits = target
+                .iter()
+                .any(|it| !self.is_up(*it) && !present.contains(it));
+            if waits && !present.contains(&node) && !target.contains(&node) {
+                target.clone_from(present);
+            }
         }
         targets
     }

@@ -6,6 +6,7 @@ mod change;
 mod common;
 pub mod conflicts;
 mod consensus;
+mod directory;
 mod encoding;
 mod flow;
 pub mod healing;
@@ -20,6 +21,7 @@ mod recovery;
 pub mod region;
 mod replica_set;
 mod state;
+mod substitutes;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
 pub use common::{Amendment, Common, Entries, Topic};
@@ -28,6 +30,7 @@ pub use consensus::{
     Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
+pub use directory::{directory, joins_others};
 pub use join::{ADMITTED_MAX, answer_to_outdated, encode_answer};
 pub use join::{JOIN_VERSION, JoinError, JoinRequest, Joined, decode_answer};
 pub use moves::waits::Wait;
