@@ -48,7 +48,7 @@ fn in_the_sharded_layout() {
 #[test]
 fn replicas_that_merge_keep_the_last_write() {
     let setup = regions::setup(3).flag("anti-entropy-interval", "1");
-    let mut cluster = Cluster::start(setup.flag("disk-tier", "yes"));
+    let mut cluster = Cluster::start(setup.flag("disk-tier", "yes").flag("maxmemory", "1gb"));
     create(&mut cluster.client(0));
     cluster.client(1).expect_ok("DEBUG SPILL");
     cluster.set_policy("0", "consistency available");

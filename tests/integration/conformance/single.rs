@@ -7,7 +7,7 @@ use crate::backup::data::{digest, moment};
 use crate::backup::tool::{Backup, options, server};
 
 fn with_disk_tier() -> Server {
-    Server::start(options().flag("disk-tier", "yes"))
+    Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "1gb"))
 }
 
 fn spill(client: &mut Connection) {
