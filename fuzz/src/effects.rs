@@ -102,7 +102,7 @@ fn apply(changes: &[Change<'_>]) {
     for (database, entry) in entries(&partition) {
         let Some(list) = entry.list() else { continue };
         for change in insert_changes(Some(list), list.len(), &[b"new"], Actor(0)) {
-            copy.apply(database, &change.effect(entry.key()), START, &access);
+            copy.apply(database, &change.to_effect(entry.key()), START, &access);
         }
         let longer = copy.find(database, entry.key(), 0).unwrap().list().unwrap();
         assert!(longer.values().eq(list.values().chain([b"new"[..].into()])));

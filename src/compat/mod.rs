@@ -2,6 +2,5 @@
 //!
 //! When a released item moves or changes, its former path or signature goes here. `.ci/api` compiles released programs.
 
-pub mod effect;
 pub mod executor;
 pub mod paths;

@@ -17,7 +17,7 @@ pub use coterie_server::server;
 pub use coterie_store::store::hyperloglog;
 
 pub use self::commands::{report, session};
-pub use super::effect;
+pub use self::store::effect;
 
 /// The parts of a cluster.
 pub mod cluster {
@@ -50,5 +50,11 @@ pub mod store {
     pub use coterie_store::rdb::{self, encode_exact};
     pub use coterie_store::store::*;
 
-    pub use crate::compat::effect;
+    pub use coterie_store::store::effect::released::element_effect;
+
+    /// Effects, without those on module values.
+    pub mod effect {
+        pub use coterie_store::store::effect::released::{Effect, Effects, Stamped};
+        pub use coterie_store::store::effect::*;
+    }
 }

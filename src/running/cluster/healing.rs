@@ -144,7 +144,10 @@ impl ClusterNode {
                 .link(id)?
                 .call(Service::Membership, QUESTION)
                 .await;
-            postcard::from_bytes(answer.ok()?.strip_prefix(QUESTION)?).ok()
+            let answer = answer.ok()?;
+            let (room, rest) = postcard::take_from_bytes(answer.strip_prefix(QUESTION)?).ok()?;
+            // Version 0.1.10 answers with the room alone.
+            Some((room, postcard::from_bytes(rest).unwrap_or(false)))
         };
         timeout(ANSWER_WITHIN, asked).await.ok()?
     }

@@ -14,25 +14,28 @@ impl ClusterNode {
         self.is_successor.load(Relaxed)
     }
 
-    /// Gives up the claim to another member's place for good if a node with this one's name is connected.
+    /// Gives up the claim to another member's place for good if a node with this one's name is connected, or none is left.
     pub(super) fn check_namesakes(&self) {
         if !self.is_successor() {
             return;
         }
         let current = self.topology.current();
-        let mut namesakes = current.namesakes(self.own);
-        let running = namesakes.find(|id| is_connected(&self.transport, *id));
-        let Some(other) = running.filter(|_| self.is_successor.swap(false, Relaxed)) else {
+        let running = (current.namesakes(self.own)).find(|id| is_connected(&self.transport, *id));
+        let has_succeeded =
+            current.members.contains_key(&self.own) && current.namesakes(self.own).next().is_none();
+        if running.is_none() && !has_succeeded || !self.is_successor.swap(false, Relaxed) {
             return;
-        };
-        tracing::warn!(
-            %other,
-            "another node has the same 'cluster-announce-hostname' and port, so neither is recognized if it comes back empty"
-        );
+        }
+        if let Some(other) = running {
+            tracing::warn!(
+                %other,
+                "another node has the same 'cluster-announce-hostname' and port, so neither is recognized if it comes back empty"
+            );
+        }
         let directory = topology::directory(&self.node().config.load().dir);
         self.transport.runtime().spawn(async move {
             if let Err(error) = aside(move || TopologyHandle::forget_successor(&directory)).await {
-                tracing::warn!(%error, "can't record that this node shares its name");
+                tracing::warn!(%error, "can't record that this node replaces no other");
             }
         });
     }

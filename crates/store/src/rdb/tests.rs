@@ -77,7 +77,9 @@ fn with_entry<R>(value: &Value, look: impl FnOnce(&Entry) -> R) -> R {
         Value::List(values) => {
             let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
             let changes = insert_changes(None, 0, &texts, Actor::default());
-            changes.iter().for_each(|change| apply(&change.effect(KEY)));
+            changes
+                .iter()
+                .for_each(|change| apply(&change.to_effect(KEY)));
         }
         Value::Elements {
             kind,

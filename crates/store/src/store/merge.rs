@@ -462,7 +462,7 @@ impl Partition {
     }
 
     /// Returns the effect with which an actor adds `delta` to a counter.
-    pub fn count<'k>(
+    pub fn next_count<'k>(
         &self,
         database: DatabaseId,
         key: &'k [u8],
@@ -480,7 +480,7 @@ impl Partition {
     }
 
     /// Returns the effect with which an actor adds `delta` to a counter in a hash field.
-    pub fn count_field<'k>(
+    pub fn next_field_count<'k>(
         &self,
         database: DatabaseId,
         key: &'k [u8],

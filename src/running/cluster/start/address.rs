@@ -1,11 +1,15 @@
 //! Chooses the addresses that a node announces.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::time::Duration;
 
 use super::{ClusterError, internal_bind, internal_doors};
 use crate::config::{Config, doors};
 use crate::node::cluster_view;
 use crate::topology::Description;
+
+/// Number of times that the names in `join` are looked up, a second apart, to choose among several addresses.
+const LOOKUPS_MAX: usize = 120;
 
 /// Returns this node's description for the topology.
 pub(super) fn describe(config: &Config) -> Result<Description, ClusterError> {
@@ -46,7 +50,7 @@ fn announced_ip(bound: IpAddr, config: &Config, has_secret: bool) -> Result<IpAd
     }
 }
 
-/// Returns the address at which other machines reach a listener on `any`, the unspecified address of a family.
+/// Returns the address at which other machines reach a listener on `any`, the unspecified address of a family. Blocks.
 fn own_ip(any: IpAddr, join: &[String]) -> Result<IpAddr, ClusterError> {
     // These are reserved for documentation, so only a default route leads there.
     let far = match any {
@@ -60,11 +64,22 @@ fn own_ip(any: IpAddr, join: &[String]) -> Result<IpAddr, ClusterError> {
     if let [only] = ips[..] {
         return Ok(only);
     }
-    match source_towards_nodes(any, join) {
-        Some(ip) => Ok(ip),
-        None if ips.is_empty() => Ok(doors::local(any)),
-        None => Err(ClusterError::Ambiguous(ips)),
+    for lookup in 1.. {
+        let nodes = Vec::from_iter(join.iter().map(|name| name.to_socket_addrs().ok()));
+        let is_complete = nodes.iter().all(Option::is_some);
+        match source_towards_nodes(any, nodes.into_iter().flatten().flatten()) {
+            // Loopback is right only if no other node is elsewhere.
+            Some(ip) if is_complete || !ip.is_loopback() => return Ok(ip),
+            _ if ips.is_empty() => return Ok(doors::local(any)),
+            _ if is_complete || lookup == LOOKUPS_MAX => break,
+            _ if lookup == 1 => {
+                tracing::info!("waiting for the names in 'join', to choose the address to announce")
+            }
+            _ => {}
+        }
+        std::thread::sleep(Duration::from_secs(1));
     }
+    Err(ClusterError::Ambiguous(ips))
 }
 
 /// Returns the addresses of this family, other than loopback ones, of the interfaces that are up.
@@ -79,12 +94,8 @@ fn interface_ips(any: IpAddr) -> Vec<IpAddr> {
         .collect()
 }
 
-/// Returns the source address of the route to a node in `join`. Looks names up, which blocks.
-fn source_towards_nodes(any: IpAddr, join: &[String]) -> Option<IpAddr> {
-    let nodes = join
-        .iter()
-        .filter_map(|name| name.to_socket_addrs().ok())
-        .flatten();
+/// Returns the source address of the route to one of the nodes.
+fn source_towards_nodes(any: IpAddr, nodes: impl Iterator<Item = SocketAddr>) -> Option<IpAddr> {
     let routes = nodes.filter_map(|node| Some((source_towards(any, node.ip())?, node.ip())));
     // This node's own name may resolve to a network that the others are not in.
     let best = routes.min_by_key(|(source, node)| (source.is_loopback(), source == node));

@@ -119,7 +119,7 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
     let length = list.len();
     list.load_for_insertion(index + behind, |indices| loader.load_at(list, indices))?;
     let changes = insert_changes(Some(list), index + behind, &[value], actor);
-    let effects: Vec<Effect<'_>> = changes.iter().map(|change| change.effect(key)).collect();
+    let effects: Vec<Effect<'_>> = changes.iter().map(|change| change.to_effect(key)).collect();
     call.reserve(&effects, 0)?;
     call.transaction.apply_all(call.database, &effects);
     call.notify(EventClasses::LIST, "linsert", key);

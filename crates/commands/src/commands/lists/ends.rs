@@ -49,7 +49,8 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
     if let Some(position) = list.filter(|_| count == 1).and_then(beyond) {
         // The usual push needs no list of changes.
         let change = ListChange::Set(position, request.arg(2).into());
-        call.transaction.apply(call.database, &change.effect(key));
+        call.transaction
+            .apply(call.database, &change.to_effect(key));
         notify_push(call, key, end);
     } else {
         let mut values: SmallVec<[&[u8]; 1]> = request.iter().skip(2).collect();
@@ -91,7 +92,7 @@ fn apply_push(
     changes: &[ListChange<'_>],
 ) -> CommandResult {
     let effects: SmallVec<[Effect<'_>; 1]> =
-        changes.iter().map(|change| change.effect(key)).collect();
+        changes.iter().map(|change| change.to_effect(key)).collect();
     // For a single effect, the room reserved for the arguments is enough.
     if effects.len() > 1 {
         call.reserve(&effects, 0)?;

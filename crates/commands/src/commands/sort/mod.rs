@@ -237,7 +237,7 @@ fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResu
     if is_there || call.transaction.is_replicated() {
         effects.push(Effect::Delete { key });
     }
-    effects.extend(changes.iter().map(|change| change.effect(key)));
+    effects.extend(changes.iter().map(|change| change.to_effect(key)));
     if !effects.is_empty() {
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);

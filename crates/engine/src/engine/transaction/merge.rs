@@ -53,11 +53,11 @@ impl Transaction<'_> {
                     continue;
                 }
                 Effect::Count { key, delta, .. } => {
-                    let count = self.guards[index].count(database, key, actor, delta);
+                    let count = self.guards[index].next_count(database, key, actor, delta);
                     self.merge(index, database, &count, actor);
                 }
                 Effect::Sketch { key, value, .. } => {
-                    let sketch = self.guards[index].sketch(database, key, value);
+                    let sketch = self.guards[index].next_sketch(database, key, value);
                     self.merge(index, database, &sketch, actor);
                 }
                 Effect::HashCount {
@@ -68,7 +68,8 @@ impl Transaction<'_> {
                         let delete = Effect::ElementDelete { kind, key, element };
                         self.merge(index, database, &delete, actor);
                     }
-                    let count = self.guards[index].count_field(database, key, field, actor, delta);
+                    let count =
+                        self.guards[index].next_field_count(database, key, field, actor, delta);
                     self.merge(index, database, &count, actor);
                 }
                 _ => self.merge(index, database, effect, actor),

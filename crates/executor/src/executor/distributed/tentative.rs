@@ -321,6 +321,10 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
             expire_at: entry.expire_at(),
             ..Staged::default()
         };
+        if entry.module_tag().is_some() {
+            // Its outline is the whole value.
+            call.haste.allow_bytes(entry.value_bytes())?;
+        }
         match extent {
             Extent::Whole(source) if *source == database => {
                 call.haste.allow_bytes(entry.allocated_bytes())?;

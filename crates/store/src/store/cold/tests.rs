@@ -194,7 +194,7 @@ fn another_replica_repairs_a_damaged_counter() {
     partition.merge(DATABASE, &put(b"40"), stamp(1), &clock());
     disk.spill(&mut partition);
     disk.lose_all();
-    let count = partition.count(DATABASE, KEY, Actor(1), 2);
+    let count = partition.next_count(DATABASE, KEY, Actor(1), 2);
     partition.merge(DATABASE, &count, stamp(2), &clock());
     let (mut partition, mut state) = (recovered(&partition), Vec::new());
     assert_eq!(

@@ -71,7 +71,7 @@ pub enum ListChange<'v> {
 
 impl ListChange<'_> {
     /// The effect of the change on a key.
-    pub fn effect<'a>(&'a self, key: &'a [u8]) -> Effect<'a> {
+    pub fn to_effect<'a>(&'a self, key: &'a [u8]) -> Effect<'a> {
         let kind = Kind::List;
         match self {
             ListChange::Set(position, value) => Effect::ElementSet {

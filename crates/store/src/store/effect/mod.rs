@@ -7,6 +7,7 @@
 
 mod codec;
 mod decode;
+pub mod released;
 #[cfg(test)]
 mod tests;
 mod timing;

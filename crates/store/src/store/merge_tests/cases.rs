@@ -227,7 +227,7 @@ fn a_counter_that_began_behind_a_trim_does_not_meet_what_was_trimmed() {
     };
     let below = stream_id(0);
     partition.merge(database, &delete, at(5, 1), &access());
-    let count = partition.count_field(database, key, field, Actor(1), 3);
+    let count = partition.next_field_count(database, key, field, Actor(1), 3);
     let trim = Effect::StreamTrim { key, below };
     partition.merge(database, &trim, at(5, 2), &access());
     partition.merge(database, &count, at(6, 1), &access());

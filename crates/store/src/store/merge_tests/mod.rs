@@ -246,8 +246,8 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
                 encoding: StringEncoding::of(value),
                 expire_at,
             },
-            Change::Count(delta) => partition.count(database, key, actor, delta.into()),
-            Change::Sketch(_) => partition.sketch(database, key, value),
+            Change::Count(delta) => partition.next_count(database, key, actor, delta.into()),
+            Change::Sketch(_) => partition.next_sketch(database, key, value),
             Change::Expire(at) => Effect::ExpireAt { key, at },
             Change::Delete => Effect::Delete { key },
             Change::Set(..) => Effect::ElementSet {
@@ -264,7 +264,7 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
             },
             Change::Remove(..) => Effect::ElementDelete { kind, key, element },
             Change::HashCount(_, delta) => {
-                partition.count_field(database, key, element, actor, delta.into())
+                partition.next_field_count(database, key, element, actor, delta.into())
             }
             Change::SetAttribute(..) => Effect::AttributeSet {
                 key,
@@ -464,7 +464,7 @@ proptest! {
             Change::Set(..) => Effect::ElementSet { kind, key, element, value },
             Change::SetUntil(_, _, at) => Effect::FieldUntil { key, field: element, value: b"u", at },
             Change::Remove(..) => Effect::ElementDelete { kind, key, element },
-            Change::HashCount(_, delta) => partition.count_field(database, key, &[0], Actor(1), delta.into()),
+            Change::HashCount(_, delta) => partition.next_field_count(database, key, &[0], Actor(1), delta.into()),
             Change::SetAttribute(..) => Effect::AttributeSet { key, name, value },
             Change::RemoveAttribute(_) => Effect::AttributeDelete { key, name },
             Change::Trim(below) => Effect::StreamTrim { key, below: stream_id(below) },

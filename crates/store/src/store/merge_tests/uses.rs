@@ -113,9 +113,9 @@ fn a_key_is_new_whatever_is_remembered_of_it() {
             partition.merge(database, &anew, Stamp::new(version, Actor(2)), &clock);
             let stamp = Stamp::new(version.successor(), Actor(2));
             let birth = match birth {
-                Effect::Count { delta, .. } => partition.count(database, KEY, Actor(2), delta),
+                Effect::Count { delta, .. } => partition.next_count(database, KEY, Actor(2), delta),
                 Effect::HashCount { field, delta, .. } => {
-                    partition.count_field(database, KEY, field, Actor(2), delta)
+                    partition.next_field_count(database, KEY, field, Actor(2), delta)
                 }
                 other => other,
             };
@@ -140,9 +140,9 @@ fn what_another_node_writes_counts_as_a_use() {
         let mut at = |now_ms| {
             let (clock, version) = (AccessClock::new(now_ms, None), Version::new(now_ms, 0));
             let effect = match effect {
-                Effect::Count { delta, .. } => partition.count(database, KEY, Actor(2), delta),
+                Effect::Count { delta, .. } => partition.next_count(database, KEY, Actor(2), delta),
                 Effect::HashCount { field, delta, .. } => {
-                    partition.count_field(database, KEY, field, Actor(2), delta)
+                    partition.next_field_count(database, KEY, field, Actor(2), delta)
                 }
                 other => other,
             };

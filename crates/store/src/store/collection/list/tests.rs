@@ -11,7 +11,7 @@ fn insertions_at_one_place_move_few_elements() {
     let mut insert = |list: &mut Collection, index: usize| {
         for change in insert_changes(Some(ListView(Form::Object(list))), index, &[b"v"], Actor(1)) {
             changes += 1;
-            match change.effect(b"k") {
+            match change.to_effect(b"k") {
                 Effect::ElementSet { element, value, .. } => list.set(element, value),
                 Effect::ElementDelete { element, .. } => list.remove(element),
                 effect => panic!("{effect:?}"),
@@ -57,7 +57,7 @@ proptest! {
             let values: Vec<Vec<u8>> = (0..*count).map(|n| format!("{number}:{n}").into_bytes()).collect();
             let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
             for change in insert_changes(Some(ListView(Form::Object(&list))), index, &values, Actor(*actor)) {
-                match change.effect(b"k") {
+                match change.to_effect(b"k") {
                     Effect::ElementSet { element, value, .. } => list.set(element, value),
                     Effect::ElementDelete { element, .. } => list.remove(element),
                     effect => panic!("{effect:?}"),

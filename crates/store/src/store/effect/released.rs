@@ -1,11 +1,13 @@
 //! Effects as they were released: an exhaustive enum, which has no variants for module values.
+//!
+//! The crate `coterie` exports these under the released paths. They are here because released methods return them.
 
-#![allow(missing_docs)]
+use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use coterie_protocol::{DatabaseId, Stamp, Version};
-use coterie_store::store::Half;
-use coterie_store::store::effect as present;
-pub use coterie_store::store::effect::*;
+use crate::store::effect::{
+    self as present, AsEffect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding,
+};
+use crate::store::{Half, ListChange, Partition};
 
 macro_rules! effects {
     ($($variant:ident { $($field:ident: $type:ty),+ })+) => {
@@ -79,8 +81,62 @@ impl<'a> Effect<'a> {
         self.present().is_write()
     }
 
+    pub fn copied_key(&self) -> Option<(DatabaseId, &'a [u8])> {
+        self.present().copied_key()
+    }
+
     pub fn encoded_bytes_max(key: usize, value: usize) -> usize {
         present::Effect::encoded_bytes_max(key, value)
+    }
+}
+
+fn released(effect: present::Effect<'_>) -> Effect<'_> {
+    Effect::of(effect).expect("it is no module effect")
+}
+
+/// The released form of [`crate::store::element_effect`].
+pub fn element_effect<'a>(
+    kind: Kind,
+    key: &'a [u8],
+    element: (&'a [u8], &'a [u8], Option<u64>),
+) -> Effect<'a> {
+    released(crate::store::element_effect(kind, key, element))
+}
+
+impl ListChange<'_> {
+    /// The released form of [`ListChange::to_effect`].
+    pub fn effect<'a>(&'a self, key: &'a [u8]) -> Effect<'a> {
+        released(self.to_effect(key))
+    }
+}
+
+impl Partition {
+    /// The released form of [`Partition::next_count`].
+    pub fn count<'k>(
+        &self,
+        database: DatabaseId,
+        key: &'k [u8],
+        actor: Actor,
+        delta: i64,
+    ) -> Effect<'k> {
+        released(self.next_count(database, key, actor, delta))
+    }
+
+    /// The released form of [`Partition::next_field_count`].
+    pub fn count_field<'k>(
+        &self,
+        database: DatabaseId,
+        key: &'k [u8],
+        field: &'k [u8],
+        actor: Actor,
+        delta: i64,
+    ) -> Effect<'k> {
+        released(self.next_field_count(database, key, field, actor, delta))
+    }
+
+    /// The released form of [`Partition::next_sketch`].
+    pub fn sketch<'k>(&self, database: DatabaseId, key: &'k [u8], value: &'k [u8]) -> Effect<'k> {
+        released(self.next_sketch(database, key, value))
     }
 }
 
