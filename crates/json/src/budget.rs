@@ -10,6 +10,7 @@ const STEPS_PER_INPUT_BYTE: usize = 16;
 const STEPS_SHORT: usize = 1 << 15;
 /// A step visits one value, or goes through this many bytes.
 const BYTES_PER_STEP: usize = 16;
+const TEXT_BYTES_PER_STEP: usize = 8;
 /// A lookup goes through at most about this many names or elements.
 const SCANNED_MAX: usize = 512;
 
@@ -67,8 +68,14 @@ impl Budget {
         self.spend(1 + count.min(SCANNED_MAX) / 8 + name_bytes / BYTES_PER_STEP)
     }
 
-    pub(crate) fn bytes_left(&self) -> usize {
-        self.steps.get().saturating_mul(BYTES_PER_STEP)
+    /// Pays for parsing or printing JSON text.
+    #[inline]
+    pub(crate) fn spend_text(&self, bytes: usize) -> Result<(), Exhausted> {
+        self.spend(bytes / TEXT_BYTES_PER_STEP)
+    }
+
+    pub(crate) fn text_bytes_left(&self) -> usize {
+        self.steps.get().saturating_mul(TEXT_BYTES_PER_STEP)
     }
 
     /// Asks for work whose cost is known only afterwards.

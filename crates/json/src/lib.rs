@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+pub mod commands;
 mod document;
 mod edit;
 mod location;
@@ -15,6 +16,8 @@ mod packed;
 mod parse;
 mod path;
 mod print;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod validate;
 

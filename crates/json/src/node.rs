@@ -191,6 +191,8 @@ impl<'a> Text<'a> {
 }
 
 impl<'a> Array<'a> {
+    pub(crate) const EMPTY: Self = Array(Layout::Packed(&[packed::ARRAY, 0, 0]));
+
     #[inline]
     pub(crate) fn packed(encoding: &'a [u8]) -> Self {
         Array(Layout::Packed(encoding))
@@ -285,6 +287,8 @@ impl<'a> Iterator for Elements<'a> {
 impl ExactSizeIterator for Elements<'_> {}
 
 impl<'a> Object<'a> {
+    pub(crate) const EMPTY: Self = Object(Layout::Packed(&[packed::OBJECT, 0, 0]));
+
     #[inline]
     pub(crate) fn packed(encoding: &'a [u8]) -> Self {
         Object(Layout::Packed(encoding))

@@ -32,8 +32,8 @@ const FLOAT_32: u8 = 0x04;
 const FLOAT_64: u8 = 0x05;
 const LONG_STRING: u8 = 0x06;
 const INTEGER: u8 = 0x08;
-const ARRAY: u8 = 0x10;
-const OBJECT: u8 = 0x11;
+pub const ARRAY: u8 = 0x10;
+pub const OBJECT: u8 = 0x11;
 const WIDE: u8 = 0x20;
 const SHORT_STRING: u8 = 0x80;
 

@@ -10,7 +10,7 @@ use crate::document::Document;
 use crate::node::Node;
 pub use filter::equal;
 pub use parse::PathError;
-pub use select::Match;
+pub use select::{Match, position};
 
 /// A parsed path.
 #[derive(Clone, Debug)]
@@ -94,6 +94,13 @@ impl Path {
         let budget = Budget::full();
         budget.admit(root.encoded_bytes_max());
         self.select_within(root, &budget)
+    }
+
+    /// Returns whether it may match a value twice, or one inside another.
+    pub(crate) fn may_overlap(&self) -> bool {
+        self.segments
+            .iter()
+            .any(|it| it.is_recursive || it.selectors.len() > 1)
     }
 
     /// Returns the path of the parent, and the name in it; `None` unless its last step is one name.

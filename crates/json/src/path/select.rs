@@ -11,6 +11,8 @@ use crate::node::{Array, Node};
 
 /// The deepest recursion. Each filter may start again from the root, so the depth of the document is no bound.
 const DEPTH_MAX: usize = 3 * LEVELS_MAX;
+/// The most matches, which bounds their memory also for the largest documents.
+const MATCHES_MAX: usize = 1 << 24;
 /// The steps that a match is charged for its memory.
 const MATCH_STEPS: usize = 4;
 
@@ -95,7 +97,11 @@ impl Path {
             patterns: RefCell::default(),
             depth: Cell::new(0),
         };
-        selection.walk(root, &Trail(None), &self.segments, found)
+        let mut left = MATCHES_MAX;
+        selection.walk(root, &Trail(None), &self.segments, &mut |node, trail| {
+            left = left.checked_sub(1).ok_or(Exhausted)?;
+            found(node, trail)
+        })
     }
 }
 
@@ -187,7 +193,7 @@ impl<'a> Selection<'_, 'a> {
 }
 
 /// Counts a negative index from the end. As in Redis, one before the start means the first element.
-fn position(index: i64, array: Array<'_>) -> usize {
+pub fn position(index: i64, array: Array<'_>) -> usize {
     usize::try_from(index)
         .unwrap_or_else(|_| array.len().saturating_sub(index.unsigned_abs() as usize))
 }

@@ -1,0 +1,203 @@
+//! The `JSON.*` commands, as functions that change nothing: each writes its reply, and returns the writes to make.
+//!
+//! The caller has checked the arity that `COMMAND` reports. After an error, it discards the reply.
+
+mod arrays;
+mod editor;
+mod error;
+mod inspect;
+mod precision;
+mod read;
+mod remove;
+mod scalars;
+mod set;
+
+use coterie_protocol::text::parse_i64;
+use coterie_protocol::{ReplyWriter, Request};
+
+use crate::DOCUMENT_BYTES_MAX;
+use crate::budget::{Budget, Exhausted};
+use crate::document::Document;
+use crate::parse::parse;
+use crate::path::Path;
+use crate::print::{Printer, Style};
+pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
+pub use error::Error;
+pub use inspect::{arrindex, arrlen, debug, objkeys, objlen, strlen, type_of};
+pub use read::{get, mget, resp};
+pub use remove::{clear, del};
+pub use scalars::{numincrby, nummultby, numpowby, strappend, toggle};
+pub use set::{merge, mset, set};
+
+/// The longest JSON text in a reply.
+const TEXT_BYTES_MAX: usize = 2 * DOCUMENT_BYTES_MAX;
+
+/// The function of a command.
+pub type Handler = for<'a> fn(&mut Call<'a, '_, '_>) -> Outcome<'a>;
+
+/// The writes of a command, in the order in which they must be made.
+pub type Outcome<'a> = Result<Vec<Write<'a>>, Error>;
+
+/// The keys of a database.
+pub trait Documents {
+    /// Returns the document of a key, or [`Error::WrongType`].
+    fn get(&self, key: &[u8]) -> Result<Option<&Document>, Error>;
+}
+
+/// The call of a command.
+pub struct Call<'a, 'd, 'r> {
+    /// The arguments, of which the first is the command's name.
+    pub request: Request<'a>,
+    pub documents: &'d dyn Documents,
+    pub reply: &'d mut ReplyWriter<'r>,
+    pub budget: &'d Budget,
+}
+
+/// A change of a key, and the name of its keyspace event.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Write<'a> {
+    pub key: &'a [u8],
+    pub change: Change,
+    pub event: &'static str,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The key gets this encoded document, and keeps its expiry.
+    Put(Vec<u8>),
+    /// Its document gets this edit.
+    Edit(Vec<u8>),
+    Delete,
+}
+
+/// A path, with the text by which errors name it.
+struct PathArgument<'a> {
+    text: &'a str,
+    path: Path,
+}
+
+impl<'a, 'd> Call<'a, 'd, '_> {
+    fn key(&self) -> &'a [u8] {
+        self.request.arg(1)
+    }
+
+    fn check_arguments_max(&self, count: usize) -> Result<(), Error> {
+        if self.request.len() <= count {
+            Ok(())
+        } else {
+            Err(Error::Arity)
+        }
+    }
+
+    fn document_of(&self, key: &[u8]) -> Result<Option<&'d Document>, Error> {
+        let document = self.documents.get(key)?;
+        self.budget
+            .admit(document.map_or(0, |it| it.root().encoded_bytes_max()));
+        Ok(document)
+    }
+
+    fn document(&self) -> Result<Option<&'d Document>, Error> {
+        self.document_of(self.key())
+    }
+
+    fn existing_document(&self) -> Result<&'d Document, Error> {
+        self.document()?.ok_or(Error::NoKey)
+    }
+
+    /// Reads the path in an argument. Without that argument, it is the legacy path of the root.
+    fn path(&self, index: usize) -> Result<PathArgument<'a>, Error> {
+        self.parse_path(self.request.get(index).unwrap_or(b"."))
+    }
+
+    fn parse_path(&self, text: &'a [u8]) -> Result<PathArgument<'a>, Error> {
+        let text = str::from_utf8(text).map_err(|_| Error::NotUtf8)?;
+        self.budget.admit(text.len());
+        self.budget.spend(text.len())?;
+        Ok(PathArgument {
+            text,
+            path: Path::parse(text)?,
+        })
+    }
+
+    /// Returns the encoding of the JSON in an argument.
+    fn value(&self, index: usize) -> Result<Vec<u8>, Error> {
+        let text = self.request.arg(index);
+        self.budget.admit(text.len());
+        self.budget.spend_text(text.len())?;
+        Ok(parse(text)?)
+    }
+
+    fn integer(&self, index: usize) -> Result<i64, Error> {
+        parse_i64(self.request.arg(index)).ok_or(Error::NotInteger)
+    }
+
+    fn integer_or(&self, index: usize, default: i64) -> Result<i64, Error> {
+        self.request
+            .get(index)
+            .map_or(Ok(default), |_| self.integer(index))
+    }
+
+    /// Returns the write of the command's key, if there is a change.
+    fn writes(&self, change: Option<Change>, event: &'static str) -> Outcome<'a> {
+        Ok(Vec::from_iter(change.map(|change| Write {
+            key: self.key(),
+            change,
+            event,
+        })))
+    }
+
+    /// Stops a reply that repeats parts of a large document too often.
+    fn check_reply(&self) -> Result<(), Exhausted> {
+        if self.reply.len() <= TEXT_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(Exhausted)
+        }
+    }
+
+    /// Replies with one element for each match, which is null if the match was of another type.
+    fn reply_each<T>(
+        &mut self,
+        results: Vec<Option<T>>,
+        mut write: impl FnMut(&mut ReplyWriter<'_>, T),
+    ) {
+        self.reply.array(results.len());
+        for result in results {
+            match result {
+                Some(result) => write(self.reply, result),
+                None => self.reply.null(),
+            }
+        }
+    }
+}
+
+/// Returns the JSON text that a function prints, and pays for it.
+fn text(
+    budget: &Budget,
+    (style, capacity): (Style<'_>, usize),
+    print: impl FnOnce(&mut Printer<'_>) -> Result<(), Exhausted>,
+) -> Result<Vec<u8>, Exhausted> {
+    let limit = budget.text_bytes_left().min(TEXT_BYTES_MAX);
+    let mut out = Vec::with_capacity(capacity.min(limit));
+    print(&mut Printer::new(&mut out, style, limit))?;
+    budget.spend_text(out.len())?;
+    Ok(out)
+}
+
+fn write_count(reply: &mut ReplyWriter<'_>, count: usize) {
+    reply.integer(count as i64);
+}
+
+impl PathArgument<'_> {
+    fn is_legacy(&self) -> bool {
+        self.path.is_legacy()
+    }
+
+    fn missing(&self) -> Error {
+        Error::NoPath(Path::full_text(self.text).into())
+    }
+
+    fn missing_or(&self, problem: &'static str) -> Error {
+        Error::NoPathOr(Path::full_text(self.text).into(), problem)
+    }
+}

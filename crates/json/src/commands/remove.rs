@@ -1,0 +1,57 @@
+//! `JSON.DEL` and `JSON.CLEAR`.
+
+use super::editor::{Editor, outermost};
+use super::{Call, Change, Outcome, write_count};
+use crate::edit::Action;
+use crate::node::{Array, Node, Object};
+use crate::number::Number;
+use crate::path::Match;
+
+/// `JSON.DEL key [path]`, and `JSON.FORGET`. It deletes the key if it leaves the root empty.
+pub fn del<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    call.check_arguments_max(3)?;
+    let Some(document) = call.document()? else {
+        call.reply.integer(0);
+        return Ok(Vec::new());
+    };
+    let (root, path) = (document.root(), call.path(2)?.path);
+    let matches = outermost(path.locate(root, call.budget)?);
+    write_count(call.reply, matches.len());
+    let children = matches
+        .iter()
+        .filter(|it| it.location().steps().count() == 1)
+        .count();
+    let all_children = root
+        .as_array()
+        .map(Array::len)
+        .or(root.as_object().map(Object::len));
+    if path.is_root() || children > 0 && Some(children) == all_children {
+        return call.writes(Some(Change::Delete), "json.del");
+    }
+    let mut editor = Editor::new(document, call.budget);
+    matches
+        .iter()
+        .try_for_each(|it| editor.push(it.location(), Action::Remove))?;
+    call.writes(editor.finish(), "json.del")
+}
+
+/// `JSON.CLEAR key [path]`
+pub fn clear<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    call.check_arguments_max(3)?;
+    let document = call.existing_document()?;
+    let cleared = |found: &Match<'_>| match found.node {
+        Node::Array(array) if !array.is_empty() => Some(Node::Array(Array::EMPTY)),
+        Node::Object(object) if !object.is_empty() => Some(Node::Object(Object::EMPTY)),
+        Node::Number(number) if number.to_f64() != 0.0 => Some(Node::Number(Number::Integer(0))),
+        _ => None,
+    };
+    let (mut editor, mut count) = (Editor::new(document, call.budget), 0);
+    for found in outermost(call.path(2)?.path.locate(document.root(), call.budget)?) {
+        if let Some(new) = cleared(&found) {
+            editor.replace(found.location(), found.node, new)?;
+            count += 1;
+        }
+    }
+    write_count(call.reply, count);
+    call.writes(editor.finish(), "json.clear")
+}

@@ -1,0 +1,133 @@
+//! The commands that change numbers, booleans and strings.
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+
+use super::editor::last;
+use super::read::write_number;
+use super::{Call, Error, Outcome};
+use crate::edit::Action;
+use crate::node::Node;
+use crate::number::Number;
+use crate::packed;
+
+/// An operation on two integers, which may overflow, and the same on two floats.
+type Arithmetic = (fn(i64, i64) -> Option<i64>, fn(f64, f64) -> f64);
+
+/// `JSON.NUMINCRBY key path number`
+pub fn numincrby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    calculate(
+        call,
+        (i64::checked_add, |left, right| left + right),
+        "json.numincrby",
+    )
+}
+
+/// `JSON.NUMMULTBY key path number`
+pub fn nummultby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    calculate(
+        call,
+        (i64::checked_mul, |left, right| left * right),
+        "json.nummultby",
+    )
+}
+
+/// `JSON.NUMPOWBY key path number`
+pub fn numpowby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    let power = |base: i64, exponent: i64| base.checked_pow(exponent.try_into().ok()?);
+    calculate(call, (power, f64::powf), "json.numpowby")
+}
+
+fn calculate<'a>(
+    call: &mut Call<'a, '_, '_>,
+    (of_integers, of_floats): Arithmetic,
+    event: &'static str,
+) -> Outcome<'a> {
+    let path = call.path(2)?;
+    // As in Redis, a bad operand is an error only if the path matches a number.
+    let operand = call
+        .value(3)
+        .and_then(|it| packed::read(&it).as_number().ok_or(Error::NotNumber));
+    let (results, change) = call.edit_each(&path, |editor, location, node| {
+        let Node::Number(old) = node else {
+            return Ok(None);
+        };
+        let new = match (old, operand.clone()?) {
+            (Number::Integer(left), Number::Integer(right)) => {
+                Number::Integer(of_integers(left, right).ok_or(Error::Overflow)?)
+            }
+            (left, right) => match of_floats(left.to_f64(), right.to_f64()) {
+                result if result.is_finite() => Number::Float(result),
+                _ => return Err(Error::NotFinite),
+            },
+        };
+        editor
+            .replace(location, node, Node::Number(new))
+            .map(|()| Some(new))
+    })?;
+    match (call.reply.version(), path.is_legacy()) {
+        (RespVersion::Resp3, _) => call.reply_each(results, write_number),
+        (_, true) => call
+            .reply
+            .bulk(&Node::Number(last(&path, results, "does not contains a number")?).to_json()),
+        (_, false) => {
+            let mut array = Vec::new();
+            packed::write_array(
+                results.iter().map(|it| it.map_or(Node::Null, Node::Number)),
+                &mut array,
+            );
+            call.reply.bulk(&packed::read(&array).to_json());
+        }
+    }
+    call.writes(change, event)
+}
+
+/// `JSON.TOGGLE key path`
+pub fn toggle<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    let path = call.path(2)?;
+    let (results, change) = call.edit_each(&path, |editor, location, node| match node {
+        Node::Bool(old) => editor
+            .replace(location, node, Node::Bool(!old))
+            .map(|()| Some(!old)),
+        _ => Ok(None),
+    })?;
+    match path.is_legacy() {
+        true => call.reply.bulk_display(last(&path, results, "not a bool")?),
+        false => call.reply_each(results, |reply: &mut ReplyWriter<'_>, new| {
+            reply.integer(new.into())
+        }),
+    }
+    call.writes(change, "json.toggle")
+}
+
+/// `JSON.STRAPPEND key [path] value`
+pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    call.check_arguments_max(4)?;
+    let (path, value) = match call.request.len() {
+        3 => (call.parse_path(b".")?, call.value(2)),
+        _ => (call.path(2)?, call.value(3)),
+    };
+    let (lengths, change) = call.edit_each(&path, |editor, location, node| {
+        let Node::String(old) = node else {
+            return Ok(None);
+        };
+        let suffix = match packed::read(value.as_ref().map_err(Error::clone)?) {
+            Node::String(suffix) => suffix.to_bytes(),
+            other => {
+                return Err(Error::WrongValue {
+                    expected: "string",
+                    found: other.type_name(),
+                });
+            }
+        };
+        editor.push(
+            location,
+            Action::Append {
+                offset: old.len(),
+                suffix: &suffix,
+            },
+        )?;
+        Ok(Some(old.len() + suffix.len()))
+    })?;
+    call.reply_lengths(&path, lengths, "not a string")?;
+    call.writes(change, "json.strappend")
+}

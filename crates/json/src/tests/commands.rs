@@ -1,0 +1,184 @@
+//! The limits of the commands, and their changes. The server's tests compare their replies with those of Redis.
+
+use coterie_protocol::RespVersion;
+use coterie_types::{DataType, Event, Value};
+use proptest::prelude::*;
+
+use super::database::{COMMANDS, Database};
+use super::paths::paths;
+use super::{models, text_of};
+use crate::commands::{Change, Error};
+use crate::{Exhausted, JsonType, LEVELS_MAX};
+
+fn database(document: &str) -> Database {
+    let mut database = Database::default();
+    database.run(&["SET", "k", "$", document]).unwrap();
+    database
+}
+
+fn text(database: &Database) -> Option<String> {
+    database.documents.get(&b"k"[..]).map(text_of)
+}
+
+#[test]
+fn matches_that_overlap_see_each_other() {
+    let cases = [
+        ("[1]", "NUMINCRBY k $[0,0] 2", "[5]"),
+        ("[[1,2,3]]", "ARRPOP k $[0,0]", "[[1]]"),
+        ("[[[1]]]", "ARRAPPEND k $..* 0", "[[[1,0],0]]"),
+        ("[[[1]]]", "ARRPOP k $..*", "[[]]"),
+        (r#"{"a":{"a":1}}"#, "SET k $..a 2", r#"{"a":2}"#),
+        ("[0,1,2,3]", "DEL k $[0,2,0]", "[1,3]"),
+        ("{}", "MSET k $.a [] k $.b 1 k $.b 2", r#"{"a":[],"b":2}"#),
+    ];
+    for (before, command, after) in cases {
+        let mut database = database(before);
+        database.run(&Vec::from_iter(command.split(' '))).unwrap();
+        assert_eq!(text(&database).unwrap(), after, "{command}");
+    }
+}
+
+#[test]
+fn changes_are_described_to_watchers() {
+    let mut database = database(r#"{"it's":[1,2,3],"s":"é","o":{"a":1}}"#);
+    let mut events = |command: &str| {
+        database.run(&Vec::from_iter(command.split(' '))).unwrap();
+        let change = match &database.changes[0] {
+            Change::Put(bytes) => coterie_types::Change::Put(bytes),
+            Change::Edit(bytes) => coterie_types::Change::Edit(bytes),
+            Change::Delete => panic!("{command} deletes the key"),
+        };
+        JsonType.describe(change).unwrap()
+    };
+    let event = |name, path: &str, value: Option<&str>, range: Option<(u64, u64)>| Event {
+        name,
+        element: Some(path.into()),
+        value: value.map(Into::into),
+        offset: range.map(|it| it.0),
+        count: range.map(|it| it.1),
+    };
+    assert_eq!(
+        events("ARRINSERT k $.* 1 7 8"),
+        [event(
+            "jsonsplice",
+            r"$['it\'s']",
+            Some("[7,8]"),
+            Some((1, 0))
+        )]
+    );
+    assert_eq!(
+        events("ARRPOP k $.*"),
+        [event("jsonsplice", r"$['it\'s']", Some("[]"), Some((4, 1)))]
+    );
+    assert_eq!(
+        events("STRAPPEND k s \"x\""),
+        [event("jsonsplice", "$['s']", Some("\"x\""), Some((2, 0)))]
+    );
+    assert_eq!(
+        events(r#"MERGE k o {"a":null,"b":2}"#),
+        [
+            event("jsonset", "$['o']['b']", Some("2"), None),
+            event("jsondel", "$['o']['a']", None, None)
+        ]
+    );
+    assert_eq!(
+        events("SET k $ [1]"),
+        [event("jsonset", "$", Some("[1]"), None)]
+    );
+}
+
+#[test]
+fn no_edit_nests_too_deeply() {
+    let nested = |levels: usize| "[".repeat(levels) + &"]".repeat(levels);
+    let mut database = database(r#"{"a":[]}"#);
+    for (command, path, levels) in [
+        ("ARRAPPEND", "a", LEVELS_MAX - 2),
+        ("SET", "b", LEVELS_MAX - 1),
+        ("MERGE", "b", LEVELS_MAX - 1),
+    ] {
+        assert_eq!(
+            database.run(&[command, "k", path, &nested(levels + 1)]),
+            Err(Error::TooDeep)
+        );
+        database
+            .run(&[command, "k", path, &nested(levels)])
+            .unwrap();
+    }
+}
+
+#[test]
+fn replies_and_edits_that_explode_fail() {
+    let mut database = database(&format!("[[[\"{}\"]]]", "x".repeat(10_000)));
+    let union = format!("[{}0]", "0,".repeat(300));
+    let path = format!("${union}{union}");
+    for command in [
+        &["GET", "k", &path][..],
+        &["RESP", "k", &path],
+        &["ARRAPPEND", "k", &path, "1"],
+    ] {
+        assert_eq!(
+            database.run(command),
+            Err(Error::Exhausted(Exhausted)),
+            "{}",
+            command[0]
+        );
+    }
+}
+
+#[test]
+fn long_work_is_refused_on_a_shared_thread() {
+    let mut database = database(&format!("[{}1]", "1,".repeat(50_000)));
+    for command in [
+        &["GET", "k", "$[*]"][..],
+        &["ARRINDEX", "k", "$", "2"],
+        &["NUMINCRBY", "k", "$[*]", "1"],
+    ] {
+        database.is_shared = true;
+        assert_eq!(database.run(command), Err(Error::Exhausted(Exhausted)));
+        database.is_shared = false;
+        database.run(command).unwrap();
+    }
+    database.is_shared = true;
+    assert_eq!(
+        database.run(&["ARRAPPEND", "k", "$", "1"]).unwrap(),
+        b"*1\r\n:50002\r\n"
+    );
+}
+
+fn operands() -> BoxedStrategy<String> {
+    let words = [
+        "0",
+        "1",
+        "-1",
+        "2",
+        "-9223372036854775808",
+        "9223372036854775807",
+        "\"s\"",
+        r#"{"a":null,"":null}"#,
+        "NX",
+    ];
+    prop_oneof![3 => prop::sample::select(words.to_vec()).prop_map(String::from), 1 => models().prop_map(|it| it.text())].boxed()
+}
+
+proptest! {
+    #[test]
+    fn fuzz_a_replica_that_gets_commands_agrees(
+        model in models(),
+        is_resp3: bool,
+        commands in prop::collection::vec((0..COMMANDS.len(), paths(), operands(), operands(), 0..2usize), 1..24),
+    ) {
+        let mut primary = database(&model.text());
+        primary.version = if is_resp3 { RespVersion::Resp3 } else { RespVersion::Resp2 };
+        for (command, path, first, second, more) in commands {
+            let (name, fewest, _) = COMMANDS[command];
+            let mut replica = primary.clone();
+            let _ = primary.run(&[name, "k", &path, &first, &second][..(fewest.max(3) + more).min(5)]);
+            if let [Change::Edit(edit)] = &primary.changes[..] {
+                for command in replica.documents[&b"k"[..]].commands_for(edit).unwrap() {
+                    replica.run(&[vec![command.name.into(), "k".into()], command.arguments].concat()).unwrap();
+                }
+                prop_assert_eq!(text(&replica), text(&primary));
+            }
+        }
+    }
+}

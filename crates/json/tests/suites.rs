@@ -1,0 +1,68 @@
+//! Public test suites, which are kept outside the project. Run them with `--ignored`.
+
+use std::path::PathBuf;
+
+use coterie_json::{Document, Path};
+use serde_json::Value;
+
+fn folder(variable: &str) -> PathBuf {
+    std::env::var_os(variable)
+        .unwrap_or_else(|| panic!("{variable} must name a folder"))
+        .into()
+}
+
+#[test]
+#[ignore = "needs the folder test_parsing of nst/JSONTestSuite in COTERIE_TEST_JSON_SUITE"]
+fn json_test_suite() {
+    let mut count = 0;
+    for file in std::fs::read_dir(folder("COTERIE_TEST_JSON_SUITE")).unwrap() {
+        let file = file.unwrap();
+        let (name, result) = (
+            file.file_name(),
+            Document::parse(&std::fs::read(file.path()).unwrap()),
+        );
+        if let kind @ (b'y' | b'n') = name.as_encoded_bytes()[0] {
+            assert_eq!(result.is_ok(), kind == b'y', "{name:?}");
+            count += 1;
+        }
+    }
+    assert!(count >= 281);
+}
+
+/// Returns whether a case has the outcome that RFC 9535 prescribes.
+fn conforms(case: &Value) -> bool {
+    let Ok(path) = Path::parse(case["selector"].as_str().unwrap()) else {
+        return case["invalid_selector"] == true;
+    };
+    let document = Document::parse(case["document"].to_string().as_bytes()).unwrap();
+    let matches = path.select(document.root()).unwrap();
+    let found = Value::from_iter(
+        matches
+            .iter()
+            .map(|it| serde_json::from_slice::<Value>(&it.to_json()).unwrap()),
+    );
+    case["result"] == found
+        || case["results"]
+            .as_array()
+            .is_some_and(|it| it.contains(&found))
+}
+
+#[test]
+#[ignore = "needs jsonpath-standard/jsonpath-compliance-test-suite in COTERIE_TEST_JSONPATH_SUITE"]
+fn jsonpath_compliance_suite() {
+    let suite = std::fs::read(folder("COTERIE_TEST_JSONPATH_SUITE").join("cts.json")).unwrap();
+    let suite: Value = serde_json::from_slice(&suite).unwrap();
+    let cases = suite["tests"].as_array().unwrap();
+    let differing = Vec::from_iter(
+        cases
+            .iter()
+            .filter(|case| !conforms(case))
+            .map(|case| &case["name"]),
+    );
+    assert!(
+        differing.is_empty(),
+        "{} of {}: {differing:?}",
+        differing.len(),
+        cases.len()
+    );
+}
