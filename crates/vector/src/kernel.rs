@@ -1,0 +1,166 @@
+//! Sums over the elements of two vectors, compiled for several instruction sets.
+//!
+//! Every version adds in the same order and without fused multiplication, so replicas on different
+//! processors report the same distances. NEON is part of the baseline of ARM64.
+
+use std::num::Wrapping;
+use std::ops::{Add, Mul, Sub};
+
+use crate::element::{Element, read_bfloat16, read_float16};
+
+/// The number of independent sums, which fill several registers and hide the latency of addition.
+const LANES: usize = 32;
+
+/// The contribution of a pair of elements to the sum.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Term {
+    Product,
+    SquaredDifference,
+}
+
+/// Sums the terms of two blobs of equal length, with the widest instructions of this processor.
+pub(crate) fn sum(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
+    #[cfg(target_arch = "x86_64")]
+    {
+        if is_x86_feature_detected!("avx512bw") {
+            // SAFETY: The processor has the feature.
+            return unsafe { sum_avx512(element, term, a, b) };
+        }
+        if is_x86_feature_detected!("avx2") {
+            // SAFETY: The processor has the feature.
+            return unsafe { sum_avx2(element, term, a, b) };
+        }
+    }
+    sum_portable(element, term, a, b)
+}
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "avx512bw")]
+fn sum_avx512(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
+    sum_portable(element, term, a, b)
+}
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "avx2")]
+fn sum_avx2(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
+    sum_portable(element, term, a, b)
+}
+
+#[inline(always)]
+fn sum_portable(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
+    // No sum of integers wraps, because 32,768 times 255 squared is below 2^31.
+    let signed = |[byte]: [u8; 1]| Wrapping(i32::from(byte as i8));
+    let unsigned = |[byte]: [u8; 1]| Wrapping(i32::from(byte));
+    match element {
+        Element::Float32 => sum_as(f32::from_le_bytes, term, a, b).into(),
+        Element::Float64 => sum_as(f64::from_le_bytes, term, a, b),
+        Element::Float16 => sum_as(read_float16, term, a, b).into(),
+        Element::BFloat16 => sum_as(read_bfloat16, term, a, b).into(),
+        Element::Int8 => sum_as(signed, term, a, b).0.into(),
+        Element::Uint8 => sum_as(unsigned, term, a, b).0.into(),
+    }
+}
+
+#[inline(always)]
+fn sum_as<const N: usize, T>(read: impl Fn([u8; N]) -> T, term: Term, a: &[u8], b: &[u8]) -> T
+where
+    T: Copy + Default + Add<Output = T> + Sub<Output = T> + Mul<Output = T>,
+{
+    let (a, b) = (a.as_chunks().0, b.as_chunks().0);
+    match term {
+        Term::Product => sum_in_lanes(a, b, |x, y| read(x) * read(y)),
+        Term::SquaredDifference => sum_in_lanes(a, b, |x, y| {
+            let difference = read(x) - read(y);
+            difference * difference
+        }),
+    }
+}
+
+#[inline(always)]
+fn sum_in_lanes<E: Copy, T>(a: &[E], b: &[E], term: impl Fn(E, E) -> T) -> T
+where
+    T: Copy + Default + Add<Output = T>,
+{
+    let (a_blocks, a_rest) = a.as_chunks::<LANES>();
+    let (b_blocks, b_rest) = b.as_chunks::<LANES>();
+    let mut lanes = [T::default(); LANES];
+    for (a, b) in a_blocks.iter().zip(b_blocks) {
+        for lane in 0..LANES {
+            lanes[lane] = lanes[lane] + term(a[lane], b[lane]);
+        }
+    }
+    let mut total = T::default();
+    for lane in 0..LANES / 4 {
+        total = total + ((lanes[lane] + lanes[lane + 8]) + (lanes[lane + 16] + lanes[lane + 24]));
+    }
+    for (&x, &y) in a_rest.iter().zip(b_rest) {
+        total = total + term(x, y);
+    }
+    total
+}
+
+/// Asks the processor to load the start of a blob. Its own prefetcher follows with the rest.
+#[inline]
+pub(crate) fn prefetch(blob: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    for line in blob.chunks(64).take(2) {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        // SAFETY: Every x86-64 processor has SSE, and the address is within the blob.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = blob;
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::MAX_DIMENSIONS;
+
+    fn blob(element: Element, numbers: impl Iterator<Item = f64>) -> Vec<u8> {
+        let mut blob = Vec::new();
+        numbers.for_each(|number| element.write(number, &mut blob).unwrap());
+        blob
+    }
+
+    proptest! {
+        /// Every type holds these numbers and their sums exactly.
+        #[test]
+        fn sums_equal_the_scalar_result(pairs in prop::collection::vec(any::<(i8, i8)>(), 0..200)) {
+            for element in Element::ALL {
+                let number = |x: i8| match element {
+                    Element::Int8 => f64::from(x),
+                    Element::Uint8 => f64::from(x as u8),
+                    _ => f64::from(x) / 16.0,
+                };
+                let pairs = || pairs.iter().map(|&(x, y)| (number(x), number(y)));
+                let a = blob(element, pairs().map(|pair| pair.0));
+                let b = blob(element, pairs().map(|pair| pair.1));
+                let product: f64 = pairs().map(|(x, y)| x * y).sum();
+                let squares: f64 = pairs().map(|(x, y)| (x - y) * (x - y)).sum();
+                prop_assert_eq!(sum(element, Term::Product, &a, &b), product);
+                prop_assert_eq!(sum(element, Term::SquaredDifference, &a, &b), squares);
+            }
+        }
+
+        #[test]
+        fn instruction_sets_round_alike(numbers in prop::collection::vec(-9.0..9.0, 0..200)) {
+            for element in [Element::Float32, Element::Float64, Element::Float16, Element::BFloat16] {
+                let a = blob(element, numbers.iter().copied());
+                let b = blob(element, numbers.iter().copied().rev());
+                for term in [Term::Product, Term::SquaredDifference] {
+                    prop_assert_eq!(sum(element, term, &a, &b), sum_portable(element, term, &a, &b));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_largest_sum_of_integers_does_not_wrap() {
+        let (a, b) = (vec![0x80; MAX_DIMENSIONS], vec![0x7f; MAX_DIMENSIONS]);
+        let squares = sum(Element::Int8, Term::SquaredDifference, &a, &b);
+        assert_eq!(squares, 255.0 * 255.0 * MAX_DIMENSIONS as f64);
+    }
+}
