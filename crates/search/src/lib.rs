@@ -1,1 +1,41 @@
-//! secondary indexes and their queries
+//! Secondary indexes over hashes and JSON documents, and the queries of `FT.SEARCH`, `FT.AGGREGATE` and `FT.HYBRID`.
+//!
+//! This crate is internal to Coterie. It must not know the store, the cluster, files, threads, locks or clocks, so its
+//! work comes in steps that the caller runs under the locks that each needs.
+//!
+//! A write is copied by [`Definition::extract`], tokenized by [`Definition::analyze`] and applied by [`Index::put`].
+//! A query is matched by [`Index::find`], gets the contents of its hits through [`Rows`], and is merged with the
+//! [`Partial`] results of other nodes by [`Query::finish`].
+
+#![forbid(unsafe_code)]
+
+mod analyze;
+mod args;
+mod content;
+mod definition;
+mod error;
+mod expression;
+mod extract;
+mod geo;
+mod index;
+mod matching;
+mod meter;
+mod pattern;
+mod pipeline;
+mod query;
+mod syntax;
+mod text;
+mod value;
+
+pub use analyze::Analyzed;
+pub use content::{Content, HashFields};
+pub use definition::{Definition, InfoValue, Source};
+pub use error::Error;
+pub use extract::Extract;
+pub use index::{Index, Stamp, Status};
+pub use matching::{Hit, Matches, Scope};
+pub use pipeline::{Partial, Results, Rows};
+pub use query::{Command, CursorOptions, Query, Settings};
+
+/// The deepest nesting of queries and expressions.
+const DEPTH_MAX: usize = 128;

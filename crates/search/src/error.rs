@@ -1,0 +1,58 @@
+//! The errors of definitions and queries, with Redis' texts.
+
+use std::borrow::Cow;
+
+/// The reason why a command failed. Its `Display` is the whole text of the error reply.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The caller has stopped the query.
+    #[error("Timeout limit was reached")]
+    Timeout,
+    /// A query or an expression is malformed.
+    #[error("Syntax error at offset {offset} near {near}")]
+    Syntax {
+        /// The position in bytes.
+        offset: usize,
+        /// The text there.
+        near: String,
+    },
+    /// The command asks for a feature of Redis that Coterie lacks.
+    #[error("ERR {0} is not supported")]
+    Unsupported(&'static str),
+    /// An argument is wrong, or does not fit the index.
+    #[error("{0}")]
+    Invalid(String),
+    /// The input is past a limit.
+    #[error("{what} exceeds maximum of {limit}")]
+    Limit {
+        /// The thing that is too large.
+        what: &'static str,
+        /// Its largest size.
+        limit: usize,
+    },
+    /// Another node's result can't be decoded, or belongs to another query.
+    #[error("ERR the partial search result of another node is malformed")]
+    Malformed,
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+/// Makes an [`Error::Invalid`] from the arguments of `format!`.
+macro_rules! invalid {
+    ($($text:tt)*) => { $crate::Error::Invalid(format!($($text)*)) };
+}
+pub(crate) use invalid;
+
+/// Returns the beginning of a client's bytes, for an error text.
+pub(crate) fn shown(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(128)])
+}
+
+/// Refuses a size above its limit.
+pub(crate) fn at_most(size: usize, limit: usize, what: &'static str) -> Result<()> {
+    if size > limit {
+        return Err(Error::Limit { what, limit });
+    }
+    Ok(())
+}

@@ -1,0 +1,185 @@
+//! Copies the indexed values out of a hash or a document, which is all that needs the caller's lock.
+
+use coterie_json::{Document, Node};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::content::{Content, Form, Selector};
+use crate::definition::{Definition, FilterInput, Kind, Source};
+use crate::meter::Meter;
+use crate::value::Value;
+
+const HEADER_BYTES: usize = 11;
+
+/// The meaning of the bytes of a copied value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// A hash field or a JSON string.
+    Text,
+    /// JSON numbers, as `f64` in little-endian order. They are one vector in a vector field.
+    Numbers,
+    /// An array, which shows that the field is present. Its elements follow.
+    Array,
+    /// The reason why the field can't be indexed.
+    Problem,
+    /// The value of `LANGUAGE_FIELD`.
+    Language,
+    /// The value of `SCORE_FIELD`.
+    Score,
+}
+
+const PARTS: [Part; 6] = [
+    Part::Text,
+    Part::Numbers,
+    Part::Array,
+    Part::Problem,
+    Part::Language,
+    Part::Score,
+];
+
+/// The indexed values of one key.
+#[derive(Clone)]
+pub struct Extract {
+    /// Each value has its part, its field in two bytes, its length in eight, and its bytes.
+    bytes: Vec<u8>,
+}
+
+impl Extract {
+    /// Returns its size in memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    /// Returns a hash that changes whenever an indexed value does.
+    pub fn fingerprint(&self) -> u128 {
+        xxh3_128(&self.bytes)
+    }
+
+    /// Returns the values in the order of the schema, after the language and the score.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (Part, usize, &[u8])> {
+        let mut rest = &self.bytes[..];
+        std::iter::from_fn(move || {
+            let (&[part, low, high, length @ ..], tail) =
+                rest.split_first_chunk::<HEADER_BYTES>()?;
+            let value;
+            (value, rest) = tail.split_at(u64::from_le_bytes(length) as usize);
+            Some((
+                PARTS[usize::from(part)],
+                usize::from(u16::from_le_bytes([low, high])),
+                value,
+            ))
+        })
+    }
+
+    fn push(&mut self, part: Part, field: usize, value: &[u8]) {
+        self.bytes.reserve(HEADER_BYTES + value.len());
+        self.bytes.push(part as u8);
+        self.bytes.extend_from_slice(&(field as u16).to_le_bytes());
+        self.bytes
+            .extend_from_slice(&(value.len() as u64).to_le_bytes());
+        self.bytes.extend_from_slice(value);
+    }
+
+    fn push_json(&mut self, field: usize, kind: &Kind, selector: &Selector, document: &Document) {
+        let nodes = match selector.select(document) {
+            Ok(nodes) => nodes,
+            Err(error) => return self.push(Part::Problem, field, error.to_string().as_bytes()),
+        };
+        for node in nodes {
+            match (node, kind) {
+                (Node::Array(array), Kind::Vector(_)) => {
+                    let numbers: Option<Vec<_>> = array
+                        .iter()
+                        .map(|item| item.as_f64().map(f64::to_le_bytes))
+                        .collect();
+                    match numbers {
+                        Some(numbers) => self.push(Part::Numbers, field, numbers.as_flattened()),
+                        None => self.push(
+                            Part::Problem,
+                            field,
+                            b"Invalid vector element: it must be a number",
+                        ),
+                    }
+                }
+                (Node::Array(array), _) => {
+                    self.push(Part::Array, field, &[]);
+                    array
+                        .iter()
+                        .for_each(|item| self.push_scalar(field, kind, item));
+                }
+                _ => self.push_scalar(field, kind, node),
+            }
+        }
+    }
+
+    fn push_scalar(&mut self, field: usize, kind: &Kind, node: Node<'_>) {
+        match (node, kind) {
+            (Node::Null, _) => {}
+            (Node::String(text), Kind::Text { .. } | Kind::Tag { .. } | Kind::Geo) => {
+                self.push(Part::Text, field, &text.to_bytes());
+            }
+            (Node::Bool(truth), Kind::Tag { .. }) => {
+                self.push(Part::Text, field, if truth { b"true" } else { b"false" })
+            }
+            (Node::Number(number), Kind::Numeric) => {
+                self.push(Part::Numbers, field, &number.to_f64().to_le_bytes())
+            }
+            _ => {
+                let problem = format!(
+                    "Invalid JSON type: a {} field can't hold {}",
+                    kind.name(),
+                    node.type_name()
+                );
+                self.push(Part::Problem, field, problem.as_bytes());
+            }
+        }
+    }
+}
+
+impl Definition {
+    /// Copies the indexed values. Returns `None` if the value has another type or `FILTER` rejects it.
+    pub fn extract(&self, key: &[u8], content: Content<'_>) -> Option<Extract> {
+        if matches!(content, Content::Hash(_)) != (self.source() == Source::Hash)
+            || !self.admits(key, content)
+        {
+            return None;
+        }
+        let mut extract = Extract { bytes: Vec::new() };
+        for (part, selector) in [
+            (Part::Language, &self.language_field),
+            (Part::Score, &self.score_field),
+        ] {
+            if let Some(Ok(Some(Value::Text(text)))) = selector
+                .as_ref()
+                .map(|selector| selector.load(content, Form::Text))
+            {
+                extract.push(part, 0, &text);
+            }
+        }
+        for (place, field) in self.fields.iter().enumerate() {
+            match content {
+                Content::Hash(hash) => hash.get(&field.selector.name, &mut |value| {
+                    extract.push(Part::Text, place, value)
+                }),
+                Content::Json(document) => {
+                    extract.push_json(place, &field.kind, &field.selector, document)
+                }
+            }
+        }
+        Some(extract)
+    }
+
+    /// Evaluates `FILTER`. An error, such as a missing field, rejects the document.
+    fn admits(&self, key: &[u8], content: Content<'_>) -> bool {
+        self.filter.as_ref().is_none_or(|filter| {
+            let load = |input: &FilterInput| match input {
+                FilterInput::Key => Some(Value::text(key)),
+                FilterInput::Value(selector) => selector.load(content, Form::Typed).ok().flatten(),
+            };
+            let row: Vec<_> = filter.inputs.iter().map(load).collect();
+            filter
+                .expression
+                .evaluate(&row, &Meter::new(&|| false))
+                .is_ok_and(|value| value.is_true())
+        })
+    }
+}

@@ -1,0 +1,306 @@
+//! The terms of an index with their postings, their stems, and the compaction of their lists.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::BuildHasher;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use smallvec::SmallVec;
+
+use super::postings::{Doc, Occurrence, Postings};
+use crate::text::Language;
+
+/// Shorter words are not stemmed, as in Redis.
+const STEMMED_BYTES_MIN: usize = 4;
+/// The bytes for a term's key and its places in the tables, beyond the key's length.
+const TERM_OVERHEAD: usize = 64;
+const STEM_OVERHEAD: usize = 56;
+
+/// The kind of a term, which the first two bytes of its key tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Space {
+    /// The words of all text fields.
+    Words,
+    /// The tags of a field, or the empty value of a text field.
+    Tags(usize),
+    /// The empty term, for the documents that lack a field.
+    Missing(usize),
+    /// The empty term, for all documents.
+    Everything,
+}
+
+impl Space {
+    pub fn prefix(self) -> [u8; 2] {
+        let code = match self {
+            Space::Tags(field) => field as u16,
+            Space::Missing(field) => 0x8000 | field as u16,
+            Space::Everything => 0xfffe,
+            Space::Words => 0xffff,
+        };
+        code.to_be_bytes()
+    }
+
+    fn key(self, text: &[u8]) -> SmallVec<[u8; 64]> {
+        let mut key = SmallVec::from_slice(&self.prefix());
+        key.extend_from_slice(text);
+        key
+    }
+}
+
+pub(crate) struct Term {
+    key: Arc<[u8]>,
+    pub postings: Postings,
+    /// The count is exact, so scores don't depend on compaction.
+    pub live: u32,
+    dead: u32,
+    /// The languages in which the term is listed under its stem.
+    languages: u32,
+    /// The next block to sweep, while the term is queued for compaction.
+    sweeping: Option<u32>,
+}
+
+impl Term {
+    pub fn text(&self) -> &[u8] {
+        &self.key[2..]
+    }
+
+    /// Returns whether dead entries are over a third of the list. A sweep then costs at most three steps for each.
+    fn is_sparse(&self) -> bool {
+        self.dead > self.live / 2
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Dictionary {
+    terms: Vec<Option<Term>>,
+    free: Vec<u32>,
+    hasher: DefaultHashBuilder,
+    by_hash: HashTable<u32>,
+    by_order: BTreeMap<Arc<[u8]>, u32>,
+    /// The terms that have a stem other than themselves, by that stem.
+    by_stem: HashMap<Box<[u8]>, SmallVec<[u32; 4]>>,
+    /// The terms to compact. A term stays in the dictionary while it is queued, even without documents.
+    queue: VecDeque<u32>,
+    /// The bytes of keys, stems and postings.
+    memory: usize,
+    words: usize,
+    live_entries: usize,
+    dead_entries: usize,
+}
+
+fn term(terms: &[Option<Term>], id: u32) -> &Term {
+    terms[id as usize]
+        .as_ref()
+        .expect("an identifier in use has a term")
+}
+
+fn term_mut(terms: &mut [Option<Term>], id: u32) -> &mut Term {
+    terms[id as usize]
+        .as_mut()
+        .expect("an identifier in use has a term")
+}
+
+impl Dictionary {
+    pub fn len(&self) -> usize {
+        self.by_hash.len()
+    }
+
+    pub fn words(&self) -> usize {
+        self.words
+    }
+
+    pub fn entries(&self) -> usize {
+        self.live_entries
+    }
+
+    pub fn memory(&self) -> usize {
+        self.memory + self.terms.len() * size_of::<Option<Term>>()
+    }
+
+    pub fn garbage(&self) -> usize {
+        self.dead_entries * Postings::ENTRY_BYTES + self.free.len() * size_of::<Option<Term>>()
+    }
+
+    pub fn needs_compaction(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub fn get(&self, space: Space, text: &[u8]) -> Option<&Term> {
+        let key = space.key(text);
+        self.find(self.hasher.hash_one(&key[..]), &key)
+            .map(|id| term(&self.terms, id))
+    }
+
+    /// Returns the terms with a prefix, in ascending order.
+    pub fn scan(
+        &self,
+        space: Space,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = (&[u8], &Term)> + use<'_> {
+        let start = space.key(prefix);
+        let range = self
+            .by_order
+            .range::<[u8], _>((Bound::Included(&start[..]), Bound::Unbounded));
+        range
+            .take_while(move |(key, _)| key.starts_with(&start))
+            .map(|(key, &id)| (&key[2..], term(&self.terms, id)))
+    }
+
+    /// Returns the words that have this stem and differ from it.
+    pub fn inflections(&self, stem: &[u8]) -> impl Iterator<Item = &Term> + Clone + use<'_> {
+        self.by_stem
+            .get(stem)
+            .into_iter()
+            .flatten()
+            .map(|&id| term(&self.terms, id))
+    }
+
+    fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
+        self.by_hash
+            .find(hash, |&id| *term(&self.terms, id).key == *key)
+            .copied()
+    }
+
+    /// Adds an occurrence in the newest document. Returns the term's identifier, and how often it occurs there.
+    pub fn add(
+        &mut self,
+        key: &[u8],
+        doc: Doc,
+        occurrence: Occurrence,
+        language: Language,
+    ) -> (u32, u32) {
+        let hash = self.hasher.hash_one(key);
+        let id = self
+            .find(hash, key)
+            .unwrap_or_else(|| self.insert(hash, key));
+        let term = term_mut(&mut self.terms, id);
+        let count = term.postings.push(doc, occurrence, &mut self.memory);
+        if count == 1 {
+            term.live += 1;
+            self.live_entries += 1;
+        }
+        if term.languages & language.bit() == 0 {
+            term.languages |= language.bit();
+            self.list_under_stem(id, key, language);
+        }
+        (id, count)
+    }
+
+    fn insert(&mut self, hash: u64, key: &[u8]) -> u32 {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.terms.push(None);
+            self.terms.len() as u32 - 1
+        });
+        let key: Arc<[u8]> = key.into();
+        self.memory += TERM_OVERHEAD + key.len();
+        self.words += usize::from(key.starts_with(&Space::Words.prefix()));
+        self.by_order.insert(key.clone(), id);
+        let postings = Postings::default();
+        self.terms[id as usize] = Some(Term {
+            key,
+            postings,
+            live: 0,
+            dead: 0,
+            languages: 0,
+            sweeping: None,
+        });
+        self.by_hash.insert_unique(hash, id, |&id| {
+            self.hasher.hash_one(&*term(&self.terms, id).key)
+        });
+        id
+    }
+
+    fn list_under_stem(&mut self, id: u32, key: &[u8], language: Language) {
+        let Some(stem) = stem_of(key, language) else {
+            return;
+        };
+        let listed = self.by_stem.entry(stem).or_insert_with_key(|stem| {
+            self.memory += STEM_OVERHEAD + stem.len();
+            SmallVec::new()
+        });
+        if !listed.contains(&id) {
+            listed.push(id);
+        }
+    }
+
+    /// Notes that a document with this term is gone.
+    pub fn release(&mut self, id: u32) {
+        let term = term_mut(&mut self.terms, id);
+        term.live -= 1;
+        term.dead += 1;
+        self.live_entries -= 1;
+        self.dead_entries += 1;
+        self.review(id);
+    }
+
+    /// Drops a term without documents, or queues one that needs compaction.
+    fn review(&mut self, id: u32) {
+        let term = term_mut(&mut self.terms, id);
+        if term.sweeping.is_some() {
+            return;
+        }
+        if term.live == 0 {
+            self.drop_term(id);
+        } else if term.is_sparse() {
+            term.sweeping = Some(0);
+            self.queue.push_back(id);
+        }
+    }
+
+    fn drop_term(&mut self, id: u32) {
+        let term = self.terms[id as usize]
+            .take()
+            .expect("an identifier in use has a term");
+        self.free.push(id);
+        self.memory -= TERM_OVERHEAD + term.key.len() + term.postings.memory();
+        self.dead_entries -= term.dead as usize;
+        self.words -= usize::from(term.key.starts_with(&Space::Words.prefix()));
+        self.by_order.remove(&term.key);
+        if let Ok(entry) = self
+            .by_hash
+            .find_entry(self.hasher.hash_one(&*term.key), |&other| other == id)
+        {
+            entry.remove();
+        }
+        let languages = Language::all().filter(|language| term.languages & language.bit() != 0);
+        for stem in languages.filter_map(|language| stem_of(&term.key, language)) {
+            let Some(listed) = self.by_stem.get_mut(&stem) else {
+                continue;
+            };
+            listed.retain(|other| *other != id);
+            if listed.is_empty() {
+                self.by_stem.remove(&stem);
+                self.memory -= STEM_OVERHEAD + stem.len();
+            }
+        }
+    }
+
+    /// Sweeps blocks until it has visited `budget` entries, or none is left to sweep.
+    pub fn compact(&mut self, mut budget: usize, is_live: impl Fn(Doc) -> bool) {
+        while let Some(&id) = self.queue.front().filter(|_| budget > 0) {
+            let term = term_mut(&mut self.terms, id);
+            let at = term.sweeping.expect("a queued term is being swept") as usize;
+            let Some(block) = term.postings.blocks().get(at) else {
+                term.sweeping = None;
+                self.queue.pop_front();
+                self.review(id);
+                continue;
+            };
+            budget = budget.saturating_sub(block.len());
+            let (dropped, next) = term.postings.sweep(at, &is_live, &mut self.memory);
+            term.dead -= dropped as u32;
+            self.dead_entries -= dropped;
+            term.sweeping = Some(next as u32);
+        }
+    }
+}
+
+fn stem_of(key: &[u8], language: Language) -> Option<Box<[u8]>> {
+    let word = key
+        .strip_prefix(&Space::Words.prefix())
+        .filter(|word| word.len() >= STEMMED_BYTES_MIN)?;
+    Some(language.stem(word))
+        .filter(|stem| **stem != *word)
+        .map(Box::from)
+}

@@ -1,0 +1,268 @@
+//! The replies of `FT.INFO` and `FT.TAGVALS`.
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+
+use super::{Index, Space};
+use crate::args;
+use crate::definition::{Algorithm, Definition, Field, Kind, VectorOptions};
+use crate::error::{Result, invalid};
+use crate::matching::Scope;
+use crate::meter::Meter;
+use crate::text::StopWords;
+
+/// The facts in `FT.INFO` that only the caller knows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Status {
+    /// Whether a backfill is running.
+    pub indexing: bool,
+    /// Its progress, from 0 to 1.
+    pub percent_indexed: f64,
+    /// The number of queries so far.
+    pub uses: u64,
+    /// The number of open cursors.
+    pub cursors: usize,
+    /// The number of documents, if it is not that of this index.
+    pub documents: Option<usize>,
+}
+
+enum Item {
+    Text(Vec<u8>),
+    Count(usize),
+    Number(f64),
+    List(Vec<Item>),
+    Map(Vec<(&'static str, Item)>),
+    /// A field's options and flags. RESP2 appends the flags, and RESP3 lists them under a name.
+    Field(Vec<(&'static str, Item)>, Vec<Item>),
+}
+
+use Item::{Count, List, Map, Number};
+
+fn text(bytes: impl AsRef<[u8]>) -> Item {
+    Item::Text(bytes.as_ref().to_vec())
+}
+
+fn megabytes(bytes: usize) -> Item {
+    Number(bytes as f64 / f64::from(1 << 20))
+}
+
+fn ratio(part: usize, whole: usize) -> Item {
+    Number(part as f64 / whole.max(1) as f64)
+}
+
+impl Item {
+    fn write(&self, reply: &mut ReplyWriter<'_>) {
+        let write_pairs = |pairs: &[(&str, Item)], reply: &mut ReplyWriter<'_>| {
+            for (name, item) in pairs {
+                reply.simple(name);
+                item.write(reply);
+            }
+        };
+        match self {
+            Item::Text(bytes) => reply.bulk(bytes),
+            Count(count) => reply.integer(*count as i64),
+            Number(number) => reply.double(*number),
+            List(items) => {
+                reply.array(items.len());
+                items.iter().for_each(|item| item.write(reply));
+            }
+            Map(pairs) => {
+                reply.map(pairs.len());
+                write_pairs(pairs, reply);
+            }
+            Item::Field(pairs, flags) => {
+                if reply.version() == RespVersion::Resp2 {
+                    reply.array(2 * pairs.len() + flags.len());
+                    write_pairs(pairs, reply);
+                } else {
+                    reply.map(pairs.len() + 1);
+                    write_pairs(pairs, reply);
+                    reply.simple("flags");
+                    reply.array(flags.len());
+                }
+                flags.iter().for_each(|flag| flag.write(reply));
+            }
+        }
+    }
+}
+
+impl Index {
+    /// Writes the reply of `FT.INFO`.
+    pub fn write_info(&self, status: &Status, reply: &mut ReplyWriter<'_>) {
+        let definition = &*self.definition;
+        let (key, error) = self
+            .failures
+            .last
+            .as_ref()
+            .map_or(("N/A", "N/A"), |(key, error)| (key, error));
+        let failures = self.failures.count as usize;
+        let mut pairs = vec![
+            ("index_name", text(definition.name())),
+            (
+                "index_options",
+                List(definition.hints.iter().map(text).collect()),
+            ),
+            ("index_definition", rule(definition)),
+            (
+                "attributes",
+                List(definition.fields.iter().map(attribute).collect()),
+            ),
+            ("num_docs", Count(status.documents.unwrap_or(self.len()))),
+        ];
+        pairs.extend(self.sizes());
+        pairs.extend([
+            ("hash_indexing_failures", Count(failures)),
+            ("indexing", Count(status.indexing.into())),
+            (
+                "percent_indexed",
+                Number(if status.indexing {
+                    status.percent_indexed
+                } else {
+                    1.0
+                }),
+            ),
+            ("number_of_uses", Count(status.uses as usize)),
+            ("cleaning", Count(self.dictionary.needs_compaction().into())),
+            (
+                "cursor_stats",
+                Map(vec![("index_total", Count(status.cursors))]),
+            ),
+        ]);
+        if let StopWords::Listed(words) = &definition.stop_words {
+            pairs.push(("stopwords_list", List(words.iter().map(text).collect())));
+        }
+        let errors = vec![
+            ("indexing failures", Count(failures)),
+            ("last indexing error", text(error)),
+            ("last indexing error key", text(key)),
+            ("background indexing status", text("OK")),
+        ];
+        pairs.push(("Index Errors", Map(errors)));
+        Map(pairs).write(reply);
+    }
+
+    fn sizes(&self) -> [(&'static str, Item); 14] {
+        let (entries, lists) = (self.dictionary.entries(), self.dictionary.memory());
+        let words = self.total_length as usize;
+        [
+            ("max_doc_id", Count(self.last_number as usize)),
+            ("num_terms", Count(self.dictionary.words())),
+            ("num_records", Count(entries)),
+            ("inverted_sz_mb", megabytes(lists)),
+            ("vector_index_sz_mb", megabytes(self.vector_memory())),
+            ("offset_vectors_sz_mb", megabytes(words * size_of::<u32>())),
+            ("doc_table_size_mb", megabytes(self.table_memory())),
+            (
+                "sortable_values_size_mb",
+                megabytes(self.points.values().map(super::Points::memory).sum()),
+            ),
+            ("key_table_size_mb", megabytes(self.slots.allocation_size())),
+            ("total_index_memory_sz_mb", megabytes(self.memory())),
+            ("records_per_doc_avg", ratio(entries, self.len())),
+            ("bytes_per_record_avg", ratio(lists, entries)),
+            ("offsets_per_term_avg", ratio(words, entries)),
+            ("offset_bits_per_record_avg", ratio(words * 32, entries)),
+        ]
+    }
+
+    /// Counts the documents in a scope.
+    pub fn count(&self, scope: &Scope<'_>) -> usize {
+        self.docs()
+            .filter(|doc| scope.includes(self, doc.slot))
+            .count()
+    }
+
+    /// Returns the distinct tags of a field, in ascending order.
+    pub fn tag_values(&self, field: &[u8], scope: &Scope<'_>) -> Result<Vec<Vec<u8>>> {
+        let place = self
+            .definition
+            .place(field)
+            .ok_or_else(|| invalid!("No such field"))?;
+        if !matches!(self.definition.fields[place].kind, Kind::Tag { .. }) {
+            return Err(invalid!("Not a tag field"));
+        }
+        let meter = Meter::new(scope.stop);
+        let mut tags = Vec::new();
+        for (tag, term) in self.dictionary.scan(Space::Tags(place), b"") {
+            meter.tick(16)?;
+            if self
+                .docs_with(term)
+                .any(|doc| scope.includes(self, doc.slot))
+            {
+                tags.push(tag.to_vec());
+            }
+        }
+        Ok(tags)
+    }
+}
+
+fn rule(definition: &Definition) -> Item {
+    let prefixes = List(definition.prefixes().iter().map(text).collect());
+    let mut pairs = vec![
+        ("key_type", text(definition.source().name())),
+        ("prefixes", prefixes),
+    ];
+    pairs.extend(definition.options().map(|(_, name, value)| match name {
+        "default_score" => (name, Number(definition.score)),
+        _ => (name, Item::Text(value)),
+    }));
+    Map(pairs)
+}
+
+fn attribute(field: &Field) -> Item {
+    let mut pairs = vec![
+        ("identifier", text(&field.selector.name)),
+        ("attribute", text(&field.name)),
+        ("type", text(field.kind.name())),
+    ];
+    match &field.kind {
+        Kind::Text { weight } => pairs.push(("WEIGHT", Number(*weight))),
+        Kind::Tag { separator } => pairs.push(("SEPARATOR", text(separator.as_slice()))),
+        Kind::Vector(options) => push_vector(options, &mut pairs),
+        Kind::Numeric | Kind::Geo => {}
+    }
+    Item::Field(pairs, field.flag_names().map(text).collect())
+}
+
+fn push_vector(options: &VectorOptions, pairs: &mut Vec<(&'static str, Item)>) {
+    let (space, graph) = (options.space, options.graph);
+    let given = |name| {
+        options
+            .given(name)
+            .and_then(|value| args::count(value, name).ok())
+    };
+    pairs.extend([
+        ("algorithm", text(options.algorithm.name())),
+        ("data_type", text(space.element().name())),
+        ("dim", Count(space.dimensions())),
+        ("distance_metric", text(space.metric().name())),
+    ]);
+    match options.algorithm {
+        Algorithm::Flat => {}
+        Algorithm::Hnsw => pairs.extend([
+            ("M", Count(graph.m)),
+            ("ef_construction", Count(graph.ef_construction)),
+            ("ef_runtime", Count(graph.ef_runtime)),
+        ]),
+        Algorithm::Vamana => pairs.extend([
+            (
+                "graph_max_degree",
+                Count(given("GRAPH_MAX_DEGREE").unwrap_or(2 * graph.m)),
+            ),
+            ("construction_window_size", Count(graph.ef_construction)),
+            ("search_window_size", Count(graph.ef_runtime)),
+        ]),
+    }
+    pairs.extend(
+        options
+            .given("EPSILON")
+            .map(|_| ("epsilon", Number(graph.epsilon))),
+    );
+    if let Some(compression) = options.given("COMPRESSION") {
+        let threshold = Count(given("TRAINING_THRESHOLD").unwrap_or(10_240));
+        pairs.extend([
+            ("compression", text(compression)),
+            ("training_threshold", threshold),
+        ]);
+        pairs.extend(given("REDUCE").map(|dimensions| ("reduce", Count(dimensions))));
+    }
+}

@@ -1,0 +1,467 @@
+//! An index: its documents, and their addition and removal.
+
+mod dictionary;
+mod info;
+mod points;
+mod postings;
+mod vectors;
+
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use hashbrown::{DefaultHashBuilder, HashTable};
+
+use dictionary::Dictionary;
+pub(crate) use dictionary::{Space, Term};
+pub use info::Status;
+pub(crate) use points::{Coordinates, Points, Region};
+pub(crate) use postings::{Doc, Occurrence};
+pub(crate) use vectors::{Reach, VectorQuery};
+
+use crate::analyze::{Analyzed, Parts};
+use crate::definition::{Definition, Kind};
+use crate::error::shown;
+use crate::value::Value;
+
+/// The entries that a write sweeps for each one that it makes dead. It is above what sweeps cost, so garbage is bounded.
+const SWEPT_PER_RELEASE: usize = 4;
+/// The entries that `maintain` sweeps at a time.
+const SWEPT_PER_STEP: usize = 32_768;
+
+/// The facts that the caller records with a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// The partition of its key.
+    pub partition: u16,
+    /// The version of its value.
+    pub version: u64,
+    /// The time in milliseconds from which queries ignore it.
+    pub expires_at: Option<u64>,
+}
+
+/// The part of a document that matching reads for each posting. It is small, so that the table stays in the caches.
+#[derive(Clone, Copy)]
+pub(crate) struct Summary {
+    /// The number is `VACANT` in a free slot.
+    pub number: u64,
+    pub length: f32,
+    pub partition: u16,
+    pub expires: bool,
+}
+
+/// No document has this number.
+const VACANT: u64 = 0;
+
+pub(crate) struct Record {
+    pub key: Arc<[u8]>,
+    pub stamp: Stamp,
+    pub fingerprint: u128,
+    pub score: f64,
+    /// The weighted count of its most frequent word.
+    pub top_frequency: f32,
+    /// Its terms, whose counts its removal lowers.
+    terms: Box<[u32]>,
+    sort_keys: Box<[(usize, Value)]>,
+}
+
+impl Record {
+    fn memory(&self) -> usize {
+        let sort_keys = self
+            .sort_keys
+            .iter()
+            .map(|key| size_of_val(key) + key.1.memory());
+        24 + self.key.len() + size_of_val(&*self.terms) + sort_keys.sum::<usize>()
+    }
+}
+
+#[derive(Default)]
+struct Failures {
+    count: u64,
+    /// The last key that failed, with the reason.
+    last: Option<(String, String)>,
+}
+
+/// The indexed documents of one definition.
+pub struct Index {
+    definition: Arc<Definition>,
+    pub(crate) summaries: Vec<Summary>,
+    records: Vec<Option<Record>>,
+    free: Vec<u32>,
+    hasher: DefaultHashBuilder,
+    slots: HashTable<u32>,
+    last_number: u64,
+    pub(crate) dictionary: Dictionary,
+    pub(crate) points: BTreeMap<usize, Points>,
+    vectors: BTreeMap<usize, coterie_vector::Index>,
+    /// The weight of each field, which is 0 unless it is a text.
+    pub(crate) weights: Vec<f64>,
+    pub(crate) total_length: f64,
+    /// The number of documents with an expiry time.
+    pub(crate) expiring: usize,
+    record_bytes: usize,
+    failures: Failures,
+}
+
+fn record(records: &[Option<Record>], slot: u32) -> &Record {
+    records[slot as usize]
+        .as_ref()
+        .expect("a slot in use has a record")
+}
+
+impl Index {
+    /// Makes an empty index.
+    pub fn new(definition: Arc<Definition>) -> Index {
+        let (mut points, mut vectors) = (BTreeMap::new(), BTreeMap::new());
+        let mut weights = vec![0.0; definition.fields.len()];
+        for (place, field) in definition.fields.iter().enumerate() {
+            match &field.kind {
+                Kind::Text { weight } => weights[place] = *weight,
+                Kind::Tag { .. } => {}
+                Kind::Numeric => _ = points.insert(place, Points::new(1)),
+                Kind::Geo => _ = points.insert(place, Points::new(2)),
+                Kind::Vector(options) => _ = vectors.insert(place, options.new_index()),
+            }
+        }
+        Index {
+            definition,
+            summaries: Vec::new(),
+            records: Vec::new(),
+            free: Vec::new(),
+            hasher: DefaultHashBuilder::default(),
+            slots: HashTable::new(),
+            last_number: VACANT,
+            dictionary: Dictionary::default(),
+            points,
+            vectors,
+            weights,
+            total_length: 0.0,
+            expiring: 0,
+            record_bytes: 0,
+            failures: Failures::default(),
+        }
+    }
+
+    /// Returns its definition.
+    pub fn definition(&self) -> &Arc<Definition> {
+        &self.definition
+    }
+
+    /// Returns the number of documents, including those that have expired.
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns whether it has no documents.
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// Returns the number of writes that could not be indexed.
+    pub fn failures(&self) -> u64 {
+        self.failures.count
+    }
+
+    /// Returns the stamp of an indexed key.
+    pub fn stamp(&self, key: &[u8]) -> Option<Stamp> {
+        self.slot(key).map(|slot| self.record(slot).stamp)
+    }
+
+    /// Returns the indexed keys.
+    pub fn keys(&self) -> impl Iterator<Item = (&[u8], Stamp)> {
+        self.records
+            .iter()
+            .flatten()
+            .map(|record| (&*record.key, record.stamp))
+    }
+
+    /// Estimates its bytes, in time that does not depend on the documents.
+    pub fn memory(&self) -> usize {
+        self.table_memory()
+            + self.dictionary.memory()
+            + self.points.values().map(Points::memory).sum::<usize>()
+            + self.vector_memory()
+    }
+
+    fn table_memory(&self) -> usize {
+        self.records.len() * size_of::<(Option<Record>, Summary)>() + self.record_bytes
+    }
+
+    fn vector_memory(&self) -> usize {
+        self.vectors
+            .values()
+            .map(coterie_vector::Index::memory)
+            .sum()
+    }
+
+    /// Estimates the part of [`Index::memory`] that compaction will free or new documents will reuse.
+    pub fn garbage(&self) -> usize {
+        self.free.len() * size_of::<(Option<Record>, Summary)>()
+            + self.dictionary.garbage()
+            + self
+                .vectors
+                .values()
+                .map(coterie_vector::Index::removed_memory)
+                .sum::<usize>()
+    }
+
+    /// Sets the stamp of a key that is indexed with this fingerprint, and returns whether it is.
+    pub fn touch(&mut self, key: &[u8], fingerprint: u128, stamp: Stamp) -> bool {
+        self.slot(key)
+            .is_some_and(|slot| self.restamp(slot, fingerprint, stamp))
+    }
+
+    fn restamp(&mut self, slot: u32, fingerprint: u128, stamp: Stamp) -> bool {
+        let unchanged = self.records[slot as usize]
+            .as_mut()
+            .filter(|record| record.fingerprint == fingerprint);
+        let Some(record) = unchanged else {
+            return false;
+        };
+        record.stamp = stamp;
+        let (summary, expires) = (
+            &mut self.summaries[slot as usize],
+            stamp.expires_at.is_some(),
+        );
+        self.expiring = self.expiring + usize::from(expires) - usize::from(summary.expires);
+        *summary = Summary {
+            partition: stamp.partition,
+            expires,
+            ..*summary
+        };
+        true
+    }
+
+    /// Adds or replaces a document. One that can't be indexed is removed and counted.
+    pub fn put(&mut self, key: &[u8], stamp: Stamp, document: Analyzed) {
+        let parts = match document.outcome {
+            Ok(parts) => parts,
+            Err(error) => {
+                self.remove(key);
+                self.failures.count += 1;
+                self.failures.last = Some((shown(key).into_owned(), error.to_string()));
+                return;
+            }
+        };
+        match self.slot(key) {
+            Some(slot) if self.restamp(slot, document.fingerprint, stamp) => {}
+            Some(slot) => {
+                // The old terms are released last, so those that both versions have stay in the dictionary.
+                let old = self.vacate(slot);
+                self.occupy(slot, old.key, stamp, document.fingerprint, parts);
+                self.release(&old.terms);
+            }
+            None => {
+                let slot = self.free.pop().unwrap_or_else(|| {
+                    self.records.push(None);
+                    self.summaries.push(Summary {
+                        number: VACANT,
+                        length: 0.0,
+                        partition: 0,
+                        expires: false,
+                    });
+                    u32::try_from(self.records.len() - 1).expect("memory ends before the slots do")
+                });
+                self.occupy(slot, key.into(), stamp, document.fingerprint, parts);
+                let hash = |&slot: &u32| self.hasher.hash_one(&*record(&self.records, slot).key);
+                self.slots.insert_unique(hash(&slot), slot, hash);
+            }
+        }
+    }
+
+    fn occupy(&mut self, slot: u32, key: Arc<[u8]>, stamp: Stamp, fingerprint: u128, parts: Parts) {
+        self.last_number += 1;
+        let doc = Doc {
+            number: self.last_number,
+            slot,
+        };
+        let mut terms = Vec::with_capacity(parts.tokens().len());
+        let mut top_frequency = 0.0f32;
+        for (key, occurrence) in parts.tokens() {
+            let (term, count) = self.dictionary.add(key, doc, occurrence, parts.language);
+            if count == 1 {
+                terms.push(term);
+            }
+            if key.starts_with(&Space::Words.prefix()) {
+                top_frequency =
+                    top_frequency.max(count as f32 * self.weights[occurrence.field()] as f32);
+            }
+        }
+        self.set_values(slot, parts.points, parts.vectors);
+        let (length, expires) = (parts.length as f32, stamp.expires_at.is_some());
+        self.summaries[slot as usize] = Summary {
+            number: doc.number,
+            length,
+            partition: stamp.partition,
+            expires,
+        };
+        self.total_length += f64::from(length);
+        self.expiring += usize::from(expires);
+        let (terms, sort_keys) = (terms.into(), parts.sort_keys.into());
+        let record = Record {
+            key,
+            stamp,
+            fingerprint,
+            score: parts.score,
+            top_frequency,
+            terms,
+            sort_keys,
+        };
+        self.record_bytes += record.memory();
+        self.records[slot as usize] = Some(record);
+    }
+
+    /// Replaces a slot's numbers, places and vectors. Those that are unchanged stay where they are.
+    fn set_values(
+        &mut self,
+        slot: u32,
+        points: Vec<(usize, Coordinates)>,
+        vectors: Vec<(usize, Vec<coterie_vector::Vector>)>,
+    ) {
+        let mut given = points.into_iter().peekable();
+        for (field, points) in &mut self.points {
+            points.set(
+                slot,
+                given
+                    .next_if(|(place, _)| place == field)
+                    .unwrap_or_default()
+                    .1,
+            );
+        }
+        let mut given = vectors.into_iter().peekable();
+        for (field, index) in &mut self.vectors {
+            match given.next_if(|(place, _)| place == field) {
+                Some((_, vectors)) => index.insert(slot, vectors),
+                None => _ = index.remove(slot),
+            }
+        }
+    }
+
+    fn vacate(&mut self, slot: u32) -> Record {
+        let record = self.records[slot as usize]
+            .take()
+            .expect("a slot in use has a record");
+        let summary = &mut self.summaries[slot as usize];
+        summary.number = VACANT;
+        self.total_length -= f64::from(summary.length);
+        self.expiring -= usize::from(summary.expires);
+        self.record_bytes -= record.memory();
+        record
+    }
+
+    fn release(&mut self, terms: &[u32]) {
+        terms.iter().for_each(|&term| self.dictionary.release(term));
+        self.compact(terms.len() * SWEPT_PER_RELEASE);
+    }
+
+    fn compact(&mut self, budget: usize) {
+        self.dictionary.compact(budget, |doc| {
+            self.summaries[doc.slot as usize].number == doc.number
+        });
+    }
+
+    /// Removes a document, and returns whether it was there.
+    pub fn remove(&mut self, key: &[u8]) -> bool {
+        let entry = self.slots.find_entry(self.hasher.hash_one(key), |&slot| {
+            *record(&self.records, slot).key == *key
+        });
+        let Ok(entry) = entry else { return false };
+        let (slot, _) = entry.remove();
+        let record = self.vacate(slot);
+        self.free.push(slot);
+        self.set_values(slot, Vec::new(), Vec::new());
+        self.release(&record.terms);
+        if self.is_empty() {
+            // The tables never shrink otherwise.
+            let failures = std::mem::take(&mut self.failures);
+            *self = Index {
+                failures,
+                last_number: self.last_number,
+                ..Index::new(self.definition.clone())
+            };
+        }
+        true
+    }
+
+    /// Removes the documents of a partition.
+    pub fn remove_partition(&mut self, partition: u16) {
+        let keys: Vec<_> = self
+            .docs()
+            .filter(|doc| self.summaries[doc.slot as usize].partition == partition)
+            .map(|doc| self.record(doc.slot).key.clone())
+            .collect();
+        for key in keys {
+            self.remove(&key);
+        }
+    }
+
+    /// Returns whether [`Index::maintain`] has work.
+    pub fn needs_maintenance(&self) -> bool {
+        self.dictionary.needs_compaction()
+            || self.vectors.values().any(coterie_vector::Index::has_work)
+    }
+
+    /// Compacts lists and links vectors into their graphs for about a millisecond. Returns whether work remains.
+    pub fn maintain(&mut self) -> bool {
+        self.compact(SWEPT_PER_STEP);
+        let busy = self
+            .vectors
+            .values_mut()
+            .filter(|vectors| vectors.has_work());
+        if let Some(vectors) = busy.max_by_key(|vectors| vectors.unlinked()) {
+            vectors.step();
+        }
+        self.needs_maintenance()
+    }
+
+    pub(crate) fn slot(&self, key: &[u8]) -> Option<u32> {
+        self.slots
+            .find(self.hasher.hash_one(key), |&slot| {
+                *self.record(slot).key == *key
+            })
+            .copied()
+    }
+
+    pub(crate) fn record(&self, slot: u32) -> &Record {
+        record(&self.records, slot)
+    }
+
+    pub(crate) fn doc(&self, slot: u32) -> Doc {
+        Doc {
+            number: self.summaries[slot as usize].number,
+            slot,
+        }
+    }
+
+    /// Returns the documents in the order of their slots.
+    pub(crate) fn docs(&self) -> impl Iterator<Item = Doc> {
+        (0..self.summaries.len() as u32)
+            .map(|slot| self.doc(slot))
+            .filter(|doc| doc.number != VACANT)
+    }
+
+    /// Returns the documents that have a term, in the order of writing.
+    pub(crate) fn docs_with<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = Doc> {
+        let entries = term.postings.blocks().iter().flat_map(|block| block.iter());
+        entries
+            .map(|(doc, _)| doc)
+            .filter(|doc| self.summaries[doc.slot as usize].number == doc.number)
+    }
+
+    /// Returns the first value of a numeric or sortable field.
+    pub(crate) fn stored(&self, field: usize, slot: u32) -> Option<Value> {
+        match self.definition.fields[field].kind {
+            Kind::Numeric => self.points[&field]
+                .get(slot)
+                .first()
+                .copied()
+                .map(Value::Number),
+            _ => self
+                .record(slot)
+                .sort_keys
+                .iter()
+                .find(|(place, _)| *place == field)
+                .map(|(_, value)| value.clone()),
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Evaluates a plan, a list of documents at a time.
+//!
+//! An intersection collects the matches of its smallest part, and lets each other part filter them. All lists are in
+//! the order of writing.
+
+use super::plan::{Match, Plan, Word, in_order};
+use super::score::Scoring;
+use crate::error::Result;
+use crate::index::{Index, Occurrence, Space, Term};
+use crate::meter::Meter;
+use crate::syntax::Proximity;
+
+/// Nested operators copy their candidates, and do so in chunks to bound their memory.
+pub(super) const CHUNK: usize = 16_384;
+
+pub(super) struct Evaluator<'a> {
+    pub index: &'a Index,
+    pub scoring: &'a Scoring,
+    pub meter: &'a Meter<'a>,
+}
+
+impl Evaluator<'_> {
+    /// Returns the documents that a plan matches.
+    pub fn collect(&self, plan: &Plan<'_>) -> Result<Vec<Match>> {
+        let mut matches = Vec::new();
+        self.append(plan, &mut matches)?;
+        Ok(matches)
+    }
+
+    fn append(&self, plan: &Plan<'_>, out: &mut Vec<Match>) -> Result<()> {
+        let matches = match plan {
+            Plan::Word(word) => {
+                return self.append_list(word.term, out, |found, length| {
+                    self.score(word, found, length)
+                });
+            }
+            Plan::Exact(term) => return self.append_list(term, out, |_, _| Some(0.0)),
+            Plan::All => match self.index.dictionary.get(Space::Everything, b"") {
+                Some(term) => return self.append(&Plan::Exact(term), out),
+                None => Vec::new(),
+            },
+            Plan::Region(points, region) => {
+                let mut slots = Vec::new();
+                for slot in points.candidates(*region) {
+                    self.meter.tick(8)?;
+                    slots.extend(points.is_in(slot, *region).then_some(slot));
+                }
+                in_order(self.index, slots.into_iter())
+            }
+            Plan::Listed(matches) => matches.clone(),
+            Plan::And(children, proximity) => {
+                let order = self.by_size(children);
+                let mut matches = self.collect(order[0])?;
+                self.retain_all(&order[1..], children, *proximity, &mut matches)?;
+                matches
+            }
+            Plan::Or(children) => self.union(children)?,
+            Plan::Not(_) | Plan::Optional(_) => {
+                let mut matches = self.collect(&Plan::All)?;
+                self.retain(plan, &mut matches)?;
+                matches
+            }
+        };
+        self.meter.tick(matches.len())?;
+        if out.is_empty() {
+            *out = matches;
+        } else {
+            out.extend(matches);
+        }
+        Ok(())
+    }
+
+    fn append_list(
+        &self,
+        term: &Term,
+        out: &mut Vec<Match>,
+        score: impl Fn(&[Occurrence], f32) -> Option<f64>,
+    ) -> Result<()> {
+        out.reserve(term.live as usize);
+        for block in term.postings.blocks() {
+            self.meter.tick(block.len())?;
+            for (doc, occurrences) in block.iter() {
+                let summary = &self.index.summaries[doc.slot as usize];
+                if summary.number == doc.number
+                    && let Some(score) = score(occurrences, summary.length)
+                {
+                    out.push(Match {
+                        number: doc.number,
+                        score,
+                        slot: doc.slot,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the score of a word in a document, if it occurs in one of its fields.
+    #[inline]
+    fn score(&self, word: &Word<'_>, occurrences: &[Occurrence], length: f32) -> Option<f64> {
+        let fields = occurrences
+            .iter()
+            .map(|occurrence| occurrence.field())
+            .filter(|&field| word.fields.contains(field));
+        let frequency = fields
+            .map(|field| self.index.weights[field])
+            .reduce(|sum, weight| sum + weight)?;
+        Some(word.factor * self.scoring.word(frequency, length))
+    }
+
+    fn union(&self, children: &[Plan<'_>]) -> Result<Vec<Match>> {
+        // The stable sort merges the ascending runs. Merging whenever the list has doubled bounds its length.
+        let merge = |matches: &mut Vec<Match>| {
+            matches.sort_by_key(|found| found.number);
+            matches.dedup_by(|later, kept| {
+                let same = later.number == kept.number;
+                if same {
+                    kept.score = self.scoring.either(kept.score, later.score);
+                }
+                same
+            });
+            matches.len()
+        };
+        let (mut matches, mut merged) = (Vec::new(), 0);
+        // Nested operators come first, so that few levels hold a long list at the same time.
+        let is_list = |child: &&Plan<'_>| {
+            matches!(
+                child,
+                Plan::Word(_) | Plan::Exact(_) | Plan::All | Plan::Region(..)
+            )
+        };
+        for child in children
+            .iter()
+            .filter(|child| !is_list(child))
+            .chain(children.iter().filter(is_list))
+        {
+            self.append(child, &mut matches)?;
+            if matches.len() > 2 * merged + CHUNK {
+                merged = merge(&mut matches);
+            }
+        }
+        merge(&mut matches);
+        Ok(matches)
+    }
+
+    /// Orders the parts of an intersection from the smallest on.
+    fn by_size<'p, 'a>(&self, children: &'p [Plan<'a>]) -> Vec<&'p Plan<'a>> {
+        let mut order: Vec<_> = children.iter().collect();
+        // Counting a region takes time, so the lists first bound how far it needs to be counted.
+        order.sort_by_key(|child| matches!(child, Plan::Region(..)));
+        let mut cap = self.index.len() + 1;
+        let mut sized: Vec<_> = order
+            .into_iter()
+            .map(|child| {
+                let is_list = matches!(child, Plan::Word(_) | Plan::Exact(_));
+                let size = child.size(if is_list { usize::MAX } else { cap });
+                let reached_cap = !is_list && size == cap;
+                cap = cap.min(size);
+                (if reached_cap { usize::MAX } else { size }, child)
+            })
+            .collect();
+        sized.sort_by_key(|(size, _)| *size);
+        sized.into_iter().map(|(_, child)| child).collect()
+    }
+
+    fn retain_all(
+        &self,
+        filters: &[&Plan<'_>],
+        children: &[Plan<'_>],
+        proximity: Proximity,
+        matches: &mut Vec<Match>,
+    ) -> Result<()> {
+        filters
+            .iter()
+            .try_for_each(|filter| self.retain(filter, matches))?;
+        if proximity == Proximity::default() {
+            Ok(())
+        } else {
+            self.retain_near(children, proximity, matches)
+        }
+    }
+
+    /// Keeps the documents that a plan matches, and adds its scores.
+    fn retain(&self, plan: &Plan<'_>, matches: &mut Vec<Match>) -> Result<()> {
+        if matches.is_empty() {
+            return Ok(());
+        }
+        self.meter.tick(4 * matches.len())?;
+        match plan {
+            Plan::All => {}
+            Plan::Word(word) => {
+                let mut cursor = word.term.postings.cursor();
+                keep_scored(matches, |found| {
+                    self.score(
+                        word,
+                        cursor.find(found.number)?,
+                        self.index.summaries[found.slot as usize].length,
+                    )
+                });
+            }
+            Plan::Exact(term) => {
+                let mut cursor = term.postings.cursor();
+                matches.retain(|found| cursor.find(found.number).is_some());
+            }
+            Plan::Region(points, region) => {
+                matches.retain(|found| points.is_in(found.slot, *region))
+            }
+            Plan::Listed(listed) => keep_scored(matches, lookup(listed)),
+            Plan::And(children, proximity) => {
+                self.retain_all(&Vec::from_iter(children), children, *proximity, matches)?
+            }
+            Plan::Or(children) => {
+                let probes = children.len().saturating_mul(matches.len());
+                if plan.size(probes) < probes {
+                    keep_scored(matches, lookup(&self.union(children)?));
+                } else {
+                    self.probe(children, matches, |score| score)?;
+                }
+            }
+            Plan::Not(child) => self.probe(std::slice::from_ref(child), matches, |score| {
+                score.is_none().then_some(0.0)
+            })?,
+            Plan::Optional(child) => self.probe(std::slice::from_ref(child), matches, |score| {
+                score.or(Some(0.0))
+            })?,
+        }
+        Ok(())
+    }
+
+    /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.
+    fn probe(
+        &self,
+        union: &[Plan<'_>],
+        matches: &mut Vec<Match>,
+        judge: fn(Option<f64>) -> Option<f64>,
+    ) -> Result<()> {
+        let mut kept = 0;
+        for start in (0..matches.len()).step_by(CHUNK) {
+            let chunk = start..matches.len().min(start + CHUNK);
+            let mut scores: Vec<Option<f64>> = vec![None; chunk.len()];
+            for child in union {
+                let mut found: Vec<_> = matches[chunk.clone()]
+                    .iter()
+                    .map(|&found| Match {
+                        score: 0.0,
+                        ..found
+                    })
+                    .collect();
+                self.retain(child, &mut found)?;
+                let mut score_of = lookup(&found);
+                for (candidate, sum) in matches[chunk.clone()].iter().zip(&mut scores) {
+                    if let Some(score) = score_of(candidate) {
+                        *sum = Some(sum.map_or(score, |sum| self.scoring.either(sum, score)));
+                    }
+                }
+            }
+            for (at, score) in chunk.zip(scores) {
+                if let Some(score) = judge(score) {
+                    matches[kept] = Match {
+                        score: matches[at].score + score,
+                        ..matches[at]
+                    };
+                    kept += 1;
+                }
+            }
+        }
+        matches.truncate(kept);
+        Ok(())
+    }
+}
+
+#[inline]
+fn keep_scored(matches: &mut Vec<Match>, mut score: impl FnMut(&Match) -> Option<f64>) {
+    matches.retain_mut(|found| score(found).map(|score| found.score += score).is_some());
+}
+
+/// Returns a function that gives the scores in a list, and must be asked in ascending order.
+fn lookup(mut list: &[Match]) -> impl FnMut(&Match) -> Option<f64> {
+    move |sought| {
+        while list.first()?.number < sought.number {
+            list = &list[1..];
+        }
+        (list[0].number == sought.number).then(|| list[0].score)
+    }
+}

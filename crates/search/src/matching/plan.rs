@@ -1,0 +1,238 @@
+//! Resolves the words and patterns of a query to the lists of an index.
+
+use hashbrown::HashMap;
+
+use super::score::{Scorer, Scoring};
+use crate::definition::Flag;
+use crate::error::{Result, at_most};
+use crate::index::{Doc, Index, Points, Region, Space, Term};
+use crate::meter::Meter;
+use crate::pattern::Pattern;
+use crate::syntax::{Fields, Node, Proximity};
+use crate::text::Language;
+
+/// The most terms that the patterns of one query may select.
+const EXPANSIONS_MAX: usize = 2_000_000;
+
+/// A matching document, with the sum of its words' scores.
+#[derive(Clone, Copy)]
+pub(super) struct Match {
+    pub number: u64,
+    pub score: f64,
+    pub slot: u32,
+}
+
+impl From<Doc> for Match {
+    fn from(doc: Doc) -> Match {
+        Match {
+            number: doc.number,
+            score: 0.0,
+            slot: doc.slot,
+        }
+    }
+}
+
+pub(super) struct Word<'a> {
+    pub term: &'a Term,
+    pub fields: Fields,
+    /// The word's rarity, times the weights around it in the query.
+    pub factor: f64,
+}
+
+pub(super) enum Plan<'a> {
+    All,
+    Word(Word<'a>),
+    /// A term without positions or a score.
+    Exact(&'a Term),
+    Region(&'a Points, Region),
+    /// Documents in ascending order.
+    Listed(Vec<Match>),
+    /// The children are in the order of the query.
+    And(Vec<Plan<'a>>, Proximity),
+    Or(Vec<Plan<'a>>),
+    Not(Box<Plan<'a>>),
+    Optional(Box<Plan<'a>>),
+}
+
+impl<'a> Plan<'a> {
+    fn nothing() -> Plan<'a> {
+        Plan::Or(Vec::new())
+    }
+
+    fn any(mut children: Vec<Plan<'a>>) -> Plan<'a> {
+        if children.len() == 1 {
+            children.swap_remove(0)
+        } else {
+            Plan::Or(children)
+        }
+    }
+
+    /// Returns about how many documents it matches, or `cap` if that is less. It takes at most `cap` steps for a region.
+    pub fn size(&self, cap: usize) -> usize {
+        let size = match self {
+            Plan::All | Plan::Not(_) | Plan::Optional(_) => cap,
+            Plan::Word(Word { term, .. }) | Plan::Exact(term) => term.live as usize,
+            Plan::Region(points, region) => points.candidates(*region).take(cap).count(),
+            Plan::Listed(matches) => matches.len(),
+            Plan::And(children, _) => children.iter().fold(cap, |cap, child| child.size(cap)),
+            Plan::Or(children) => children
+                .iter()
+                .fold(0, |sum, child| sum + child.size(cap - sum)),
+        };
+        size.min(cap)
+    }
+}
+
+pub(super) struct Planner<'a> {
+    pub index: &'a Index,
+    pub scoring: &'a Scoring,
+    pub meter: &'a Meter<'a>,
+    pub language: Language,
+    /// The distances of the slots that each vector range has found.
+    pub distances: &'a [HashMap<u32, f64>],
+    pub expansions: usize,
+}
+
+impl<'a> Planner<'a> {
+    pub fn plan(&mut self, node: &Node, weight: f64) -> Result<Plan<'a>> {
+        self.meter.tick(16)?;
+        let index = self.index;
+        Ok(match node {
+            Node::All => Plan::All,
+            Node::Nothing => Plan::nothing(),
+            Node::Word {
+                text,
+                fields,
+                stemmed,
+            } => self.word(text, fields, *stemmed, weight),
+            Node::Exact { space, text } => index
+                .dictionary
+                .get(*space, text)
+                .map_or_else(Plan::nothing, Plan::Exact),
+            Node::Pattern {
+                space,
+                pattern,
+                fields,
+            } => self.pattern(*space, pattern, fields, weight)?,
+            Node::Region { field, region } => Plan::Region(&index.points[field], *region),
+            Node::Near(place) => {
+                Plan::Listed(in_order(index, self.distances[*place].keys().copied()))
+            }
+            Node::Keys(keys) => Plan::Listed(in_order(
+                index,
+                keys.iter().filter_map(|key| index.slot(key)),
+            )),
+            Node::And(children, proximity) => Plan::And(self.each(children, weight)?, *proximity),
+            Node::Or(children) => Plan::any(self.each(children, weight)?),
+            Node::Not(child) => Plan::Not(Box::new(self.plan(child, 0.0)?)),
+            Node::Optional(child) => Plan::Optional(Box::new(self.plan(child, weight)?)),
+            Node::Weighted(factor, child) => self.plan(child, (weight * factor).min(1e100))?,
+        })
+    }
+
+    fn each(&mut self, nodes: &[Node], weight: f64) -> Result<Vec<Plan<'a>>> {
+        nodes.iter().map(|node| self.plan(node, weight)).collect()
+    }
+
+    fn rarity(&self, term: &Term) -> f64 {
+        self.scoring.rarity(term.live as usize)
+    }
+
+    /// Plans a word and the others with its stem.
+    ///
+    /// Redis indexes the stem of an inflected word as a further term, and sums the scores of both. Each list here gets
+    /// the sum of those rarities instead, which scores alike without the second list.
+    fn word(&self, text: &[u8], fields: &Fields, stemmed: bool, weight: f64) -> Plan<'a> {
+        let (dictionary, definition) = (&self.index.dictionary, self.index.definition());
+        let exact = dictionary.get(Space::Words, text);
+        let list = |term, fields: &Fields, rarity| {
+            Plan::Word(Word {
+                term,
+                fields: fields.clone(),
+                factor: rarity * weight,
+            })
+        };
+        let stems = |field: usize| {
+            definition.fields[field].is_text() && !definition.fields[field].has(Flag::NoStem)
+        };
+        if !stemmed
+            || !(0..definition.fields.len()).any(|field| stems(field) && fields.contains(field))
+        {
+            return exact.map_or_else(Plan::nothing, |term| list(term, fields, self.rarity(term)));
+        }
+        let narrowed = match definition
+            .fields
+            .iter()
+            .any(|field| field.has(Flag::NoStem))
+        {
+            true => fields.narrowed(definition, stems),
+            false => fields.clone(),
+        };
+        let stem = self.language.stem(text);
+        let inflections = dictionary.inflections(&stem);
+        let shared = self
+            .scoring
+            .rarity(inflections.clone().map(|term| term.live as usize).sum());
+        let is_inflected = self.scoring.scorer != Scorer::DisMax
+            && inflections.clone().any(|term| term.text() == text);
+        let mut lists = Vec::new();
+        lists.extend(exact.map(|term| {
+            list(
+                term,
+                fields,
+                self.rarity(term) + if is_inflected { shared } else { 0.0 },
+            )
+        }));
+        lists.extend(
+            inflections
+                .filter(|term| term.text() != text)
+                .map(|term| list(term, &narrowed, shared)),
+        );
+        if *stem != *text {
+            lists.extend(
+                dictionary
+                    .get(Space::Words, &stem)
+                    .map(|term| list(term, &narrowed, self.rarity(term))),
+            );
+        }
+        Plan::any(lists)
+    }
+
+    fn pattern(
+        &mut self,
+        space: Space,
+        pattern: &Pattern,
+        fields: &Fields,
+        weight: f64,
+    ) -> Result<Plan<'a>> {
+        let mut lists = Vec::new();
+        for (text, term) in self.index.dictionary.scan(space, pattern.prefix()) {
+            self.meter.tick(pattern.steps(text))?;
+            if pattern.matches(text) {
+                self.expansions += 1;
+                at_most(
+                    self.expansions,
+                    EXPANSIONS_MAX,
+                    "The number of terms that patterns match",
+                )?;
+                lists.push(match space {
+                    Space::Words => Plan::Word(Word {
+                        term,
+                        fields: fields.clone(),
+                        factor: self.rarity(term) * weight,
+                    }),
+                    _ => Plan::Exact(term),
+                });
+            }
+        }
+        Ok(Plan::any(lists))
+    }
+}
+
+/// Returns the documents in some slots in the order of writing, each once.
+pub(super) fn in_order(index: &Index, slots: impl Iterator<Item = u32>) -> Vec<Match> {
+    let mut matches: Vec<Match> = slots.map(|slot| index.doc(slot).into()).collect();
+    matches.sort_unstable_by_key(|found| found.number);
+    matches.dedup_by_key(|found| found.number);
+    matches
+}

@@ -1,0 +1,107 @@
+//! The patterns that select terms of the dictionary: prefixes, suffixes, infixes, wildcards and fuzzy terms.
+
+use coterie_protocol::text::glob;
+use memchr::memmem;
+
+pub(crate) enum Pattern {
+    Prefix(Vec<u8>),
+    Suffix(Vec<u8>),
+    Infix(Box<memmem::Finder<'static>>),
+    /// The pattern has `*`, `?` and escapes, and its brackets are escaped.
+    Wildcard(Vec<u8>),
+    Fuzzy {
+        word: Vec<char>,
+        distance: usize,
+    },
+}
+
+impl Pattern {
+    /// Makes the pattern of a text that has a star before it, after it, or both.
+    pub fn affix(text: Vec<u8>, before: bool, after: bool) -> Pattern {
+        match (before, after) {
+            (true, true) => Pattern::Infix(Box::new(memmem::Finder::new(&text).into_owned())),
+            (true, false) => Pattern::Suffix(text),
+            (false, _) => Pattern::Prefix(text),
+        }
+    }
+
+    pub fn wildcard(text: &[u8]) -> Pattern {
+        let mut pattern = Vec::with_capacity(text.len());
+        let mut escaped = false;
+        for &byte in text {
+            if byte == b'[' && !escaped {
+                pattern.push(b'\\');
+            }
+            pattern.push(byte);
+            escaped = byte == b'\\' && !escaped;
+        }
+        Pattern::Wildcard(pattern)
+    }
+
+    /// Returns the bytes with which all matching terms begin.
+    pub fn prefix(&self) -> &[u8] {
+        match self {
+            Pattern::Prefix(prefix) => prefix,
+            Pattern::Wildcard(pattern) => pattern
+                .split(|byte| b"*?\\".contains(byte))
+                .next()
+                .unwrap_or_default(),
+            _ => &[],
+        }
+    }
+
+    /// Returns about how many steps `matches` takes at most.
+    pub fn steps(&self, term: &[u8]) -> usize {
+        match self {
+            Pattern::Wildcard(pattern) => 4 + term.len() * pattern.len() / 8,
+            Pattern::Fuzzy { word, .. } => 4 + word.len() * word.len() / 8,
+            _ => 4 + term.len() / 32,
+        }
+    }
+
+    pub fn matches(&self, term: &[u8]) -> bool {
+        match self {
+            Pattern::Prefix(prefix) => term.starts_with(prefix),
+            Pattern::Suffix(suffix) => term.ends_with(suffix),
+            Pattern::Infix(finder) => finder.find(term).is_some(),
+            Pattern::Wildcard(pattern) => glob::matches(pattern, term, glob::Case::Sensitive),
+            Pattern::Fuzzy { word, distance } => {
+                term.len() + distance >= word.len()
+                    && term.len() <= 4 * (word.len() + distance)
+                    && is_within(word, &String::from_utf8_lossy(term), *distance)
+            }
+        }
+    }
+}
+
+/// Returns whether the Levenshtein distance of two words is at most `distance`.
+fn is_within(word: &[char], term: &str, distance: usize) -> bool {
+    let mut row: smallvec::SmallVec<[usize; 32]> = (0..=word.len()).collect();
+    for letter in term.chars() {
+        let mut diagonal = row[0];
+        row[0] += 1;
+        for (at, &wanted) in word.iter().enumerate() {
+            let best = (diagonal + usize::from(wanted != letter))
+                .min(row[at] + 1)
+                .min(row[at + 1] + 1);
+            diagonal = std::mem::replace(&mut row[at + 1], best);
+        }
+        if row.iter().all(|&edits| edits > distance) {
+            return false;
+        }
+    }
+    row[word.len()] <= distance
+}
+
+impl std::fmt::Display for Pattern {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let text = String::from_utf8_lossy;
+        match self {
+            Pattern::Prefix(prefix) => write!(out, "PREFIX{{{}*}}", text(prefix)),
+            Pattern::Suffix(suffix) => write!(out, "SUFFIX{{*{}}}", text(suffix)),
+            Pattern::Infix(finder) => write!(out, "INFIX{{*{}*}}", text(finder.needle())),
+            Pattern::Wildcard(pattern) => write!(out, "WILDCARD{{{}}}", text(pattern)),
+            Pattern::Fuzzy { word, .. } => write!(out, "FUZZY{{{}}}", String::from_iter(word)),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Writes the rows of a finished query in RESP2 or RESP3.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::text::format_double;
+use coterie_protocol::{ReplyWriter, RespVersion};
+
+use super::Row;
+use crate::query::{KEY, Output};
+use crate::value::Value;
+
+/// The layout of a reply.
+#[derive(Clone, Copy)]
+pub(crate) enum Shape {
+    Search(SearchShape),
+    Aggregate,
+    Hybrid,
+}
+
+/// The parts of each result of `FT.SEARCH`, with their columns.
+#[derive(Clone, Copy)]
+pub(crate) struct SearchShape {
+    pub content: bool,
+    pub score: Option<usize>,
+    pub payload: Option<usize>,
+    pub sort_key: Option<usize>,
+    /// Redis gives a number as a text key if it has read it with the whole hash.
+    pub sort_key_is_text: bool,
+}
+
+/// The rows of a finished query that have not been written yet.
+pub struct Results {
+    shape: Shape,
+    output: Arc<Output>,
+    total: u64,
+    rows: std::vec::IntoIter<Row>,
+    warnings: Vec<String>,
+    elapsed: Duration,
+}
+
+impl Results {
+    pub(super) fn new(shape: Shape, output: Arc<Output>, total: u64, rows: Vec<Row>) -> Results {
+        Results {
+            shape,
+            output,
+            total,
+            rows: rows.into_iter(),
+            warnings: Vec::new(),
+            elapsed: Duration::ZERO,
+        }
+    }
+
+    /// Adds a warning, which RESP3 and `FT.HYBRID` can show.
+    pub fn warn(&mut self, text: &str) {
+        self.warnings.push(text.to_owned());
+    }
+
+    /// Sets the `execution_time` of `FT.HYBRID`.
+    pub fn set_elapsed(&mut self, elapsed: Duration) {
+        self.elapsed = elapsed;
+    }
+
+    /// Estimates the bytes of the remaining rows, in time proportional to their number.
+    pub fn memory(&self) -> usize {
+        let values = |row: &Row| {
+            size_of_val(&row.values[..])
+                + row
+                    .values
+                    .iter()
+                    .flatten()
+                    .map(Value::memory)
+                    .sum::<usize>()
+        };
+        self.rows
+            .as_slice()
+            .iter()
+            .map(|row| size_of::<Row>() + values(row) + row.hash.0.len())
+            .sum()
+    }
+
+    /// Writes the whole reply.
+    pub fn write(self, reply: &mut ReplyWriter<'_>) {
+        self.write_rows(self.rows.as_slice(), reply);
+    }
+
+    /// Writes the next rows and the cursor's identifier, which is 0 after the last. Returns whether rows remain.
+    pub fn write_page(&mut self, count: usize, id: u64, reply: &mut ReplyWriter<'_>) -> bool {
+        let page: Vec<_> = self.rows.by_ref().take(count).collect();
+        let remains = self.rows.len() > 0;
+        reply.array(2);
+        self.write_rows(&page, reply);
+        reply.integer(if remains { id as i64 } else { 0 });
+        remains
+    }
+
+    fn write_rows(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+        match (self.shape, reply.version() == RespVersion::Resp2) {
+            (Shape::Hybrid, _) => self.write_hybrid(rows, reply),
+            (_, false) => self.write_map(rows, reply),
+            (Shape::Aggregate, true) => {
+                reply.array(1 + rows.len());
+                reply.integer(self.total as i64);
+                rows.iter().for_each(|row| self.write_fields(row, reply));
+            }
+            (Shape::Search(shape), true) => {
+                reply.array(1 + rows.len() * shape.parts());
+                reply.integer(self.total as i64);
+                rows.iter()
+                    .for_each(|row| self.write_result(shape, row, reply));
+            }
+        }
+    }
+
+    fn write_map(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+        reply.map(5);
+        reply.simple("attributes");
+        reply.array(0);
+        reply.simple("format");
+        reply.simple("STRING");
+        reply.simple("results");
+        reply.array(rows.len());
+        for row in rows {
+            if let Shape::Search(shape) = self.shape {
+                reply.map(shape.parts() + 1);
+                self.write_result(shape, row, reply);
+            } else {
+                reply.map(2);
+                reply.simple("extra_attributes");
+                self.write_fields(row, reply);
+            }
+            reply.simple("values");
+            reply.array(0);
+        }
+        reply.simple("total_results");
+        reply.integer(self.total as i64);
+        self.write_warnings("warning", reply);
+    }
+
+    fn write_hybrid(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+        reply.map(4);
+        reply.simple("total_results");
+        reply.integer(self.total as i64);
+        reply.simple("results");
+        reply.array(rows.len());
+        rows.iter().for_each(|row| self.write_fields(row, reply));
+        self.write_warnings("warnings", reply);
+        reply.simple("execution_time");
+        reply.double(self.elapsed.as_secs_f64() * 1000.0);
+    }
+
+    fn write_warnings(&self, name: &str, reply: &mut ReplyWriter<'_>) {
+        reply.simple(name);
+        reply.array(self.warnings.len());
+        self.warnings
+            .iter()
+            .for_each(|warning| reply.bulk(warning.as_bytes()));
+    }
+
+    /// Writes the parts of a result of `FT.SEARCH`, which have names only in RESP3.
+    fn write_result(&self, shape: SearchShape, row: &Row, reply: &mut ReplyWriter<'_>) {
+        let value = |column| row.get(column).unwrap_or(&Value::Null);
+        let name = |name: &str, reply: &mut ReplyWriter<'_>| {
+            if reply.version() != RespVersion::Resp2 {
+                reply.simple(name);
+            }
+        };
+        name("id", reply);
+        value(KEY).write(reply);
+        if let Some(column) = shape.score {
+            name("score", reply);
+            reply.double(value(column).to_number().unwrap_or(0.0));
+        }
+        if let Some(column) = shape.payload {
+            name("payload", reply);
+            value(column).write(reply);
+        }
+        if let Some(column) = shape.sort_key {
+            name("sortkey", reply);
+            write_sort_key(value(column), shape.sort_key_is_text, reply);
+        }
+        if shape.content {
+            name("extra_attributes", reply);
+            self.write_fields(row, reply);
+        }
+    }
+
+    fn write_fields(&self, row: &Row, reply: &mut ReplyWriter<'_>) {
+        let columns = || {
+            self.output
+                .columns
+                .iter()
+                .filter_map(|(name, column)| Some((name, row.get(*column)?)))
+        };
+        let hash = || row.hash.iter().filter(|(name, _)| !self.output.has(name));
+        reply.map(columns().count() + hash().count());
+        for (name, value) in columns() {
+            reply.bulk(name);
+            value.write(reply);
+        }
+        for (name, value) in hash() {
+            reply.bulk(name);
+            reply.bulk(value);
+        }
+    }
+}
+
+impl SearchShape {
+    fn parts(self) -> usize {
+        1 + usize::from(self.content)
+            + [self.score, self.payload, self.sort_key]
+                .iter()
+                .flatten()
+                .count()
+    }
+}
+
+fn write_sort_key(key: &Value, is_text: bool, reply: &mut ReplyWriter<'_>) {
+    match (key, key.to_text()) {
+        (Value::Number(number), _) if !is_text => {
+            let mut text = vec![b'#'];
+            format_double(*number, &mut text);
+            reply.bulk(&text);
+        }
+        (_, Some(text)) => reply.bulk(&[b"$", &*text].concat()),
+        (_, None) => reply.null(),
+    }
+}

@@ -1,0 +1,129 @@
+//! The options that all three commands have.
+
+use super::{Settings, Window};
+use crate::args::{self, Args};
+use crate::definition::Definition;
+use crate::error::{Error, Result, at_most, invalid, shown};
+use crate::matching::Scorer;
+use crate::syntax::{Context, Fields, Params, Proximity};
+use crate::text::Language;
+
+const DIALECT_MAX: usize = 4;
+
+pub(super) struct Options<'a> {
+    pub context: Context<'a>,
+    pub scorer: Scorer,
+    pub timeout: Option<u64>,
+    max_results: usize,
+}
+
+impl<'a> Options<'a> {
+    pub fn new(definition: &'a Definition, settings: &Settings) -> Self {
+        let context = Context {
+            definition,
+            params: Params::default(),
+            dialect: settings.dialect,
+            language: definition.language,
+            verbatim: false,
+            stop_words: true,
+            proximity: Proximity::default(),
+            fields: Fields::All,
+            min_prefix: settings.min_prefix,
+        };
+        Options {
+            context,
+            scorer: Scorer::default(),
+            timeout: None,
+            max_results: settings.max_results,
+        }
+    }
+
+    /// Parses an option that the command itself does not know.
+    pub fn parse(&mut self, option: &str, args: &mut Args<'a>) -> Result<()> {
+        let context = &mut self.context;
+        match option {
+            "PARAMS" => self.parse_params(args.list(option)?)?,
+            "DIALECT" => {
+                let dialect = args
+                    .count(option)
+                    .ok()
+                    .filter(|dialect| (1..=DIALECT_MAX).contains(dialect));
+                let problem =
+                    || invalid!("DIALECT requires a non negative integer >=1 and <= {DIALECT_MAX}");
+                context.dialect = dialect.ok_or_else(problem)? as u8;
+            }
+            "TIMEOUT" => {
+                let timeout = args
+                    .count(option)
+                    .map_err(|_| invalid!("TIMEOUT requires a non negative integer"))?;
+                self.timeout = Some(timeout as u64);
+            }
+            "VERBATIM" => context.verbatim = true,
+            "NOSTOPWORDS" => context.stop_words = false,
+            "INORDER" => context.proximity.in_order = true,
+            "SLOP" => {
+                context.proximity.slop = Some(args.number(option)?)
+                    .filter(|slop| *slop >= 0.0)
+                    .map(|slop| slop as usize)
+            }
+            "LANGUAGE" => {
+                context.language = Language::parse(args.value(option)?)
+                    .ok_or_else(|| invalid!("No such language"))?
+            }
+            "SCORER" => self.scorer = Scorer::parse(args.value(option)?)?,
+            "FORMAT" if args.eat("STRING") => {}
+            // The total is always exact.
+            "WITHCOUNT" | "WITHOUTCOUNT" => {}
+            _ => {
+                let lacking = [
+                    "HIGHLIGHT",
+                    "SUMMARIZE",
+                    "EXPLAINSCORE",
+                    "EXPANDER",
+                    "PAYLOAD",
+                    "FORMAT",
+                    "WITHCURSOR",
+                ];
+                return Err(lacking
+                    .into_iter()
+                    .find(|name| *name == option)
+                    .map_or_else(|| args::unknown(option), Error::Unsupported));
+            }
+        }
+        Ok(())
+    }
+
+    fn parse_params(&mut self, words: &[&'a [u8]]) -> Result<()> {
+        if !words.len().is_multiple_of(2) {
+            return Err(invalid!(
+                "Parameters must be specified in PARAM VALUE pairs"
+            ));
+        }
+        for pair in words.chunks_exact(2) {
+            if self.context.params.0.insert(pair[0], pair[1]).is_some() {
+                return Err(invalid!("Duplicate parameter `{}`", shown(pair[0])));
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses the two numbers of `LIMIT`.
+    pub fn window(&self, args: &mut Args<'_>) -> Result<Window> {
+        let mut number = || {
+            args.count("LIMIT")
+                .map_err(|_| invalid!("LIMIT needs two numeric arguments"))
+        };
+        let window = Window {
+            offset: number()?,
+            count: number()?,
+        };
+        if window.count == 0 && window.offset > 0 {
+            return Err(invalid!(
+                "The `offset` of the LIMIT must be 0 when `num` is 0"
+            ));
+        }
+        at_most(window.offset, self.max_results, "OFFSET")?;
+        at_most(window.count, self.max_results, "LIMIT")?;
+        Ok(window)
+    }
+}

@@ -1,0 +1,204 @@
+//! Parses `FT.SEARCH`.
+
+use std::sync::Arc;
+
+use super::options::Options;
+use super::{Branch, Columns, Origin, Query, Rank, Settings, Window};
+use crate::args::{self, Args};
+use crate::content::Form;
+use crate::definition::{Definition, Flag};
+use crate::error::{Result, invalid, shown};
+use crate::geo::Circle;
+use crate::index::Region;
+use crate::matching::Scorer;
+use crate::pipeline::{SearchShape, Shape, Step};
+use crate::syntax::{Node, Params, Selection, numeric_range};
+
+#[derive(Default)]
+struct Request<'a> {
+    no_content: bool,
+    with_scores: bool,
+    with_payloads: bool,
+    with_sort_keys: bool,
+    returned: Option<&'a [&'a [u8]]>,
+    sort: Option<(&'a [u8], bool)>,
+    window: Option<Window>,
+    conditions: Vec<Node>,
+}
+
+pub(super) fn parse<'a>(
+    mut args: Args<'a>,
+    definition: &'a Arc<Definition>,
+    settings: &Settings,
+) -> Result<Query> {
+    let text = args.value("FT.SEARCH")?;
+    let mut options = Options::new(definition, settings);
+    let mut request = Request::default();
+    while let Some(option) = args.keyword() {
+        request.parse(&option, &mut args, &mut options)?;
+    }
+    let mut selection = Selection::parse(text, &options.context)?;
+    selection.restrict(std::mem::take(&mut request.conditions));
+
+    let mut columns = Columns::new(&options.context);
+    columns.add_distances(&selection, request.returned.is_none())?;
+    let sort = request.sort_column(definition, &mut columns)?;
+    let shape = request.shape(definition, &mut columns, sort)?;
+    let mut steps = Vec::from_iter(
+        sort.zip(request.sort)
+            .map(|(column, (_, descending))| Step::Sort(vec![(column, descending)])),
+    );
+    steps.push(Step::Limit(request.window.unwrap_or(Window::DEFAULT)));
+
+    let is_unranked = matches!(selection.root, Node::All) && options.scorer != Scorer::Document;
+    let rank = if sort.is_some() || is_unranked {
+        Rank::Written
+    } else {
+        Rank::Score
+    };
+    let branch = Branch::new(selection, options.context.language, options.scorer, rank);
+    Ok(Query {
+        timeout: options.timeout,
+        ..Query::new(definition, branch, columns, steps, Shape::Search(shape))
+    })
+}
+
+impl<'a> Request<'a> {
+    fn parse(
+        &mut self,
+        option: &str,
+        args: &mut Args<'a>,
+        options: &mut Options<'a>,
+    ) -> Result<()> {
+        let definition = options.context.definition;
+        match option {
+            "NOCONTENT" => self.no_content = true,
+            "WITHSCORES" => self.with_scores = true,
+            "WITHPAYLOADS" => self.with_payloads = true,
+            "WITHSORTKEYS" => self.with_sort_keys = true,
+            "RETURN" => self.returned = Some(args.list(option)?),
+            "SORTBY" => self.sort = Some((args::property(args.value(option)?), args.descending())),
+            "LIMIT" => self.window = Some(options.window(args)?),
+            "INKEYS" => self.conditions.push(Node::Keys(
+                args.list(option)?.iter().map(|key| key.to_vec()).collect(),
+            )),
+            "INFIELDS" => {
+                let named: hashbrown::HashSet<_> = args
+                    .list(option)?
+                    .iter()
+                    .map(|name| definition.place(name))
+                    .collect();
+                if !named.is_empty() {
+                    options.context.fields = options
+                        .context
+                        .fields
+                        .narrowed(definition, |field| named.contains(&Some(field)));
+                }
+            }
+            "FILTER" => {
+                let name = args.value(option)?;
+                let region =
+                    numeric_range(args.value(option)?, args.value(option)?, &Params::default())?;
+                self.conditions
+                    .push(condition(definition, name, "NUMERIC", region));
+            }
+            "GEOFILTER" => {
+                let name = args.value(option)?;
+                let circle = Circle::new(
+                    args.number(option)?,
+                    args.number(option)?,
+                    args.number(option)?,
+                    args.value(option)?,
+                )?;
+                self.conditions
+                    .push(condition(definition, name, "GEO", Region::Circle(circle)));
+            }
+            _ => options.parse(option, args)?,
+        }
+        Ok(())
+    }
+
+    fn has_content(&self) -> bool {
+        !self.no_content && self.returned.is_none_or(|names| !names.is_empty())
+    }
+
+    fn sort_column(
+        &self,
+        definition: &Definition,
+        columns: &mut Columns<'_>,
+    ) -> Result<Option<usize>> {
+        let Some((name, _)) = self.sort else {
+            return Ok(None);
+        };
+        if let Some(distance) = columns.named(name) {
+            return Ok(Some(distance));
+        }
+        let place = definition
+            .place(name)
+            .ok_or_else(|| invalid!("Property `{}` not loaded nor in schema", shown(name)))?;
+        let column = columns.add(columns.origin(place))?;
+        // Without RETURN, the sort key is returned beside the content, unless that has it under the same name.
+        if self.has_content()
+            && self.returned.is_none()
+            && definition.fields[place].selector.name != name
+        {
+            let returned = columns.add_returned(name)?;
+            columns.show(name, returned);
+        }
+        Ok(Some(column))
+    }
+
+    fn shape(
+        &self,
+        definition: &Definition,
+        columns: &mut Columns<'_>,
+        sort: Option<usize>,
+    ) -> Result<SearchShape> {
+        let loads_all = self.has_content() && self.returned.is_none();
+        if loads_all {
+            columns.load_all()?;
+        }
+        let mut names = Args::new(
+            self.returned
+                .filter(|_| self.has_content())
+                .unwrap_or_default(),
+        );
+        while let Some(name) = names.next() {
+            let column = columns
+                .named(name)
+                .map_or_else(|| columns.add_returned(name), Ok)?;
+            columns.show(names.alias()?.unwrap_or(name), column);
+        }
+        let payload = definition
+            .payload_field
+            .clone()
+            .map_or(Origin::Computed, |field| Origin::Loaded(field, Form::Text));
+        let sorted = self.sort.and_then(|(name, _)| definition.place(name));
+        Ok(SearchShape {
+            content: self.has_content(),
+            score: self
+                .with_scores
+                .then(|| columns.add(Origin::Score))
+                .transpose()?,
+            payload: self
+                .with_payloads
+                .then(|| columns.add(payload))
+                .transpose()?,
+            sort_key: self
+                .with_sort_keys
+                .then(|| sort.map_or_else(|| columns.add(Origin::Computed), Ok))
+                .transpose()?,
+            sort_key_is_text: loads_all
+                && !columns.is_json()
+                && sorted.is_some_and(|place| !definition.fields[place].has(Flag::Sortable)),
+        })
+    }
+}
+
+/// Returns the condition of a `FILTER` or `GEOFILTER`, which matches nothing unless the field has its type.
+fn condition(definition: &Definition, name: &[u8], kind: &str, region: Region) -> Node {
+    let place = definition
+        .place(name)
+        .filter(|&place| definition.fields[place].kind.name() == kind);
+    place.map_or(Node::Nothing, |field| Node::Region { field, region })
+}

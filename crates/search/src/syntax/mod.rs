@@ -1,0 +1,147 @@
+//! The query language: its tree, its parser and its explanation.
+
+mod brackets;
+mod explain;
+mod parser;
+mod scanner;
+mod tags;
+
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+
+pub(crate) use brackets::numeric_range;
+pub(crate) use scanner::Scanner;
+
+use crate::definition::Definition;
+use crate::error::{Result, invalid, shown};
+use crate::index::{Region, Space, VectorQuery};
+use crate::pattern::Pattern;
+use crate::text::Language;
+
+/// The values of `PARAMS`. They replace single terms, numbers and vectors, and are never parsed as queries.
+#[derive(Default)]
+pub(crate) struct Params<'a>(pub HashMap<&'a [u8], &'a [u8]>);
+
+impl<'a> Params<'a> {
+    pub fn get(&self, name: &[u8]) -> Result<&'a [u8]> {
+        self.0
+            .get(name)
+            .copied()
+            .ok_or_else(|| invalid!("No such parameter `{}`", shown(name)))
+    }
+
+    /// Returns the value of `$name`, and any other word as it is.
+    pub fn resolve(&self, word: &'a [u8]) -> Result<&'a [u8]> {
+        word.strip_prefix(b"$")
+            .map_or(Ok(word), |name| self.get(name))
+    }
+}
+
+/// The text fields in which a word is sought.
+#[derive(Clone, Default)]
+pub(crate) enum Fields {
+    #[default]
+    All,
+    /// Each field of the schema has a flag.
+    Only(Arc<[bool]>),
+}
+
+impl Fields {
+    #[inline]
+    pub fn contains(&self, field: usize) -> bool {
+        match self {
+            Fields::All => true,
+            Fields::Only(flags) => flags[field],
+        }
+    }
+
+    pub fn narrowed(&self, definition: &Definition, keep: impl Fn(usize) -> bool) -> Fields {
+        Fields::Only(
+            (0..definition.fields.len())
+                .map(|field| self.contains(field) && keep(field))
+                .collect(),
+        )
+    }
+}
+
+/// A condition on the positions of the words of an intersection.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Proximity {
+    /// The most words that may lie between them, in all.
+    pub slop: Option<usize>,
+    pub in_order: bool,
+}
+
+impl Proximity {
+    pub const PHRASE: Proximity = Proximity {
+        slop: Some(0),
+        in_order: true,
+    };
+}
+
+pub(crate) enum Node {
+    All,
+    Nothing,
+    Word {
+        text: Vec<u8>,
+        fields: Fields,
+        stemmed: bool,
+    },
+    /// A tag, an empty text or a missing field, none of which has a score.
+    Exact {
+        space: Space,
+        text: Vec<u8>,
+    },
+    Pattern {
+        space: Space,
+        pattern: Pattern,
+        fields: Fields,
+    },
+    Region {
+        field: usize,
+        region: Region,
+    },
+    /// A vector range, by its place in [`Selection::vectors`].
+    Near(usize),
+    Keys(Vec<Vec<u8>>),
+    And(Vec<Node>, Proximity),
+    Or(Vec<Node>),
+    Not(Box<Node>),
+    Optional(Box<Node>),
+    Weighted(f64, Box<Node>),
+}
+
+/// The options of a command that change the meaning of its query.
+pub(crate) struct Context<'a> {
+    pub definition: &'a Definition,
+    pub params: Params<'a>,
+    pub dialect: u8,
+    pub language: Language,
+    pub verbatim: bool,
+    pub stop_words: bool,
+    pub proximity: Proximity,
+    pub fields: Fields,
+    pub min_prefix: usize,
+}
+
+/// A parsed query.
+pub(crate) struct Selection {
+    pub root: Node,
+    pub vectors: Vec<VectorQuery>,
+    /// The place in `vectors` of the search for the nearest among the documents that `root` matches.
+    pub nearest: Option<usize>,
+}
+
+impl Selection {
+    /// Adds a condition that the documents must also meet.
+    pub fn restrict(&mut self, conditions: Vec<Node>) {
+        if !conditions.is_empty() {
+            let root = std::mem::replace(&mut self.root, Node::Nothing);
+            self.root = Node::And(
+                [root].into_iter().chain(conditions).collect(),
+                Proximity::default(),
+            );
+        }
+    }
+}

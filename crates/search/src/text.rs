@@ -1,0 +1,201 @@
+//! Splits text into words, folds their case and stems them.
+
+use std::borrow::Cow;
+
+use frostem::{Algorithm, Stemmer};
+
+/// Longer words are identifiers rather than language.
+const STEMMED_BYTES_MAX: usize = 64;
+
+/// Chinese has no stemmer. Each of its ideographs is a word, and a query for several is a phrase.
+const LANGUAGES: [(&str, Option<Algorithm>); 29] = [
+    ("english", Some(Algorithm::English)),
+    ("arabic", Some(Algorithm::Arabic)),
+    ("armenian", Some(Algorithm::Armenian)),
+    ("basque", Some(Algorithm::Basque)),
+    ("catalan", Some(Algorithm::Catalan)),
+    ("chinese", None),
+    ("danish", Some(Algorithm::Danish)),
+    ("dutch", Some(Algorithm::Dutch)),
+    ("finnish", Some(Algorithm::Finnish)),
+    ("french", Some(Algorithm::French)),
+    ("german", Some(Algorithm::German)),
+    ("greek", Some(Algorithm::Greek)),
+    ("hindi", Some(Algorithm::Hindi)),
+    ("hungarian", Some(Algorithm::Hungarian)),
+    ("indonesian", Some(Algorithm::Indonesian)),
+    ("irish", Some(Algorithm::Irish)),
+    ("italian", Some(Algorithm::Italian)),
+    ("lithuanian", Some(Algorithm::Lithuanian)),
+    ("nepali", Some(Algorithm::Nepali)),
+    ("norwegian", Some(Algorithm::Norwegian)),
+    ("portuguese", Some(Algorithm::Portuguese)),
+    ("romanian", Some(Algorithm::Romanian)),
+    ("russian", Some(Algorithm::Russian)),
+    ("serbian", Some(Algorithm::Serbian)),
+    ("spanish", Some(Algorithm::Spanish)),
+    ("swedish", Some(Algorithm::Swedish)),
+    ("tamil", Some(Algorithm::Tamil)),
+    ("turkish", Some(Algorithm::Turkish)),
+    ("yiddish", Some(Algorithm::Yiddish)),
+];
+
+/// A language, by its place in the table. The default is English.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Language(u8);
+
+impl Language {
+    pub fn all() -> impl Iterator<Item = Language> {
+        (0..LANGUAGES.len() as u8).map(Language)
+    }
+
+    pub fn parse(name: &[u8]) -> Option<Language> {
+        Language::all().find(|language| name.eq_ignore_ascii_case(language.name().as_bytes()))
+    }
+
+    pub fn name(self) -> &'static str {
+        LANGUAGES[usize::from(self.0)].0
+    }
+
+    /// Returns the language's bit in a set of them.
+    pub fn bit(self) -> u32 {
+        1 << self.0
+    }
+
+    pub fn is_chinese(self) -> bool {
+        self.name() == "chinese"
+    }
+
+    /// Returns the stem of a word in lower case, which may be the word itself.
+    pub fn stem(self, word: &[u8]) -> Cow<'_, [u8]> {
+        match (LANGUAGES[usize::from(self.0)].1, str::from_utf8(word)) {
+            (Some(algorithm), Ok(text)) if word.len() <= STEMMED_BYTES_MAX => {
+                match Stemmer::new(algorithm).stem(text) {
+                    Cow::Borrowed(stem) => Cow::Borrowed(stem.as_bytes()),
+                    Cow::Owned(stem) => Cow::Owned(stem.into_bytes()),
+                }
+            }
+            _ => Cow::Borrowed(word),
+        }
+    }
+}
+
+/// The words that are neither indexed nor searched.
+#[derive(Clone, Default)]
+pub(crate) enum StopWords {
+    #[default]
+    English,
+    /// The words are sorted and in lower case.
+    Listed(Vec<Vec<u8>>),
+}
+
+impl StopWords {
+    pub fn listed(words: &[&[u8]]) -> StopWords {
+        let mut words: Vec<_> = words.iter().map(|word| lower(word)).collect();
+        words.sort();
+        words.dedup();
+        StopWords::Listed(words)
+    }
+
+    #[rustfmt::skip]
+    pub fn contains(&self, word: &[u8]) -> bool {
+        match self {
+            StopWords::English => matches!(
+                word,
+                b"a" | b"an" | b"and" | b"are" | b"as" | b"at" | b"be" | b"but" | b"by" | b"for" | b"if" | b"in"
+                    | b"into" | b"is" | b"it" | b"no" | b"not" | b"of" | b"on" | b"or" | b"such" | b"that" | b"the"
+                    | b"their" | b"then" | b"there" | b"these" | b"they" | b"this" | b"to" | b"was" | b"will" | b"with"
+            ),
+            StopWords::Listed(words) => words.binary_search_by(|listed| listed[..].cmp(word)).is_ok(),
+        }
+    }
+}
+
+/// Returns whether a byte belongs to a word without being escaped.
+pub(crate) fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}
+
+/// Returns the length of the word at the beginning of a text, in which a backslash escapes any byte.
+pub(crate) fn word_length(text: &[u8]) -> usize {
+    let mut at = 0;
+    loop {
+        match text.get(at) {
+            Some(&byte) if is_word_byte(byte) => at += 1,
+            Some(b'\\') if at + 1 < text.len() => at += 2,
+            _ => return at,
+        }
+    }
+}
+
+pub(crate) fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return Cow::Borrowed(text);
+    }
+    let mut bytes = text.iter().copied();
+    let mut plain = Vec::with_capacity(text.len());
+    while let Some(byte) = bytes.next() {
+        plain.push(if byte == b'\\' {
+            bytes.next().unwrap_or(byte)
+        } else {
+            byte
+        });
+    }
+    Cow::Owned(plain)
+}
+
+/// Appends a text in lower case. Bytes that are not UTF-8 stay as they are.
+pub(crate) fn push_lower(text: &[u8], out: &mut Vec<u8>) {
+    if text.is_ascii() {
+        return out.extend(text.iter().map(u8::to_ascii_lowercase));
+    }
+    for chunk in text.utf8_chunks() {
+        for letter in chunk.valid().chars().flat_map(char::to_lowercase) {
+            out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        out.extend_from_slice(chunk.invalid());
+    }
+}
+
+pub(crate) fn lower(text: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(text.len());
+    push_lower(text, &mut out);
+    out
+}
+
+/// Returns the words of a text, unescaped but in their own case.
+pub(crate) fn words(mut text: &[u8], language: Language) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    let chinese = language.is_chinese();
+    std::iter::from_fn(move || {
+        loop {
+            let length = if chinese {
+                chinese_word_length(text)
+            } else {
+                word_length(text)
+            };
+            let word = text.split_off(..length.max(1))?;
+            if length > 0 && !(chinese && is_wide_punctuation(word)) {
+                return Some(unescape(word));
+            }
+        }
+    })
+}
+
+/// The first byte tells the ideographs, kana and wide punctuation from U+3000 on, all of which take three bytes.
+fn is_wide(byte: u8) -> bool {
+    matches!(byte, 0xe3..=0xe9 | 0xef)
+}
+
+fn is_wide_punctuation(word: &[u8]) -> bool {
+    matches!(word, [0xe3, 0x80, _] | [0xef, 0xbc, 0x80..=0x8f | 0x9a..=0xa0])
+}
+
+fn chinese_word_length(text: &[u8]) -> usize {
+    match text.first() {
+        Some(&byte) if is_wide(byte) => text.len().min(3),
+        _ => text
+            .iter()
+            .take_while(|&&byte| is_word_byte(byte) && !is_wide(byte))
+            .count(),
+    }
+}
