@@ -86,15 +86,10 @@ impl Element {
 /// Widens a finite IEEE half, with operations that the compiler can vectorize.
 #[inline(always)]
 pub(crate) fn read_float16(bytes: [u8; 2]) -> f32 {
-    let bits = u32::from(u16::from_le_bytes(bytes));
-    let magnitude = bits & 0x7fff;
-    let value = if magnitude < 0x400 {
-        // Subnormal numbers are multiples of 2^-24.
-        magnitude as i32 as f32 * (1.0 / 16_777_216.0)
-    } else {
-        f32::from_bits((magnitude << 13).wrapping_add((127 - 15) << 23))
-    };
-    f32::from_bits(value.to_bits() | (bits & 0x8000) << 16)
+    // The fields move to their places in a single, and the factor corrects the exponent's bias.
+    const FACTOR: f32 = (1_u128 << (127 - 15)) as f32;
+    let bits = (i32::from(i16::from_le_bytes(bytes)) << 13) as u32;
+    f32::from_bits(bits & 0x8fff_e000) * FACTOR
 }
 
 #[inline(always)]

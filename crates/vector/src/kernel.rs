@@ -3,6 +3,8 @@
 //! Every version adds in the same order and without fused multiplication, so replicas on different
 //! processors report the same distances. NEON is part of the baseline of ARM64.
 
+use std::array::from_fn;
+use std::hint::black_box;
 use std::num::Wrapping;
 use std::ops::{Add, Mul, Sub};
 
@@ -89,10 +91,11 @@ where
             lanes[lane] = lanes[lane] + term(a[lane], b[lane]);
         }
     }
-    let mut total = T::default();
-    for lane in 0..LANES / 4 {
-        total = total + ((lanes[lane] + lanes[lane + 8]) + (lanes[lane + 16] + lanes[lane + 24]));
-    }
+    // If the compiler sees how the lanes are combined, it vectorizes the loop above two at a time.
+    let lanes = black_box(lanes);
+    let eighths: [T; 8] = from_fn(|i| (lanes[i] + lanes[i + 8]) + (lanes[i + 16] + lanes[i + 24]));
+    let quarters: [T; 4] = from_fn(|i| eighths[i] + eighths[i + 4]);
+    let mut total = (quarters[0] + quarters[2]) + (quarters[1] + quarters[3]);
     for (&x, &y) in a_rest.iter().zip(b_rest) {
         total = total + term(x, y);
     }
