@@ -102,17 +102,17 @@ where
     total
 }
 
-/// Asks the processor to load the start of a blob. Its own prefetcher follows with the rest.
+/// Asks the processor to load the first cache lines of a blob.
 #[inline]
-pub(crate) fn prefetch(blob: &[u8]) {
+pub(crate) fn prefetch(blob: &[u8], lines: usize) {
     #[cfg(target_arch = "x86_64")]
-    for line in blob.chunks(64).take(2) {
+    for line in blob.chunks(64).take(lines) {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         // SAFETY: Every x86-64 processor has SSE, and the address is within the blob.
         unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = blob;
+    let _ = (blob, lines);
 }
 
 #[cfg(test)]

@@ -104,8 +104,8 @@ impl Graph {
                 neighbors,
             };
         }
-        let mut candidates = measure_all(&vectors.distances_from(node), old);
-        candidates.push(new);
+        let distances = vectors.distances_from(node);
+        let candidates = distances.to_each(old).chain([new]).collect();
         Update::new(
             node,
             layer,
@@ -150,14 +150,6 @@ impl Update {
             neighbors,
         }
     }
-}
-
-pub(super) fn measure_all(distances: &impl Distances, nodes: &[Node]) -> Vec<Candidate> {
-    nodes.iter().for_each(|&node| distances.prefetch(node));
-    nodes
-        .iter()
-        .map(|&node| Candidate::measure(distances, node))
-        .collect()
 }
 
 /// Returns the output of the generator SplitMix64 for one state.

@@ -28,8 +28,8 @@ const MAX_LEVEL: usize = 24;
 /// The distances from one vector to the nodes. None is NaN.
 pub(crate) trait Distances {
     fn to(&self, node: Node) -> f64;
-    /// Announces that the distance to a node will be needed soon.
-    fn prefetch(&self, node: Node);
+    /// Measures several nodes in order, which can be faster than one at a time.
+    fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate>;
 }
 
 /// The vectors of the nodes, including removed nodes that the graph still contains.
@@ -42,15 +42,6 @@ pub(crate) trait Vectors {
 pub(crate) struct Candidate {
     pub distance: f64,
     pub id: u32,
-}
-
-impl Candidate {
-    fn measure(distances: &impl Distances, id: Node) -> Self {
-        Self {
-            distance: distances.to(id),
-            id,
-        }
-    }
 }
 
 impl Eq for Candidate {}

@@ -81,15 +81,11 @@ impl Graph {
 
     /// Returns the node at which a search of a layer begins, unless the graph is empty.
     pub(super) fn descend(&self, distances: &impl Distances, layer: usize) -> Option<Candidate> {
-        let mut nearest = Candidate::measure(distances, self.entry?);
+        let mut nearest = distances.to_each(self.entry.as_slice()).next()?;
         for layer in (layer + 1..=self.links(nearest.id).level()).rev() {
             loop {
                 let neighbors = self.links(nearest.id).layer(layer);
-                neighbors.iter().for_each(|&node| distances.prefetch(node));
-                let measured = neighbors
-                    .iter()
-                    .map(|&node| Candidate::measure(distances, node));
-                match measured.min() {
+                match distances.to_each(neighbors).min() {
                     Some(best) if best.distance < nearest.distance => nearest = best,
                     _ => break,
                 }
@@ -129,15 +125,13 @@ impl Graph {
             let neighbors = links.layer(layer).iter().chain(ring).copied();
             unvisited.clear();
             unvisited.extend(neighbors.filter(|&node| visited.insert(node)));
-            unvisited.iter().for_each(|&node| distances.prefetch(node));
             if !proceed(unvisited.len()) {
                 break;
             }
-            for &node in &unvisited {
-                let candidate = Candidate::measure(distances, node);
+            for candidate in distances.to_each(&unvisited) {
                 if kept.bound().is_none_or(|bound| candidate.distance < bound) {
                     frontier.push(Reverse(candidate));
-                    if is_result(node) {
+                    if is_result(candidate.id) {
                         kept.add(candidate);
                     }
                 }

@@ -4,8 +4,7 @@
 //! and visits all others, to replace their links to condemned nodes. No new link leads to a removed
 //! node, so the condemned ones are unreachable when the sweep ends.
 
-use super::link::measure_all;
-use super::{Graph, Node, State, Update, Vectors};
+use super::{Distances, Graph, Node, State, Update, Vectors};
 
 /// One step repairs about so many lists, which takes about as long as linking a node.
 const REPAIRS_PER_STEP: usize = 16;
@@ -120,7 +119,8 @@ impl Graph {
         candidates.dedup();
         candidates.retain(|other| *other != node && !kept.contains(other));
         let distances = vectors.distances_from(node);
-        let [kept, candidates] = [kept, candidates].map(|nodes| measure_all(&distances, &nodes));
+        let [kept, candidates] =
+            [kept, candidates].map(|nodes| distances.to_each(&nodes).collect());
         Update::new(node, layer, &self.select(vectors, layer, kept, candidates))
     }
 

@@ -1,8 +1,13 @@
 //! The vectors of an index, by node.
 
-use crate::graph::{Distances, Node, Vectors};
+use crate::graph::{Candidate, Distances, Node, Vectors};
 use crate::kernel;
 use crate::space::{Space, Vector};
+
+/// So many vectors are loaded ahead of the one that is measured.
+const LOOKAHEAD: usize = 2;
+/// So many cache lines of each are loaded, and the processor's own prefetcher continues from there.
+const PREFETCHED_LINES: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
@@ -117,7 +122,27 @@ impl Distances for StoredDistances<'_> {
             .distance(self.origin, self.storage.vector(node))
     }
 
-    fn prefetch(&self, node: Node) {
-        kernel::prefetch(self.storage.vector(node).blob());
+    /// Waiting for memory takes longer than the arithmetic, so the next vectors load meanwhile.
+    fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate> {
+        let prefetch = |node, lines| kernel::prefetch(self.storage.vector(node).blob(), lines);
+        for (position, &node) in nodes.iter().enumerate() {
+            prefetch(
+                node,
+                if position < LOOKAHEAD {
+                    PREFETCHED_LINES
+                } else {
+                    1
+                },
+            );
+        }
+        nodes.iter().enumerate().map(move |(position, &id)| {
+            if let Some(&node) = nodes.get(position + LOOKAHEAD) {
+                prefetch(node, PREFETCHED_LINES);
+            }
+            Candidate {
+                distance: self.to(id),
+                id,
+            }
+        })
     }
 }
