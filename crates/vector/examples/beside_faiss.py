@@ -14,6 +14,8 @@ import faiss
 import numpy as np
 
 DIMENSIONS, QUERIES, K = 384, 1000, 10
+# The two take turns after so many vectors, so that other load on the machine slows both alike.
+TURN = 200
 
 
 def clustered(count):
@@ -25,31 +27,60 @@ def clustered(count):
     return (vectors / np.linalg.norm(vectors, axis=1, keepdims=True)).astype("<f4")
 
 
-def timed(work, vectors, *arguments):
-    start = time.thread_time()
-    result = work(vectors, *arguments)
-    return result, (time.thread_time() - start) * 1e6 / len(vectors)
+class Faiss:
+    def __init__(self, vectors):
+        faiss.omp_set_num_threads(1)
+        self.vectors = vectors
+        self.index = faiss.IndexHNSWFlat(DIMENSIONS, 16, faiss.METRIC_INNER_PRODUCT)
+        self.index.hnsw.efConstruction = 200
+
+    def run(self, request, first, end, *options):
+        start, found = time.thread_time_ns(), []
+        if request == "add":
+            self.index.add(self.vectors[first:end])
+        else:
+            self.index.hnsw.efSearch = options[0]
+            found = self.index.search(self.vectors[first:end], K)[1].ravel()
+        return time.thread_time_ns() - start, found
 
 
-def measure_faiss(vectors, queries):
-    faiss.omp_set_num_threads(1)
-    index = faiss.IndexHNSWFlat(DIMENSIONS, 16, faiss.METRIC_INNER_PRODUCT)
-    index.hnsw.efConstruction = 200
-    print(f"faiss linking: {timed(index.add, vectors)[1]:.0f} µs")
-    _, exact = faiss.knn(queries, vectors, K, faiss.METRIC_INNER_PRODUCT)
-    for width in [16, 24, 32, 48, 64, 96, 128]:
-        index.hnsw.efSearch = width
-        (_, found), micros = timed(index.search, queries, K)
-        recall = (found[:, :, None] == exact[:, None, :]).sum() / exact.size
-        print(f"faiss width {width}: recall {recall:.4f}, {micros:.0f} µs", flush=True)
+class Coterie:
+    def __init__(self, process):
+        self.process = process
+
+    def run(self, *request):
+        print(*request, file=self.process.stdin, flush=True)
+        nanoseconds, *found = map(int, self.process.stdout.readline().split())
+        return nanoseconds, found
+
+
+def in_turns(peers, request, first, end, *options):
+    """Returns each peer's microseconds for one vector, and its results."""
+    turns = [[peer.run(request, at, min(at + TURN, end), *options) for peer in peers] for at in range(first, end, TURN)]
+    by_peer = [zip(*runs, strict=True) for runs in zip(*turns, strict=True)]
+    return [(sum(times) / 1000 / (end - first), np.concatenate(found)) for times, found in by_peer]
+
+
+def compare(peers, vectors, count):
+    print("            faiss           Coterie")
+    print("linking   ", *(f"{micros:4.0f} µs        " for micros, _ in in_turns(peers, "add", 0, count)))
+    _, exact = faiss.knn(vectors[count:], vectors[:count], K, faiss.METRIC_INNER_PRODUCT)
+
+    def recall(found):
+        return (found.reshape(-1, K, 1) == exact[:, None, :]).sum() / exact.size
+
+    for width in [16, 32, 64, 80, 88, 96, 128]:
+        results = in_turns(peers, "search", count, len(vectors), width)
+        print(f"width {width:<4}", *(f"{micros:4.0f} µs {recall(found):.4f} " for micros, found in results))
 
 
 def main(program, count="10000"):
     vectors = clustered(int(count) + QUERIES)
-    measure_faiss(vectors[:-QUERIES], vectors[-QUERIES:])
     with tempfile.NamedTemporaryFile() as file:
         vectors.tofile(file.name)
-        subprocess.run([program, file.name, str(DIMENSIONS)], check=True)
+        command = [program, file.name, str(DIMENSIONS)]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+            compare([Faiss(vectors), Coterie(process)], vectors, int(count))
 
 
 if __name__ == "__main__":

@@ -1,43 +1,17 @@
-//! Measures the CPU time of linking and of KNN queries. `beside_faiss.py` runs this program.
+//! Links and queries vectors on request, for the measurement in `beside_faiss.py`.
 //!
-//! The arguments are a file of `FLOAT32` vectors and their dimensions. The last 1,000 vectors are
-//! the queries.
+//! The arguments are a file of `FLOAT32` vectors and their dimensions. Each line of input is
+//! `add FIRST END` or `search FIRST END WIDTH`, with positions in that file. Each line of output has
+//! the nanoseconds of CPU time, and then the ten nearest documents of each query.
 
 use std::error::Error;
 
-use coterie_vector::{Algorithm, Element, Hnsw, Index, Metric, Neighbor, Query, Space, Vector};
+use coterie_vector::{Algorithm, Element, Hnsw, Index, Metric, Query, Space};
 use rustix::time::{ClockId, clock_gettime};
 
-const QUERIES: usize = 1000;
-const K: usize = 10;
-
-/// Returns the result of some work, and its microseconds of CPU time for each of `count` items.
-fn timed<T>(count: usize, work: impl FnOnce() -> T) -> (T, f64) {
-    let start = clock_gettime(ClockId::ThreadCPUTime);
-    let result = work();
-    let time = clock_gettime(ClockId::ThreadCPUTime) - start;
-    (
-        result,
-        (time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3) / count as f64,
-    )
-}
-
-fn search(
-    index: &Index,
-    queries: &[Vector],
-    ef_runtime: Option<usize>,
-) -> (Vec<Vec<Neighbor>>, f64) {
-    let knn = |vector| {
-        let query = Query {
-            ef_runtime,
-            exact: ef_runtime.is_none(),
-            ..Query::new(vector)
-        };
-        index
-            .knn(&query, K, &mut || false)
-            .expect("nothing stops the query")
-    };
-    timed(queries.len(), || queries.iter().map(knn).collect())
+fn cpu_nanoseconds() -> i64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec * 1_000_000_000 + time.tv_nsec
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -47,33 +21,32 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let space = Space::new(Element::Float32, dimensions.parse()?, Metric::Cosine)?;
     let file = std::fs::read(path)?;
-    let vectors = file
-        .chunks(space.blob_size())
-        .map(|blob| space.parse_blob(blob));
-    let mut vectors = vectors.collect::<Result<Vec<_>, _>>()?;
-    let queries = vectors.split_off(vectors.len().saturating_sub(QUERIES));
-
+    let blobs: Vec<_> = file.chunks(space.blob_size()).collect();
     let mut index = Index::new(space, Algorithm::Hnsw(Hnsw::default()))?;
-    let ((), linking) = timed(vectors.len(), || {
-        (0..)
-            .zip(vectors)
-            .for_each(|(document, vector)| index.insert(document, vec![vector]));
-        while index.step() {}
-    });
-    println!(
-        "coterie linking: {linking:.0} µs, {} bytes",
-        index.memory() / index.len().max(1)
-    );
-    let (exact, time) = search(&index, &queries, None);
-    println!("coterie exact: {time:.0} µs");
-    for width in [16, 24, 32, 48, 64, 96, 128] {
-        let (found, time) = search(&index, &queries, Some(width));
-        let hits = found
-            .iter()
-            .zip(&exact)
-            .map(|(found, exact)| found.iter().filter(|hit| exact.contains(hit)).count());
-        let recall = hits.sum::<usize>() as f64 / (queries.len() * K) as f64;
-        println!("coterie width {width}: recall {recall:.4}, {time:.0} µs");
+    for line in std::io::stdin().lines() {
+        let (line, start, mut found) = (line?, cpu_nanoseconds(), Vec::new());
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["add", first, end] => {
+                for document in first.parse::<u32>()?..end.parse()? {
+                    index.insert(document, vec![space.parse_blob(blobs[document as usize])?]);
+                }
+                while index.step() {}
+            }
+            ["search", first, end, width] => {
+                for blob in &blobs[first.parse::<usize>()?..end.parse()?] {
+                    let vector = space.parse_blob(blob)?;
+                    let query = Query {
+                        ef_runtime: Some(width.parse()?),
+                        ..Query::new(&vector)
+                    };
+                    found.extend(index.knn(&query, 10, &mut || false)?);
+                }
+            }
+            _ => return Err(format!("unknown request: {line}").into()),
+        }
+        print!("{}", cpu_nanoseconds() - start);
+        found.iter().for_each(|hit| print!(" {}", hit.document));
+        println!();
     }
     Ok(())
 }
