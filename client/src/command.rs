@@ -193,6 +193,10 @@ const COUNTED_SECOND: &[&str] = &[
 /// any key.
 pub fn first_key(request: Request<'_>) -> Option<&[u8]> {
     let name = request.name();
+    // The first argument of a search command is an index.
+    if name.get(..3).is_some_and(|it| is_one_of(it, &["FT."])) {
+        return None;
+    }
     let row = FIRST_KEYS.iter().find(|(_, names)| is_one_of(name, names));
     match row.map_or(FirstKey::At(1), |(first, _)| *first) {
         FirstKey::None => None,
@@ -241,6 +245,14 @@ const READS: &[&str] = &[
     "EXISTS",
     "EXPIRETIME",
     "FCALL_RO",
+    "FT.AGGREGATE",
+    "FT.EXPLAIN",
+    "FT.EXPLAINCLI",
+    "FT.HYBRID",
+    "FT.INFO",
+    "FT.SEARCH",
+    "FT.TAGVALS",
+    "FT._LIST",
     "GEODIST",
     "GEOHASH",
     "GEOPOS",

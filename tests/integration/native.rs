@@ -550,6 +550,8 @@ fn compare(spec: &CommandSpec, request: Request<'_>) -> Result<(), String> {
             let may_change = Flags::WRITE | Flags::MAY_REPLICATE | Flags::ADMIN | Flags::PUBSUB;
             !spec.flags.intersects(may_change)
         }
+        // A second read of a cursor would skip a page.
+        Repeat::Never if spec.name.starts_with("ft.cursor|") => true,
         Repeat::Never => !spec.flags.contains(Flags::READONLY) && !spec.is_plain(request),
     };
     if is_right {

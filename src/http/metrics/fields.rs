@@ -48,6 +48,12 @@ const ROWS: &[Row] = &[
     ("number_of_cached_scripts", Gauge, "redis_number_of_cached_scripts", "Scripts in the cache."),
     ("number_of_functions", Gauge, "redis_number_of_functions", "Loaded functions."),
     ("number_of_libraries", Gauge, "redis_number_of_libraries", "Loaded libraries of functions."),
+    ("search_number_of_indexes", Gauge, "redis_search_number_of_indexes", "Secondary indexes."),
+    ("search_indexing", Gauge, "redis_search_indexing", "Indexes that are being built; their queries wait."),
+    ("search_total_num_docs_in_indexes", Gauge, "coterie_search_documents", "Documents in this node's indexes."),
+    ("search_used_memory_indexes", Gauge, "redis_search_used_memory_indexes_bytes", "Memory of this node's indexes."),
+    ("search_errors_indexing_failures", Gauge, "coterie_search_indexing_failures", "Times that a document could not be indexed, since its index was built; see FT.INFO."),
+    ("search_cursors", Gauge, "coterie_search_cursors", "Open cursors of aggregations."),
     ("loading", Gauge, "redis_loading_dump_file", "Always 0: metrics are served only after the data is loaded."),
     ("rdb_changes_since_last_save", Gauge, "redis_rdb_changes_since_last_save", "Changes in the WAL since the last checkpoint."),
     ("rdb_bgsave_in_progress", Gauge, "redis_rdb_bgsave_in_progress", "Whether a checkpoint is running."),
@@ -104,7 +110,7 @@ const ROWS: &[Row] = &[
 
 /// Writes the metrics of the table.
 pub fn write(node: &Node, out: &mut Exposition) {
-    use Topic::{Clients, Cluster, Cpu, Memory, Persistence, Replication, Server, Stats};
+    use Topic::{Clients, Cluster, Cpu, Memory, Modules, Persistence, Replication, Server, Stats};
     let topics = [
         Server,
         Clients,
@@ -113,6 +119,7 @@ pub fn write(node: &Node, out: &mut Exposition) {
         Stats,
         Replication,
         Cpu,
+        Modules,
         Cluster,
     ];
     write_rows(ROWS, &without_data(node, &topics), out);

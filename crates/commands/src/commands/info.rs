@@ -52,7 +52,9 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
     }
     let mut sections = Vec::new();
     for topic in Topic::ALL {
-        if asked(topic.title(), topic.is_default()) {
+        // Redis has a section of its own for each module's fields.
+        let is_asked_as_module = topic == Topic::Modules && asked("search", false);
+        if asked(topic.title(), topic.is_default()) || is_asked_as_module {
             sections.push(report::gather_for(kind, call.node, call.view(), topic));
         }
         if topic == Topic::Persistence && asked(TIER, true) {

@@ -37,6 +37,8 @@ pub mod report;
 mod sampling;
 mod scan;
 mod scripts;
+#[cfg(feature = "search")]
+pub mod search;
 mod sentinel;
 mod server;
 mod sets;

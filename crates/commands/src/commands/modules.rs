@@ -1,13 +1,15 @@
-//! `MODULE`: this server has no modules and can't load any.
+//! `MODULE`: this server can't load modules. It lists the built-in features that clients know as modules.
 
+use super::report::{Field, Value};
 use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Secrets};
 use crate::executor::{CommandError, CommandResult, Control};
+use crate::node::Node;
 
 const HELP: &[&str] = &[
     "LIST",
-    "    List the modules: always none.",
+    "    List the built-in features that are modules in Redis.",
     "LOAD <path> [<arg> ...]",
-    "    An error: this server has no modules.",
+    "    An error: this server can't load modules.",
     "LOADEX <path> [[CONFIG NAME VALUE] [CONFIG NAME VALUE]] [ARGS ...]",
     "    Likewise.",
     "UNLOAD <name>",
@@ -44,7 +46,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
     name: "module",
     arity: -2,
     docs: Docs {
-        summary: "Commands about modules, which this server does not have.",
+        summary: "Commands about modules, which this server can't load.",
         since: "4.0.0",
         group: "server",
         complexity: "Depends on subcommand.",
@@ -77,7 +79,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             2,
             Handler::Control(list),
             ADMIN,
-            "Lists the modules: none.",
+            "Lists the built-in features that are modules in Redis.",
         )
     },
     CommandSpec {
@@ -87,13 +89,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             -3,
             Handler::Control(refuse),
             CHANGES,
-            "Always an error: there are no modules.",
+            "Always an error: modules can't be loaded.",
         )
     },
     CommandSpec {
         secrets: Secrets::From(3),
         docs: Docs {
-            summary: "Always an error: there are no modules.",
+            summary: "Always an error: modules can't be loaded.",
             since: "7.0.0",
             group: "server",
             ..Docs::NEW
@@ -107,14 +109,57 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             3,
             Handler::Control(refuse),
             CHANGES,
-            "Always an error: there are no modules.",
+            "Always an error: modules can't be loaded.",
         )
     },
 ];
 
+/// The modules that this build stands in for, each with its last version before Redis 8.
+const MODULES: &[(&str, u32)] = &[
+    #[cfg(feature = "json")]
+    ("ReJSON", 20809),
+    #[cfg(feature = "search")]
+    ("search", 21020),
+];
+
+/// Returns the names and versions of those modules. From Redis 8 on, they have the version of the server.
+fn modules(node: &Node) -> impl ExactSizeIterator<Item = (&'static str, u32)> + use<> {
+    let version = node.config.load().redis_version;
+    let [_, major, minor, patch] = version.number().to_be_bytes().map(u32::from);
+    let own = (major >= 8).then_some(major * 10_000 + minor * 100 + patch);
+    MODULES
+        .iter()
+        .map(move |(name, last)| (*name, own.unwrap_or(*last)))
+}
+
 fn list(call: &mut Control<'_, '_>) -> CommandResult {
-    call.reply.array(0);
+    let modules = modules(call.node);
+    call.reply.array(modules.len());
+    for (name, version) in modules {
+        call.reply.map(4);
+        call.reply.bulk(b"name");
+        call.reply.bulk(name.as_bytes());
+        call.reply.bulk(b"ver");
+        call.reply.integer(version.into());
+        call.reply.bulk(b"path");
+        call.reply.bulk(b"");
+        call.reply.bulk(b"args");
+        call.reply.array(0);
+    }
     Ok(())
+}
+
+/// Returns the fields of `INFO modules`.
+pub(super) fn fields(node: &Node) -> Vec<Field> {
+    let line = |(name, version)| {
+        let text =
+            format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
+        Field::new("module", Value::text(text))
+    };
+    let lines = modules(node).map(line);
+    #[cfg(feature = "search")]
+    let lines = lines.chain(super::search::fields(node));
+    lines.collect()
 }
 
 fn refuse(_: &mut Control<'_, '_>) -> CommandResult {

@@ -44,6 +44,8 @@ static FAMILIES: &[&[CommandSpec]] = &[
     pubsub::COMMANDS,
     scan::COMMANDS,
     scripts::COMMANDS,
+    #[cfg(feature = "search")]
+    super::search::COMMANDS,
     sentinel::COMMANDS,
     server::COMMANDS,
     sets::COMMANDS,

@@ -7,12 +7,33 @@ use coterie_protocol::{OwnedRequest, Request};
 
 use crate::rdb::FIELD_EXPIRY_MAX;
 
+/// The forms of changes to indexes that can be repeated. Definitions are copied later than the snapshot, and each master of
+/// a cluster tells of them.
+const INDEX_CHANGES: &[(&str, &str)] = &[
+    ("FT.CREATE", "FT._CREATEIFNX"),
+    ("FT._CREATEIFNX", "FT._CREATEIFNX"),
+    ("FT._ALTERIFNX", "FT._ALTERIFNX"),
+    ("FT.DROPINDEX", "FT._DROPINDEXIFX"),
+    ("FT._DROPINDEXIFX", "FT._DROPINDEXIFX"),
+    ("FT._DROPIFX", "FT._DROPIFX"),
+    ("FT._ALIASADDIFNX", "FT._ALIASADDIFNX"),
+    ("FT._ALIASDELIFX", "FT._ALIASDELIFX"),
+    ("FT.ALIASUPDATE", "FT.ALIASUPDATE"),
+];
+
+/// Redis sends the commands of its search module with or without a leading underscore.
+fn unprefixed(name: &[u8]) -> &[u8] {
+    name.strip_prefix(b"_").unwrap_or(name)
+}
+
 /// Returns a command with the same effect; `None` if this one can stay as it is.
 pub fn normalize(request: Request<'_>) -> Option<OwnedRequest> {
     let name = request.get(0)?;
     if is(name, "RESTORE-ASKING") {
         // `MIGRATE` of a Redis Cluster sends this.
         Some(replace(request, 0, b"RESTORE"))
+    } else if let Some((_, form)) = INDEX_CHANGES.iter().find(|it| is(unprefixed(name), it.0)) {
+        Some(replace(request, 0, form.as_bytes()))
     } else if is(name, "LSET") {
         // Both servers use only the lower 32 bits of the index.
         let index = parse_i64(request.get(2)?).filter(|it| i32::try_from(*it).is_err())?;

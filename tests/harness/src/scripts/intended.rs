@@ -30,7 +30,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     (
         "redis8/server_basics",
         "MODULE LIST",
-        "vector sets, which Redis has built in, are a module",
+        "the reference has the module for vector sets, but not those for JSON and search",
     ),
     (
         "redis8/server_basics",

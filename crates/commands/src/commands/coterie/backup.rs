@@ -3,6 +3,7 @@
 mod base;
 mod digest;
 mod done;
+mod indexes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::wal::LogOffset;
 pub use base::{base, snapshot};
 pub use digest::digest;
 pub use done::done;
+pub use indexes::indexes;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
 
@@ -53,6 +55,9 @@ const HELP: &[&str] = &[
     "FINGERPRINT <offset>",
     "    Return a hash that stays the same while the WAL has the same records before an offset.",
     "    Reply: a map with the `fingerprint`.",
+    "INDEXES",
+    "    Return the definitions and aliases of all indexes.",
+    "    Reply: a bulk string, which is empty if there are none.",
     "APPEND <key> <length> <serialized-value>",
     "    Add a part to a list or stream of this length, which RESTORE has begun.",
     "    Reply: OK.",

@@ -167,6 +167,14 @@ const BACKUP: &[CommandSpec] = &[
         &[],
     ),
     command(
+        "coterie.backup|indexes",
+        2,
+        Handler::Control(super::backup::indexes),
+        BACKS_UP,
+        "Returns the definitions and aliases of all indexes.",
+        &[],
+    ),
+    command(
         "coterie.backup|cursors",
         2,
         Handler::Deferred(super::backup::cursors),

@@ -121,8 +121,7 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
         Topic::Stats => activity::stats(node, data),
         Topic::Replication => server::replication(node, kind),
         Topic::Cpu => process::cpu(),
-        // Modules are not supported.
-        Topic::Modules => Vec::new(),
+        Topic::Modules => super::modules::fields(node),
         Topic::Commandstats => commands::counters(node),
         Topic::Errorstats => commands::errors(node),
         Topic::Latencystats => commands::percentiles(node),

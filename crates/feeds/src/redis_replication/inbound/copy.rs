@@ -7,6 +7,7 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
 
 use super::connection::skip_newlines;
+use super::indexes;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::rdb::file::{FileReader, Item, Key};
@@ -33,6 +34,8 @@ pub(super) struct FullCopy {
     pub(super) database: u64,
     /// Number of keys so far.
     pub(super) keys: u64,
+    /// Whether the source has a module for search.
+    pub(super) may_have_indexes: bool,
 }
 
 impl FullCopy {
@@ -125,6 +128,7 @@ impl FullCopy {
                     shown(&name)
                 )));
             }
+            Item::ModuleData(name) if indexes::is_of_search(&name) => self.may_have_indexes = true,
             // Redis 8 comes with modules that write such data even if nobody uses them.
             Item::ModuleData(name) => {
                 tracing::warn!("skipped the data of module {name} in the RDB snapshot")

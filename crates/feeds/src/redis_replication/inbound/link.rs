@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::apply::{Applier, check_ordered};
 use super::connection::{Connection, Patience};
 use super::copy::FullCopy;
+use super::indexes;
 use super::lookout::{Lookout, Sample};
 use super::runner::Round;
 use super::stream::{Position, Resync, Stream};
@@ -172,6 +173,17 @@ impl Link {
                 )),
                 other => other,
             })?;
+        }
+        if copy.may_have_indexes {
+            let copied = indexes::copy(&applier, self.lookout.address());
+            unless_halted(&round.wishes, copied)
+                .await
+                .map_err(|trouble| match trouble {
+                    Trouble::Broken(how) => {
+                        Trouble::Anew(format!("{how} while its indexes were copied"))
+                    }
+                    other => other,
+                })?;
         }
         round.end_copy().await?;
         let database = copy.database;

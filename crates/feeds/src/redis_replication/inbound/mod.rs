@@ -8,6 +8,7 @@ pub mod across;
 pub mod apply;
 pub(crate) mod connection;
 mod copy;
+pub mod indexes;
 mod link;
 pub mod lookout;
 pub mod plan;

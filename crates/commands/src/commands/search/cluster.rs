@@ -1,0 +1,306 @@
+//! Takes a question to the nodes that answer for the partitions, and holds each answer back until it is certain (Q2, Q6).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coterie_protocol::frame::{self, next_token};
+use coterie_protocol::text::parse_u64;
+use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
+
+use super::live::LiveIndex;
+use super::local::{CHANGED, Found, Task};
+use super::pace::{Interrupt, Pace};
+use super::question::{Answers, Question};
+use super::{Search, defer};
+use crate::aside::aside;
+use crate::executor::admission::region::check_complete;
+use crate::executor::forward::scatter::everywhere_within;
+use crate::executor::forward::whole_partitions::WholePartitions;
+use crate::executor::reply::Reply;
+use crate::executor::routing::router::MOVING;
+use crate::executor::session::Origin;
+use crate::executor::{CommandError, Control, Deferred, Walked, consensus, reply_limit};
+use crate::node::Node;
+use crate::order::Term;
+use crate::replication::ordered::Leader;
+use crate::store::intents::Phase;
+
+/// The internal command for a node's share: the id of the index, the milliseconds left or 0, and the question's words.
+pub const SHARE: &str = "coterie.search";
+/// Size of a question or of answers from which they are parsed on a thread of their own.
+pub const BRIEF_BYTES: usize = 128 << 10;
+/// Interval at which a query looks whether prepared transactions have ended.
+const LOOK_EVERY: Duration = Duration::from_millis(1);
+
+/// A question of a client.
+pub struct Inquiry {
+    pub index: Arc<LiveIndex>,
+    pub question: Arc<Question>,
+    /// The words from which other nodes parse the question.
+    pub words: Arc<OwnedRequest>,
+    pub deadline: Option<Instant>,
+}
+
+/// Parses a question, on another thread if it is long.
+pub async fn parse(
+    node: &Node,
+    index: &LiveIndex,
+    words: Arc<OwnedRequest>,
+) -> Result<Arc<Question>, CommandError> {
+    let (definition, config) = (index.definition.clone(), node.config.load_full());
+    let is_long = words.allocated_bytes() > BRIEF_BYTES;
+    let parse = move || Question::parse(words.request(), &definition, &config).map(Arc::new);
+    if is_long { aside(parse).await } else { parse() }
+}
+
+impl Inquiry {
+    /// Returns an answer for each partition, or the error that stands in for it.
+    pub async fn ask(&self, node: &Arc<Node>, origin: &Origin) -> Result<Answers, CommandError> {
+        let mut answers = Answers::default();
+        if node.others().is_none() || leads_group(node, origin).is_some() {
+            match answer_here(node, origin, self.task(None)).await {
+                Ok(Some(found)) => {
+                    answers.are_large = found.took_long;
+                    answers.add(found.answer);
+                    return Ok(answers);
+                }
+                Ok(None) => {}
+                Err(Interrupt::Failed(error)) => return Err(error),
+                Err(timeout) => {
+                    answers.failure = Some(timeout.into());
+                    return Ok(answers);
+                }
+            }
+        }
+        let (request, patience) = (self.share(), time_left(self.deadline));
+        let replies = everywhere_within(node, &origin.internal(), None, request, patience).await;
+        let question = self.question.clone();
+        match replies.iter().map(Vec::len).sum::<usize>() > BRIEF_BYTES {
+            true => aside(move || read_replies(&question, &replies, true)).await,
+            false => read_replies(&question, &replies, false),
+        }
+    }
+
+    fn task(&self, partitions: Option<Arc<[PartitionId]>>) -> Task {
+        Task {
+            index: self.index.clone(),
+            question: self.question.clone(),
+            partitions,
+            deadline: self.deadline,
+        }
+    }
+
+    fn share(&self) -> OwnedRequest {
+        let left = |_| time_left(self.deadline).as_millis().max(1);
+        let (id, left_ms) = (self.index.id, self.deadline.map_or(0, left));
+        let mut request = OwnedRequest::new(&[SHARE.into(), id.to_string(), left_ms.to_string()]);
+        (self.words.request().iter()).for_each(|word| request.push(word));
+        request
+    }
+}
+
+pub fn deadline_in(milliseconds: u64) -> Option<Instant> {
+    let time = Some(Duration::from_millis(milliseconds)).filter(|it| !it.is_zero())?;
+    Instant::now().checked_add(time)
+}
+
+fn time_left(deadline: Option<Instant>) -> Duration {
+    deadline.map_or(Duration::MAX, |it| {
+        it.saturating_duration_since(Instant::now())
+    })
+}
+
+/// Each reply is an error, or an array of encoded answers.
+fn read_replies(
+    question: &Question,
+    replies: &[Vec<u8>],
+    are_large: bool,
+) -> Result<Answers, CommandError> {
+    let timeout = coterie_search::Error::Timeout.to_string();
+    let mut answers = Answers {
+        are_large,
+        ..Answers::default()
+    };
+    if replies.is_empty() {
+        return Err(MOVING);
+    }
+    for reply in replies.iter().map(Reply::new) {
+        match reply.error() {
+            Some(line) if reply.status.needs_leader() || line.starts_with(timeout.as_bytes()) => {
+                answers.failure = Some(CommandError::Bytes(line.to_vec()));
+            }
+            Some(line) => return Err(CommandError::Bytes(line.to_vec())),
+            None => {
+                for mut element in frame::elements(reply.bytes).ok_or(MOVING)? {
+                    answers.add(question.decode(next_token(&mut element).ok_or(MOVING)?.content)?);
+                }
+            }
+        }
+    }
+    Ok(answers)
+}
+
+/// Executes [`SHARE`].
+pub fn share(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    check_complete(call.node)?;
+    let number = |index| parse_u64(call.request.arg(index)).ok_or(CommandError::NotInteger);
+    let (id, deadline) = (number(1)?, deadline_in(number(2)?));
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let asked = call.session.request.partitions.clone();
+    let is_relayed = call.session.request.is_relayed;
+    let words = Arc::new(OwnedRequest::from(call.request.skip(3)));
+    Ok(defer(call, async move {
+        let index = index_with(&node, id).await?;
+        let inquiry = Inquiry {
+            question: parse(&node, &index, words.clone()).await?,
+            index,
+            words,
+            deadline,
+        };
+        let count = usize::from(node.engine.store().layout().count());
+        let task = inquiry.task(asked.clone().filter(|it| it.len() < count));
+        let limit = reply_limit::of_server(&node.config.load());
+        match answer_here(&node, &origin, task).await? {
+            Some(found) if found.took_long => Ok(aside(move || encode(&found, limit)).await),
+            Some(found) => Ok(encode(&found, limit)),
+            None if is_relayed => Ok(relay(&node, origin, asked, &inquiry).await),
+            None => Err(MOVING),
+        }
+    }))
+}
+
+/// Returns the index that another node has used, which this one may not have heard of yet.
+async fn index_with(node: &Node, id: u64) -> Result<Arc<LiveIndex>, CommandError> {
+    if let Some(index) = Search::of(node).by_id(id) {
+        return Ok(index);
+    }
+    consensus::catch_up(node).await?;
+    Search::of(node).by_id(id).ok_or(CHANGED)
+}
+
+fn encode(found: &Found, limit: usize) -> Vec<u8> {
+    reply_limit::build(RespVersion::Resp2, limit, |reply| {
+        reply.array(1);
+        reply.bulk(&found.answer.encode());
+    })
+}
+
+/// Passes a share on to leaders that its node can't reach (R15).
+async fn relay(
+    node: &Arc<Node>,
+    mut origin: Origin,
+    asked: Option<Arc<[PartitionId]>>,
+    inquiry: &Inquiry,
+) -> Vec<u8> {
+    origin.forwarded = false;
+    let patience = time_left(inquiry.deadline);
+    let replies = everywhere_within(node, &origin, asked, inquiry.share(), patience).await;
+    let mut elements = Vec::new();
+    for reply in &replies {
+        match frame::elements(reply) {
+            Some(more) => elements.extend(more),
+            None => return reply.clone(),
+        }
+    }
+    [
+        format!("*{}\r\n", elements.len()).as_bytes(),
+        &elements.concat(),
+    ]
+    .concat()
+}
+
+/// Returns the term in which this node leads all partitions together, if the database has leaders.
+fn leads_group(node: &Node, origin: &Origin) -> Option<Term> {
+    let replication = node.others()?;
+    let term = own_term(node, PartitionId(0)).filter(|it| it.is_grouped())?;
+    let is_ordered = replication.routes().is_one_keyspace(origin.database);
+    (is_ordered && !node.engine.store().is_merging()).then_some(term)
+}
+
+fn own_term(node: &Node, id: PartitionId) -> Option<Term> {
+    match node.others()?.leader(id) {
+        Leader::Own(term) => Some(term),
+        _ => None,
+    }
+}
+
+/// Answers for partitions of this node. Returns `None` if it does not answer for all of them, or has ceased to.
+async fn answer_here(
+    node: &Arc<Node>,
+    origin: &Origin,
+    task: Task,
+) -> Result<Option<Found>, Interrupt> {
+    let (task, group) = (Arc::new(task), leads_group(node, origin));
+    let whole = WholePartitions::new(node, origin);
+    // No other node can take over any partition of a group without the first.
+    let witnesses = match (&whole, group) {
+        (None, _) => Vec::new(),
+        (_, Some(_)) => vec![PartitionId(0)],
+        _ => Vec::from_iter(node.engine.store().ids().filter(|id| task.includes(*id))),
+    };
+    let terms = Vec::from_iter(witnesses.iter().map(|id| own_term(node, *id)));
+    let is_unchanged = || {
+        let mut all = witnesses.iter().zip(&terms);
+        all.all(|(id, term)| {
+            own_term(node, *id) == *term && whole.as_ref().is_none_or(|it| it.is_here(*id))
+        })
+    };
+    if let Some(whole) = &whole {
+        if !is_unchanged() || !whole.confirm_leases(witnesses.clone()).await {
+            return Ok(None);
+        }
+        if group.is_none() || node.distributed.may_hold_locks() {
+            await_prepared(node, &task).await?;
+        }
+    }
+    let found = task.clone().run(node).await?;
+    if !is_unchanged() {
+        return Ok(None);
+    }
+    let walked = Walked::new(node, origin);
+    if whole.is_none() || terms.contains(&None) {
+        walked.note_own_log();
+    }
+    for (&id, &(term, end)) in &found.seen {
+        // The changes of earlier terms were committed before this one was ready.
+        if group.or_else(|| terms[witnesses.binary_search(&id).ok()?]) == Some(term) {
+            walked.note_change(id, term, end);
+        }
+    }
+    let mut verdict = CERTAIN.to_vec();
+    walked.settle(&mut verdict).await;
+    Ok((verdict == CERTAIN).then_some(found))
+}
+
+/// Stands in for the reply while its commit is awaited, and is replaced by an error if that fails.
+const CERTAIN: &[u8] = b"+OK\r\n";
+
+/// Waits for the distributed transactions that are prepared now. Their clients may have been answered already (Q6).
+async fn await_prepared(node: &Node, task: &Task) -> Result<(), Interrupt> {
+    let (store, index) = (node.engine.store(), &task.index);
+    let prepared_in = |id: PartitionId| {
+        let mut partition = store.lock_briefly(id)?;
+        let intents = partition.intents_mut().into_iter().flat_map(|it| &it.all);
+        let prepared = intents.filter(|(_, intent)| {
+            matches!(intent.phase, Phase::Prepared { .. })
+                && intent.changes.iter().any(|(key, databases)| {
+                    databases.contains_key(&index.database) && index.subscription.covers(key)
+                })
+        });
+        Some(Vec::from_iter(prepared.map(|(owner, _)| *owner)))
+    };
+    for id in store.ids().filter(|id| task.includes(*id)) {
+        let mut awaited: Option<Vec<u64>> = None;
+        loop {
+            if let Some(present) = prepared_in(id) {
+                let awaited = awaited.get_or_insert_with(|| present.clone());
+                if !awaited.iter().any(|it| present.contains(it)) {
+                    break;
+                }
+            }
+            Pace::until(task.deadline).check()?;
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+    Ok(())
+}

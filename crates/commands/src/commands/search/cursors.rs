@@ -1,0 +1,123 @@
+//! `FT.CURSOR`: the rows of aggregations that clients read in pages. A cursor stays on its node, and ends with its index.
+
+use std::collections::HashMap;
+
+use coterie_protocol::ReplyWriter;
+use coterie_protocol::text::parse_u64;
+use coterie_search::{CursorOptions, Results};
+
+use super::access::{Permissions, READ};
+use super::find;
+use crate::executor::{CommandError, CommandResult, Control};
+use crate::lock::Mutex;
+
+const CURSORS_MAX: usize = 128;
+/// How long a cursor is kept without a read, in milliseconds. `MAXIDLE` can only shorten that.
+const IDLE_MS_MAX: u64 = 300_000;
+
+struct Cursor {
+    results: Results,
+    page_rows: usize,
+    idle_ms: u64,
+    read_ms: u64,
+}
+
+/// The cursors of one index.
+#[derive(Default)]
+pub struct Cursors(Mutex<HashMap<u64, Cursor>>);
+
+impl Cursors {
+    pub fn len(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub fn drop_idle(&self, now_ms: u64) {
+        let mut all = self.0.lock();
+        let idle = Vec::from_iter(all.extract_if(|_, it| it.is_idle(now_ms)));
+        // Freeing many rows takes long.
+        drop(all);
+        drop(idle);
+    }
+
+    /// Fails if no further cursor may be opened.
+    pub fn check_room(&self) -> CommandResult {
+        match self.len() < CURSORS_MAX {
+            true => Ok(()),
+            false => Err(CommandError::err(format_args!(
+                "INDEX_CURSOR_LIMIT of {CURSORS_MAX} has been reached for an index"
+            ))),
+        }
+    }
+
+    /// Writes the first page, and keeps the others.
+    pub fn open(
+        &self,
+        results: Results,
+        options: CursorOptions,
+        now_ms: u64,
+        reply: &mut ReplyWriter<'_>,
+    ) {
+        let asked = options.max_idle.filter(|it| *it > 0);
+        let cursor = Cursor {
+            results,
+            page_rows: options.count,
+            idle_ms: asked.map_or(IDLE_MS_MAX, |it| it.min(IDLE_MS_MAX)),
+            read_ms: now_ms,
+        };
+        // JavaScript and Lua keep integers of this size exactly.
+        self.write_page(rand::random_range(1..1 << 48), cursor, reply);
+    }
+
+    fn write_page(&self, id: u64, mut cursor: Cursor, reply: &mut ReplyWriter<'_>) {
+        if cursor.results.write_page(cursor.page_rows, id, reply) {
+            self.0.lock().insert(id, cursor);
+        }
+    }
+
+    fn take(&self, id: u64, now_ms: u64) -> Option<Cursor> {
+        let cursor = self.0.lock().remove(&id);
+        cursor.filter(|it| !it.is_idle(now_ms))
+    }
+}
+
+impl Cursor {
+    fn is_idle(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.read_ms) > self.idle_ms
+    }
+}
+
+fn id(call: &Control<'_, '_>) -> Result<u64, CommandError> {
+    parse_u64(call.request.arg(3)).ok_or(CommandError::line("ERR Bad cursor ID"))
+}
+
+/// `FT.CURSOR READ index cursor [COUNT count]`
+pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
+    let index = find(call.node, call.session.origin.database, call.request.arg(2))?;
+    Permissions::of(call).admit(call.node, &index.definition, READ)?;
+    let (id, request) = (id(call)?, call.request);
+    let count = match request.len() {
+        4 => 0,
+        6 if request.arg(4).eq_ignore_ascii_case(b"count") => {
+            parse_u64(request.arg(5)).ok_or(CommandError::NotInteger)?
+        }
+        _ => return Err(CommandError::Syntax),
+    };
+    let missing = || CommandError::err(format_args!("Cursor not found, id: {id}"));
+    let mut cursor = index.cursors.take(id, call.now_ms).ok_or_else(missing)?;
+    if count > 0 {
+        cursor.page_rows = usize::try_from(count).unwrap_or(usize::MAX);
+    }
+    cursor.read_ms = call.now_ms;
+    index.cursors.write_page(id, cursor, call.reply);
+    Ok(())
+}
+
+/// `FT.CURSOR DEL index cursor`
+pub fn delete(call: &mut Control<'_, '_>) -> CommandResult {
+    let index = find(call.node, call.session.origin.database, call.request.arg(2))?;
+    Permissions::of(call).admit(call.node, &index.definition, READ)?;
+    let cursor = index.cursors.take(id(call)?, call.now_ms);
+    cursor.ok_or(CommandError::line("ERR Cursor does not exist"))?;
+    call.reply.ok();
+    Ok(())
+}

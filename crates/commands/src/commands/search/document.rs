@@ -1,0 +1,73 @@
+//! Shows the value of a key to an index, as it is at a time.
+
+use coterie_search::{Content, HashFields, Source};
+
+use crate::store::{Entry, HashView, Kind};
+
+/// The fields of a hash that have not expired.
+struct LiveFields<'e> {
+    hash: HashView<'e>,
+    now_ms: u64,
+}
+
+impl LiveFields<'_> {
+    fn is_live(&self, field: &[u8]) -> bool {
+        self.hash
+            .expire_at(field)
+            .is_none_or(|at| at >= self.now_ms)
+    }
+}
+
+impl HashFields for LiveFields<'_> {
+    fn get(&self, field: &[u8], found: &mut dyn FnMut(&[u8])) {
+        if let Some(value) = self.hash.value(field).filter(|_| self.is_live(field)) {
+            found(&value);
+        }
+    }
+
+    fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8])) {
+        let live = self.hash.pairs().filter(|(field, _)| self.is_live(field));
+        live.for_each(|(field, value)| visit(&field, &value));
+    }
+}
+
+/// Returns whether an entry has the type that an index reads. This reads no cold value.
+pub fn has_type(entry: &Entry, source: Source) -> bool {
+    match source {
+        Source::Json => entry.module_tag() == Some(coterie_json::JsonType::TAG),
+        Source::Hash | Source::Item => entry.value_type() == Kind::Hash,
+    }
+}
+
+/// Calls `read` with the value of an entry, which must not be cold. Returns `None` for another type, and for a hash whose
+/// fields have all expired.
+pub fn with_content<R>(
+    entry: &Entry,
+    source: Source,
+    now_ms: u64,
+    read: impl FnOnce(Content<'_>) -> R,
+) -> Option<R> {
+    if !has_type(entry, source) || entry.is_lapsed(now_ms) {
+        return None;
+    }
+    match entry.module() {
+        Some(value) => Some(read(Content::Json(value.downcast()?))),
+        None => {
+            let hash = entry.hash()?;
+            Some(read(Content::Hash(&LiveFields { hash, now_ms })))
+        }
+    }
+}
+
+/// Returns the earliest expiry of the fields that are live at a time.
+pub fn next_lapse(entry: &Entry, now_ms: u64) -> Option<u64> {
+    let first = entry.next_lapse()?;
+    if first >= now_ms {
+        return Some(first);
+    }
+    let mut next = None;
+    entry.for_each_element(|_, _, at| {
+        next = (at.filter(|at| *at >= now_ms).into_iter().chain(next)).min();
+    });
+    next
+}

@@ -1,0 +1,98 @@
+//! The background task that keeps indexes up to date, so that queries find little left to do.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use super::Search;
+use super::drain::Drained;
+use super::live::LiveIndex;
+use super::pace::{Interrupt, MOMENT, Pace};
+use crate::aside::aside;
+use crate::node::Node;
+
+/// Time in which writes gather before they are indexed, and after which a blocked indexer tries again.
+const PAUSE: Duration = Duration::from_millis(5);
+/// Time after which the indexer reports back, so that it can be stopped.
+const TURN: Duration = Duration::from_millis(20);
+/// Interval at which idle cursors are dropped.
+const CURSORS_EVERY: Duration = Duration::from_secs(1);
+/// Number of marks beyond which the writers of an index wait. That bounds the time that a query waits for them.
+const MARKS_MAX: usize = 16 * 1024;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Idle,
+    /// A long command, a long query or a lack of memory is in the way.
+    Blocked,
+    Working,
+    /// It works, but writes arrive faster.
+    Lagging,
+}
+
+pub async fn keep_indexing(node: Arc<Node>) {
+    let search = Search::of(&node);
+    loop {
+        let own = node.clone();
+        match aside(move || take_turn(&own)).await {
+            Progress::Working | Progress::Lagging => continue,
+            Progress::Blocked => {}
+            Progress::Idle if (search.indexes.load().iter()).any(|it| it.cursors.len() > 0) => {
+                let _due = tokio::time::timeout(CURSORS_EVERY, search.work.notified()).await;
+            }
+            Progress::Idle => search.work.notified().await,
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Works on all indexes in turn, until the time is over or none has more than new marks.
+fn take_turn(node: &Node) -> Progress {
+    let (indexes, began) = (Search::of(node).indexes.load_full(), Instant::now());
+    for index in indexes.iter() {
+        index.cursors.drop_idle(node.now_ms());
+    }
+    loop {
+        let (mut busiest, mut lagging) = (Progress::Idle, Vec::new());
+        for index in indexes.iter() {
+            let progress = step(node, index).unwrap_or(Progress::Blocked);
+            if progress == Progress::Lagging {
+                lagging.push((index.database, index.subscription.clone()));
+            }
+            busiest = busiest.max(progress);
+        }
+        node.indexes.set_lagging(lagging);
+        let garbage = indexes
+            .iter()
+            .map(|it| it.sizes.garbage_bytes.load(Relaxed));
+        node.indexes.garbage_bytes.store(garbage.sum(), Relaxed);
+        if busiest < Progress::Working || began.elapsed() >= TURN {
+            return busiest;
+        }
+    }
+}
+
+fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
+    let pace = Pace::until(Some(Instant::now() + MOMENT));
+    // Marks take less memory than batches, so they stay until those are applied.
+    if index.has_batches() {
+        index.work_a_little(node, &pace)?;
+        if index.has_batches() {
+            return Ok(Progress::Working);
+        }
+    }
+    let drained = index.drain(node, &pace)?;
+    if let Drained::Building = drained {
+        index.scan_next(node, &pace)?;
+    }
+    let mut has_more = index.work_a_little(node, &pace)?;
+    if has_more && let Drained::Snapshot(_) = drained {
+        // That may have been a batch, and a steady trickle of writes must not keep vectors from being linked.
+        has_more = index.work_a_little(node, &pace)?;
+    }
+    Ok(match drained {
+        Drained::Behind(marks) if marks > MARKS_MAX => Progress::Lagging,
+        Drained::Snapshot(_) if !has_more => Progress::Idle,
+        _ => Progress::Working,
+    })
+}

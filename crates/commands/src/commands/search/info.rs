@@ -1,0 +1,73 @@
+//! Reports on indexes: `FT.INFO`, `FT._LIST`, and their fields in `INFO`.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::RespVersion;
+use coterie_search::Status;
+
+use super::Search;
+use super::access::{Permissions, READ};
+use super::live::LiveIndex;
+use super::pace::Pace;
+use super::question::Count;
+use crate::commands::report::{Field, Value};
+use crate::executor::{CommandError, CommandResult, Control, reply_limit};
+use crate::node::Node;
+
+/// Returns the reply to `FT.INFO`. The count is that of the whole cluster, and all other figures are this node's.
+pub fn reply(
+    node: &Node,
+    index: &LiveIndex,
+    count: Count,
+    pace: &Pace,
+    (resp, limit): (RespVersion, usize),
+) -> Result<Vec<u8>, CommandError> {
+    let partitions = f64::from(node.engine.store().layout().count());
+    let status = Status {
+        indexing: count.unscanned > 0,
+        percent_indexed: 1.0 - count.unscanned as f64 / partitions,
+        uses: index.uses.load(Relaxed),
+        cursors: index.cursors.len(),
+        documents: Some(count.documents),
+    };
+    let contents = index.contents_from(node, 0, pace)?;
+    Ok(reply_limit::build(resp, limit, |reply| {
+        contents.index.write_info(&status, reply);
+    }))
+}
+
+/// `FT._LIST`: the indexes of the selected database that the user may query.
+pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
+    let (indexes, permissions) = (Search::of(call.node).indexes.load(), Permissions::of(call));
+    let database = call.session.origin.database;
+    let shown = indexes.iter().filter(|it| it.database == database);
+    let shown = Vec::from_iter(shown.filter(|it| permissions.allow(&it.definition, READ)));
+    call.reply.set(shown.len());
+    for index in shown {
+        call.reply.bulk(index.definition.name());
+    }
+    Ok(())
+}
+
+/// Returns the fields of `INFO` on this node's indexes.
+pub fn fields(node: &Node) -> Vec<Field> {
+    let indexes = Search::of(node).indexes.load();
+    let sum = |name, of: fn(&LiveIndex) -> u64| {
+        let total: u64 = indexes.iter().map(|it| of(it)).sum();
+        Field::new(name, Value::count(total))
+    };
+    vec![
+        sum("search_number_of_indexes", |_| 1),
+        sum("search_indexing", |it| (it.unscanned() > 0).into()),
+        sum("search_total_num_docs_in_indexes", |it| {
+            it.sizes.documents.load(Relaxed) as u64
+        }),
+        sum("search_used_memory_indexes", |it| {
+            it.sizes.bytes.load(Relaxed) as u64
+        }),
+        sum("search_errors_indexing_failures", |it| {
+            it.sizes.failures.load(Relaxed)
+        }),
+        sum("search_cursors", |it| it.cursors.len() as u64),
+    ]
+}

@@ -1,0 +1,306 @@
+//! The commands that change the catalog: `FT.CREATE`, `FT.ALTER`, `FT.DROPINDEX` and those of aliases.
+
+use std::sync::Arc;
+
+use coterie_protocol::{DatabaseId, OwnedRequest, Request};
+use coterie_search::{Definition, InfoValue, Source};
+
+use super::access::{Permissions, READ};
+use super::query::{find_latest, prepare};
+use super::{defer, no_such_index, parse_stored, refusal};
+use crate::acl::Access;
+use crate::executor::admission::region::check_primary;
+use crate::executor::session::{Origin, Session};
+use crate::executor::{CommandError, CommandResult, Control, Deferred, Pipeline, catalog, execute};
+use crate::node::Node;
+use crate::node::indexes::{Catalog, IndexName, StoredIndex};
+
+type Outcome = Result<Option<Deferred>, CommandError>;
+
+/// Number of documents that `DD` deletes in one pipeline.
+const DELETED_TOGETHER: usize = 1024;
+
+/// Clients compare this whole line.
+const EXISTS: CommandError = CommandError::line("Index already exists");
+const NOT_UPGRADED: CommandError =
+    CommandError::line("ERR Indexes can be created once all nodes of the cluster are upgraded");
+
+/// What a command does about a change that has been made already. Redis sends its replicas the forms that ignore that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfDone {
+    Fail,
+    Ignore,
+}
+
+impl IfDone {
+    fn refuse(self, error: CommandError) -> CommandResult {
+        match self {
+            IfDone::Fail => Err(error),
+            IfDone::Ignore => Ok(()),
+        }
+    }
+}
+
+/// A client's request for a change, which outlives its call.
+struct Change {
+    database: DatabaseId,
+    request: OwnedRequest,
+    permissions: Permissions,
+    if_done: IfDone,
+}
+
+/// The state that a change is drafted from.
+struct Draft<'d> {
+    node: &'d Node,
+    catalog: &'d mut Catalog,
+    change: &'d Change,
+}
+
+impl Change {
+    fn of(call: &Control<'_, '_>, if_done: IfDone) -> Change {
+        Change {
+            database: call.session.origin.database,
+            request: call.request.into(),
+            permissions: Permissions::of(call),
+            if_done,
+        }
+    }
+
+    async fn make(
+        self,
+        node: &Arc<Node>,
+        edit: fn(&mut Draft<'_>) -> CommandResult,
+    ) -> Result<Vec<u8>, CommandError> {
+        let edit = move |node: &Node, catalog: &mut Catalog| {
+            check_primary(node)?;
+            let change = &self;
+            edit(&mut Draft {
+                node,
+                catalog,
+                change,
+            })
+        };
+        catalog::change(node, edit).await?;
+        Ok(b"+OK\r\n".to_vec())
+    }
+}
+
+fn change(
+    call: &Control<'_, '_>,
+    if_done: IfDone,
+    edit: fn(&mut Draft<'_>) -> CommandResult,
+) -> Outcome {
+    let (node, change) = (call.node.clone(), Change::of(call, if_done));
+    Ok(Some(defer(
+        call,
+        async move { change.make(&node, edit).await },
+    )))
+}
+
+impl<'d> Draft<'d> {
+    fn request(&self) -> Request<'d> {
+        self.change.request.request()
+    }
+
+    /// Returns the argument at a place as a name in the database.
+    fn name(&self, place: usize) -> IndexName {
+        (self.change.database, self.request().arg(place).to_vec())
+    }
+
+    /// Returns the index that the argument at a place names, if the user may use it.
+    fn index(&self, place: usize) -> Result<(IndexName, Definition), CommandError> {
+        let name = self.request().arg(place);
+        let found = self.catalog.find(self.change.database, name);
+        let (own, stored) = found.ok_or_else(|| no_such_index(name))?;
+        let definition = parse_stored(stored)?;
+        self.change
+            .permissions
+            .admit(self.node, &definition, READ)?;
+        Ok((own.clone(), definition))
+    }
+
+    fn is_taken(&self, place: usize) -> bool {
+        let (database, name) = self.name(place);
+        self.catalog.find(database, &name).is_some()
+    }
+
+    fn store(&mut self, name: IndexName, definition: &Definition) {
+        (self.catalog.indexes).insert(name, StoredIndex::new(definition.to_args()));
+    }
+}
+
+/// `FT.CREATE index … SCHEMA …`
+pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    change(call, if_done, |draft| {
+        let arguments = Vec::from_iter(draft.request().iter().skip(1));
+        add(draft, &Definition::parse(&arguments).map_err(refusal)?)
+    })
+}
+
+/// Creates an index that a replication source has described.
+pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
+    change(call, IfDone::Ignore, |draft| {
+        let mut open = vec![Vec::new()];
+        for token in draft.request().iter().skip(1) {
+            let value = match token {
+                b"[" => {
+                    open.push(Vec::new());
+                    continue;
+                }
+                b"]" => InfoValue::List(open.pop().unwrap_or_default()),
+                text => InfoValue::Text(text.get(1..).unwrap_or_default().to_vec()),
+            };
+            open.last_mut().ok_or(CommandError::Syntax)?.push(value);
+        }
+        let info = open
+            .first()
+            .and_then(|it| it.first())
+            .ok_or(CommandError::Syntax)?;
+        add(draft, &Definition::from_info(info).map_err(refusal)?)
+    })
+}
+
+fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
+    if !draft.node.engine.peers_read_modules() {
+        return Err(NOT_UPGRADED);
+    }
+    if definition.source() == Source::Item {
+        return Err(CommandError::line("ERR ON ITEM is not supported"));
+    }
+    (draft.change.permissions).admit(draft.node, definition, READ)?;
+    let (database, name) = (draft.change.database, definition.name());
+    if draft.catalog.find(database, name).is_some() {
+        return draft.change.if_done.refuse(EXISTS);
+    }
+    draft.store((database, name.to_vec()), definition);
+    Ok(())
+}
+
+/// `FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD …`
+pub fn alter(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    change(call, if_done, |draft| {
+        let (name, before) = draft.index(1)?;
+        let arguments = Vec::from_iter(draft.request().iter().skip(2));
+        let after = before.alter(&arguments, draft.change.if_done == IfDone::Ignore);
+        let after = after.map_err(refusal)?;
+        if after != before {
+            draft.store(name, &after);
+        }
+        Ok(())
+    })
+}
+
+/// `FT.DROPINDEX index [DD]`
+pub fn drop_index(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    let deletes = deletes_documents(call.request, false)?;
+    drop_with(call, if_done, deletes)
+}
+
+/// `FT.DROP index [KEEPDOCS]`
+pub fn drop_with_documents(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    let deletes = deletes_documents(call.request, true)?;
+    drop_with(call, if_done, deletes)
+}
+
+fn deletes_documents(request: Request<'_>, by_default: bool) -> Result<bool, CommandError> {
+    let mut deletes = by_default;
+    for option in request.iter().skip(2) {
+        match &option.to_ascii_uppercase()[..] {
+            b"DD" => deletes = true,
+            b"KEEPDOCS" | b"_FORCEKEEPDOCS" => deletes = false,
+            // Some clients send this in place of no option.
+            b"" => {}
+            _ => return Err(CommandError::quoting("ERR Unknown argument `", option, "`")),
+        }
+    }
+    Ok(deletes)
+}
+
+fn drop_with(call: &Control<'_, '_>, if_done: IfDone, deletes: bool) -> Outcome {
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let change = Change::of(call, if_done);
+    Ok(Some(defer(call, async move {
+        // The documents go first, so that the command can be repeated if it fails. A source sends its own deletions.
+        if deletes && !origin.is_link {
+            delete_documents(&node, origin, &change).await?;
+        }
+        let remove = |draft: &mut Draft<'_>| {
+            if !draft.is_taken(1) {
+                return (draft.change.if_done).refuse(no_such_index(draft.request().arg(1)));
+            }
+            let (gone, _) = draft.index(1)?;
+            (draft.catalog).retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
+            Ok(())
+        };
+        change.make(&node, remove).await
+    })))
+}
+
+async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> CommandResult {
+    let index = match find_latest(node, &origin, change.request.request().arg(1)).await {
+        Ok(index) => index,
+        Err(error) => return change.if_done.refuse(error),
+    };
+    (change.permissions).admit(node, &index.definition, Access::FULL)?;
+    let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
+    let keys = inquiry.ask(node, &origin).await?.whole()?.names;
+    let mut session = Session::of(origin.internal());
+    for keys in keys.chunks(DELETED_TOGETHER) {
+        let requests = keys
+            .iter()
+            .map(|key| OwnedRequest::new(&[&b"DEL"[..], key]));
+        let replies = execute(node, &mut session, Pipeline::new(Vec::from_iter(requests))).await;
+        if let Some(line) = replies.iter().find_map(|it| it.error().map(<[u8]>::to_vec)) {
+            // Any other code would say that nothing was done (I3).
+            let before =
+                "NOQUORUM The index remains, and only some documents may have been deleted: ";
+            return Err(CommandError::quoting(before, &line, ""));
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// `FT.ALIASADD alias index`
+pub fn add_alias(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    change(call, if_done, |draft| {
+        if draft.catalog.aliases.contains_key(&draft.name(1)) {
+            return (draft.change.if_done).refuse(CommandError::line("ERR Alias already exists"));
+        }
+        set_alias(draft)
+    })
+}
+
+/// `FT.ALIASUPDATE alias index`
+pub fn update_alias(call: &mut Control<'_, '_>) -> Outcome {
+    change(call, IfDone::Fail, |draft| {
+        if draft.is_taken(1) {
+            draft.index(1)?;
+        }
+        set_alias(draft)
+    })
+}
+
+fn set_alias(draft: &mut Draft<'_>) -> CommandResult {
+    let (alias, ((_, index), _)) = (draft.name(1), draft.index(2)?);
+    if draft.catalog.indexes.contains_key(&alias) {
+        return Err(CommandError::line(
+            "ERR Alias conflicts with an existing index name",
+        ));
+    }
+    draft.catalog.aliases.insert(alias, index);
+    Ok(())
+}
+
+/// `FT.ALIASDEL alias`
+pub fn delete_alias(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
+    change(call, if_done, |draft| {
+        let alias = draft.name(1);
+        if !draft.catalog.aliases.contains_key(&alias) {
+            return (draft.change.if_done).refuse(CommandError::line("ERR Alias does not exist"));
+        }
+        draft.index(1)?;
+        draft.catalog.aliases.remove(&alias);
+        Ok(())
+    })
+}

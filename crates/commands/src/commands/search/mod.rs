@@ -1,0 +1,138 @@
+//! `FT.*`: secondary indexes and their queries. `docs/internals/search.md` has the rules Q1 to Q10, which the code cites.
+//!
+//! `coterie_search` parses, indexes and matches. These files give it the store's changes, and take its answers through
+//! the cluster.
+
+mod access;
+mod cluster;
+mod contents;
+mod cursors;
+mod document;
+mod drain;
+mod indexer;
+mod info;
+mod live;
+mod load;
+mod local;
+mod manage;
+mod pace;
+mod query;
+mod question;
+mod settings;
+mod table;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use coterie_protocol::DatabaseId;
+use coterie_search::Definition;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::executor::reply::error;
+use crate::executor::{CommandError, Control, Deferred};
+use crate::node::Node;
+use crate::node::indexes::{Catalog, Indexer, StoredIndex};
+use live::LiveIndex;
+use pace::Pace;
+
+pub use indexer::keep_indexing;
+pub use info::fields;
+pub use table::COMMANDS;
+
+/// Number of queries that run on threads of their own at a time.
+const THREADS_MAX: usize = 8;
+
+/// The indexes of a node.
+struct Search {
+    indexes: ArcSwap<Vec<Arc<LiveIndex>>>,
+    /// Wakes the indexer.
+    work: Arc<Notify>,
+    threads: Arc<Semaphore>,
+}
+
+/// Gives a node its indexer, which must precede the loading of its catalog.
+pub fn attach(node: &Node) {
+    Search::of(node);
+}
+
+impl Search {
+    fn of(node: &Node) -> &Search {
+        let indexer = node.indexes.indexer.get_or_init(|| {
+            Arc::new(Search {
+                indexes: ArcSwap::default(),
+                work: Arc::default(),
+                threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            })
+        });
+        let indexer: &dyn std::any::Any = &**indexer;
+        indexer.downcast_ref().expect("only this file sets it")
+    }
+
+    fn by_id(&self, id: u64) -> Option<Arc<LiveIndex>> {
+        self.indexes.load().iter().find(|it| it.id == id).cloned()
+    }
+
+    fn create(&self, node: &Node, database: DatabaseId, stored: &StoredIndex) -> Option<LiveIndex> {
+        let definition = parse_stored(stored).inspect_err(|error| {
+            tracing::error!(%error, "this version can't read the definition of an index");
+        });
+        let (id, work) = (stored.id, self.work.clone());
+        let index = LiveIndex::new(node, id, database, definition.ok()?, work);
+        // Documents that are written from now on keep their order. If a partition is busy, the indexer subscribes later.
+        let _busy = index.drain(node, &Pace::brief());
+        Some(index)
+    }
+}
+
+impl Indexer for Search {
+    fn adopt(&self, node: &Node, catalog: &Catalog) {
+        let indexes = catalog
+            .indexes
+            .iter()
+            .filter_map(|((database, _), stored)| {
+                let create = || self.create(node, *database, stored).map(Arc::new);
+                self.by_id(stored.id).or_else(create)
+            });
+        let indexes: Arc<Vec<_>> = Arc::new(indexes.collect());
+        for old in self.indexes.swap(indexes.clone()).iter() {
+            if !indexes.iter().any(|it| it.id == old.id) {
+                old.subscription.cancel();
+            }
+        }
+        self.work.notify_one();
+    }
+}
+
+/// Returns the index with a name or an alias, as far as this node knows.
+fn find(node: &Node, database: DatabaseId, name: &[u8]) -> Result<Arc<LiveIndex>, CommandError> {
+    let (catalog, search) = (node.indexes.catalog(), Search::of(node));
+    let found = catalog.find(database, name).and_then(|((_, own), _)| {
+        // The indexes are replaced just before the catalog, so its id may be out of date.
+        let is_it = |it: &&Arc<LiveIndex>| it.database == database && it.definition.name() == own;
+        search.indexes.load().iter().find(is_it).cloned()
+    });
+    found.ok_or_else(|| no_such_index(name))
+}
+
+/// Clients look for these words.
+fn no_such_index(name: &[u8]) -> CommandError {
+    CommandError::quoting("ERR ", name, ": no such index")
+}
+
+fn parse_stored(stored: &StoredIndex) -> Result<Definition, CommandError> {
+    let arguments = Vec::from_iter(stored.arguments.iter().map(Vec::as_slice));
+    Definition::parse(&arguments).map_err(refusal)
+}
+
+fn refusal(error: coterie_search::Error) -> CommandError {
+    CommandError::Line(error.to_string().into())
+}
+
+/// Defers a reply, or the error that takes its place.
+fn defer(
+    call: &Control<'_, '_>,
+    reply: impl Future<Output = Result<Vec<u8>, CommandError>> + Send + 'static,
+) -> Deferred {
+    let resp = call.session.origin.resp;
+    Box::pin(async move { (reply.await).unwrap_or_else(|it| error(resp, &it.to_line())) })
+}

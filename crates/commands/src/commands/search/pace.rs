@@ -1,0 +1,133 @@
+//! Limits how long work on an index may take and wait, by the thread that it runs on and by its timeout.
+
+use std::time::{Duration, Instant};
+
+use coterie_protocol::PartitionId;
+
+use crate::executor::CommandError;
+use crate::store::{PartitionGuard, Store};
+
+/// How long work may hold up the other clients of its thread, and the writers of the partitions that it has locked.
+pub const MOMENT: Duration = Duration::from_millis(2);
+
+/// Why work has ended without a result. It has changed nothing that another attempt depends on.
+pub enum Interrupt {
+    /// It has to move to a thread of its own.
+    TakesLong,
+    /// The index has yet to scan the keys that were there before it.
+    Building,
+    Timeout,
+    Failed(CommandError),
+}
+
+impl From<CommandError> for Interrupt {
+    fn from(error: CommandError) -> Self {
+        Interrupt::Failed(error)
+    }
+}
+
+impl From<Interrupt> for CommandError {
+    fn from(interrupt: Interrupt) -> Self {
+        match interrupt {
+            Interrupt::Failed(error) => error,
+            Interrupt::TakesLong | Interrupt::Timeout => {
+                super::refusal(coterie_search::Error::Timeout)
+            }
+            Interrupt::Building => CommandError::Line(
+                format!(
+                    "{}: the index is still being built",
+                    coterie_search::Error::Timeout
+                )
+                .into(),
+            ),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Pace {
+    /// Whether other clients share the thread.
+    is_brief: bool,
+    deadline: Option<Instant>,
+}
+
+impl Pace {
+    /// For a thread that other clients share.
+    pub fn brief() -> Pace {
+        Pace {
+            is_brief: true,
+            deadline: Some(Instant::now() + MOMENT),
+        }
+    }
+
+    /// For a thread that may block.
+    pub fn until(deadline: Option<Instant>) -> Pace {
+        Pace {
+            is_brief: false,
+            deadline,
+        }
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.deadline.is_some_and(|it| Instant::now() >= it)
+    }
+
+    fn interrupt(&self) -> Interrupt {
+        match self.is_brief {
+            true => Interrupt::TakesLong,
+            false => Interrupt::Timeout,
+        }
+    }
+
+    /// Fails once the time is over.
+    pub fn check(&self) -> Result<(), Interrupt> {
+        match self.is_over() {
+            true => Err(self.interrupt()),
+            false => Ok(()),
+        }
+    }
+
+    /// Asks for work that can't be stopped once it has begun.
+    pub fn allow(&self, is_short: bool) -> Result<(), Interrupt> {
+        match self.is_brief && !is_short {
+            true => Err(Interrupt::TakesLong),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns what an error of the index means at this pace.
+    pub fn explain(&self, error: coterie_search::Error) -> Interrupt {
+        match error {
+            coterie_search::Error::Timeout => self.interrupt(),
+            error => super::refusal(error).into(),
+        }
+    }
+
+    /// Waits for a lock. `lock` gives up after the time that it gets.
+    pub fn wait<G>(&self, lock: impl Fn(Duration) -> Option<G>) -> Result<G, Interrupt> {
+        loop {
+            match lock(MOMENT) {
+                Some(guard) => return Ok(guard),
+                None => self.check()?,
+            }
+        }
+    }
+
+    /// Locks partitions, which are in ascending order. It never waits long for one while it holds others.
+    pub fn lock_all<'s>(
+        &self,
+        store: &'s Store,
+        ids: &[PartitionId],
+    ) -> Result<Vec<PartitionGuard<'s>>, Interrupt> {
+        loop {
+            let lock = |id: &PartitionId| store.lock_within(*id, MOMENT).ok_or(*id);
+            match ids.iter().map(lock).collect() {
+                Ok(guards) => return Ok(guards),
+                Err(busy) => {
+                    self.check()?;
+                    self.wait(|time| store.lock_within(busy, time))?;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! The commands that read an index: `FT.SEARCH`, `FT.AGGREGATE`, `FT.HYBRID`, `FT.TAGVALS`, `FT.INFO` and `FT.EXPLAIN`.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use coterie_protocol::{OwnedRequest, RespVersion};
+use coterie_search::{Command, Query};
+
+use super::access::{Permissions, READ};
+use super::cluster::{self, Inquiry, deadline_in};
+use super::live::LiveIndex;
+use super::local::{Data, Task};
+use super::pace::Pace;
+use super::question::{Answers, Question, settings};
+use super::{defer, find, info, refusal};
+use crate::aside::aside;
+use crate::config::{Config, OnTimeout};
+use crate::executor::admission::region::check_complete;
+use crate::executor::routing::router::SPREAD;
+use crate::executor::session::Origin;
+use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
+use crate::node::Node;
+
+type Outcome = Result<Deferred, CommandError>;
+
+const CURSOR_IN_TRANSACTION: CommandError =
+    CommandError::line("ERR WITHCURSOR is not allowed in a transaction or a script");
+
+pub fn search(call: &mut Control<'_, '_>) -> Outcome {
+    ask(call, "search")
+}
+
+pub fn aggregate(call: &mut Control<'_, '_>) -> Outcome {
+    ask(call, "aggregate")
+}
+
+pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
+    ask(call, "hybrid")
+}
+
+pub fn tag_values(call: &mut Control<'_, '_>) -> Outcome {
+    ask(call, "tags")
+}
+
+pub fn describe(call: &mut Control<'_, '_>) -> Outcome {
+    ask(call, "count")
+}
+
+/// Asks the [`Question`] with this name, whose arguments follow the name of the index.
+fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
+    check_complete(call.node)?;
+    let mut words = OwnedRequest::new(&[question]);
+    (call.request.iter().skip(2)).for_each(|word| words.push(word));
+    if call.transaction.is_some() {
+        return Ok(Box::pin(ready(in_transaction(call, &words)?)));
+    }
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
+    Ok(defer(call, async move {
+        let began = Instant::now();
+        let index = find_latest(&node, &origin, &name).await?;
+        permissions.admit(&node, &index.definition, READ)?;
+        let inquiry = prepare(&node, index, words).await?;
+        let answers = inquiry.ask(&node, &origin).await?;
+        let finish = Finish {
+            limit: reply_limit::of_clients(&node.config.load()),
+            node,
+            index: inquiry.index,
+            question: inquiry.question,
+            resp: origin.resp,
+            began,
+            deadline: inquiry.deadline,
+        };
+        // `FT.INFO` reads this node's contents too, which a large batch may hold.
+        match answers.are_large || matches!(*finish.question, Question::Count) {
+            true => aside(move || finish.reply(answers)).await,
+            false => finish.reply(answers),
+        }
+    }))
+}
+
+/// Returns an index, even if it was created while this node could not be reached.
+pub async fn find_latest(
+    node: &Node,
+    origin: &Origin,
+    name: &[u8],
+) -> Result<Arc<LiveIndex>, CommandError> {
+    match find(node, origin.database, name) {
+        Err(_) if node.agreed.is_begun() && node.others().is_some() => {
+            consensus::catch_up(node).await?;
+            find(node, origin.database, name)
+        }
+        found => found,
+    }
+}
+
+pub async fn prepare(
+    node: &Node,
+    index: Arc<LiveIndex>,
+    words: OwnedRequest,
+) -> Result<Inquiry, CommandError> {
+    let words = Arc::new(words);
+    let question = cluster::parse(node, &index, words.clone()).await?;
+    Ok(Inquiry {
+        deadline: deadline_of(&question, &node.config.load()),
+        index,
+        question,
+        words,
+    })
+}
+
+fn deadline_of(question: &Question, config: &Config) -> Option<Instant> {
+    let own = match question {
+        Question::Rows(query) => query.timeout(),
+        _ => None,
+    };
+    deadline_in(own.unwrap_or(config.search_timeout.into()))
+}
+
+/// Answers under the locks of a transaction or a script, which sees its own writes (Q5).
+fn in_transaction(
+    call: &mut Control<'_, '_>,
+    words: &OwnedRequest,
+) -> Result<Vec<u8>, CommandError> {
+    let (node, origin, began) = (call.node, &call.session.origin, Instant::now());
+    let index = find(node, origin.database, call.request.arg(1))?;
+    Permissions::of(call).admit(node, &index.definition, READ)?;
+    let config = node.config.load_full();
+    let question = Arc::new(Question::parse(
+        words.request(),
+        &index.definition,
+        &config,
+    )?);
+    if matches!(&*question, Question::Rows(query) if query.cursor().is_some()) {
+        return Err(CURSOR_IN_TRANSACTION);
+    }
+    let transaction = call.transaction.as_deref_mut();
+    let transaction =
+        transaction.filter(|it| it.covers_everything() && it.has_database(index.database));
+    let transaction = transaction.ok_or(SPREAD)?;
+    let task = Task {
+        index: index.clone(),
+        question: question.clone(),
+        partitions: None,
+        deadline: deadline_of(&question, &config),
+    };
+    let now_ms = transaction.now_ms();
+    let mut data = Data::Locked(transaction.partitions_mut(), now_ms);
+    let mut answers = Answers::default();
+    answers.add(
+        task.answer(node, &mut data, &Pace::until(task.deadline))?
+            .answer,
+    );
+    let finish = Finish {
+        node: node.clone(),
+        index,
+        question,
+        resp: origin.resp,
+        limit: reply_limit::of_server(&config),
+        began,
+        deadline: task.deadline,
+    };
+    finish.reply(answers)
+}
+
+/// Turns the answers of all nodes into the reply.
+struct Finish {
+    node: Arc<Node>,
+    index: Arc<LiveIndex>,
+    question: Arc<Question>,
+    resp: RespVersion,
+    limit: usize,
+    began: Instant,
+    deadline: Option<Instant>,
+}
+
+impl Finish {
+    fn reply(self, answers: Answers) -> Result<Vec<u8>, CommandError> {
+        match &*self.question {
+            Question::Rows(query) => self.rows(query, answers),
+            Question::Count => {
+                let (count, pace) = (answers.whole()?.count, Pace::until(self.deadline));
+                info::reply(
+                    &self.node,
+                    &self.index,
+                    count,
+                    &pace,
+                    (self.resp, self.limit),
+                )
+            }
+            Question::Tags(_) | Question::Keys => {
+                let mut names = answers.whole()?.names;
+                names.sort_unstable();
+                names.dedup();
+                Ok(reply_limit::build(self.resp, self.limit, |reply| {
+                    reply.set(names.len());
+                    names.iter().for_each(|name| reply.bulk(name));
+                }))
+            }
+        }
+    }
+
+    fn rows(&self, query: &Query, mut answers: Answers) -> Result<Vec<u8>, CommandError> {
+        self.index.uses.fetch_add(1, Relaxed);
+        let may_be_partial = self.node.config.load().search_on_timeout == OnTimeout::Return;
+        if !may_be_partial {
+            answers = answers.whole()?;
+        }
+        let pace = Pace::until(self.deadline.filter(|_| !may_be_partial));
+        let results = query.finish(answers.partials, &|| pace.is_over());
+        let mut results = results.map_err(refusal)?;
+        if let Some(failure) = &answers.failure {
+            results.warn(&failure.to_string());
+        }
+        results.set_elapsed(self.began.elapsed());
+        let Some(options) = query.cursor() else {
+            return Ok(reply_limit::build(self.resp, self.limit, |it| {
+                results.write(it)
+            }));
+        };
+        self.index.cursors.check_room()?;
+        let reply = reply_limit::build(self.resp, self.limit, |reply| {
+            (self.index.cursors).open(results, options, self.node.now_ms(), reply);
+        });
+        // The indexer drops idle cursors.
+        self.index.work.notify_one();
+        Ok(reply)
+    }
+}
+
+fn explanation(call: &Control<'_, '_>) -> Result<String, CommandError> {
+    let index = find(call.node, call.session.origin.database, call.request.arg(1))?;
+    Permissions::of(call).admit(call.node, &index.definition, READ)?;
+    let arguments = Vec::from_iter(call.request.iter().skip(2));
+    let settings = settings(&call.node.config.load());
+    let query = Query::parse(Command::Search, &arguments, &index.definition, &settings);
+    Ok(query.map_err(refusal)?.explain())
+}
+
+pub fn explain(call: &mut Control<'_, '_>) -> CommandResult {
+    let text = explanation(call)?;
+    call.reply.bulk(text.as_bytes());
+    Ok(())
+}
+
+pub fn explain_in_lines(call: &mut Control<'_, '_>) -> CommandResult {
+    let text = explanation(call)?;
+    call.reply.array(text.split('\n').count());
+    text.split('\n')
+        .for_each(|line| call.reply.bulk(line.as_bytes()));
+    Ok(())
+}
