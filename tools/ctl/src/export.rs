@@ -12,6 +12,7 @@ use coterie_engine::engine::backup::SNAPSHOT_FAILED;
 use coterie_store::rdb::export::Tally as ExportTally;
 use coterie_store::rdb::export::has_ambiguous_streams;
 
+use crate::backup::indexes;
 use crate::client::{Client, ClientError, Target};
 use crate::output::exit_code;
 
@@ -108,6 +109,13 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
         "Wrote {keys} keys to {file} ({}).",
         human_bytes(bytes)
     )?;
+    if let Some(path) = write_indexes(arguments)? {
+        let path = path.display();
+        writeln!(
+            output,
+            "Wrote the definitions of the indexes to {path}. After loading the keys, run: redis-cli --pipe < {path}"
+        )?;
+    }
     if tally.dropped_expiries > 0 {
         writeln!(
             output,
@@ -122,6 +130,28 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
         );
     }
     Ok(exit_code(tally.unheard == 0))
+}
+
+/// Writes the commands that create the indexes to a second file, if there are any and the user may ask for them.
+fn write_indexes(arguments: &Arguments) -> Result<Option<PathBuf>, ExportError> {
+    let mut client = Client::connect(&arguments.target)?;
+    let catalog = match indexes::ask(&mut client) {
+        Err(ClientError::Refused(error)) => {
+            eprintln!(
+                "Any indexes were left out, since COTERIE.BACKUP INDEXES was refused: {error}"
+            );
+            return Ok(None);
+        }
+        bytes => indexes::decode(&bytes?).ok_or_else(|| client.unexpected())?,
+    };
+    if !catalog.has_any(None) {
+        return Ok(None);
+    }
+    let path = arguments.file.with_added_extension("indexes");
+    match fs::write(&path, indexes::as_commands(&catalog)) {
+        Ok(()) => Ok(Some(path)),
+        Err(source) => Err(ExportError::File { path, source }),
+    }
 }
 
 /// Writes the file under another name, and renames it. Returns its size and its tally.

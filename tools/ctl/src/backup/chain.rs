@@ -249,6 +249,7 @@ impl Chain {
     /// Reads and replays everything. Without a time, the result must also be what it was when the backup was made.
     pub fn check(&self, until_ms: Option<u64>) -> Result<(Contents, ConsistentCut), BackupError> {
         self.last.functions()?;
+        self.last.indexes()?;
         let (mut total, mut traces) = (Contents::default(), Vec::new());
         each_partition(
             "partitions checked",

@@ -84,6 +84,8 @@ pub enum BackupError {
     },
     #[error("the library \"{heading}\" was refused: {error}")]
     Library { heading: String, error: String },
+    #[error("the index or alias \"{name}\" was refused: {error}")]
+    Index { name: String, error: String },
     #[error(
         "partition {partition} of the target differs from the backup, with {found} keys instead of {expected}: have \
          clients written, or were keys evicted?"

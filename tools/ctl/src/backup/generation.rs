@@ -1,7 +1,7 @@
 //! A generation: what one run has added to a backup, in a folder that is named by its number.
 //!
 //! The folder has a file for each partition with a base or with changes (see `coterie_engine::engine::backup`), one of the same format
-//! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. In a bucket,
+//! for each bridge, `functions`, `indexes`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. In a bucket,
 //! all but the manifest are in a subfolder. Fields of the manifest that are optional or have a default may be missing.
 //!
 //! Since format 2, the files of partitions and bridges are compressed with Zstandard.
@@ -9,6 +9,7 @@
 use std::ops::RangeInclusive;
 
 use coterie_engine::engine::backup::{Position, TransactionRecord};
+use coterie_executor::node::indexes::Catalog;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -21,6 +22,7 @@ use super::policies::Policy;
 /// The format that this program writes, and the newest that it reads. Raise it whenever an older one would misread a backup.
 pub const FORMAT: u64 = 2;
 pub const FUNCTIONS: &str = "functions";
+pub const INDEXES: &str = "indexes";
 pub const USERS: &str = "users";
 pub const MANIFEST: &str = "MANIFEST";
 
@@ -32,6 +34,8 @@ pub struct Manifest {
     pub previous: Option<String>,
     /// `FUNCTION DUMP`.
     pub functions: Option<Stored>,
+    /// `COTERIE.BACKUP INDEXES`.
+    pub indexes: Option<Stored>,
     /// By partition.
     pub parts: Vec<Part>,
     /// `ACL LIST`.
@@ -234,6 +238,12 @@ impl Generation {
 
     pub fn functions(&self) -> Result<Vec<u8>, BackupError> {
         self.read(self.manifest.functions.as_ref(), FUNCTIONS)
+    }
+
+    pub fn indexes(&self) -> Result<Catalog, BackupError> {
+        let bytes = self.read(self.manifest.indexes.as_ref(), INDEXES)?;
+        let damaged = || BackupError::damaged(&self.files.path.join(INDEXES), "is malformed");
+        super::indexes::decode(&bytes).ok_or_else(damaged)
     }
 
     fn read(&self, stored: Option<&Stored>, name: &str) -> Result<Vec<u8>, BackupError> {

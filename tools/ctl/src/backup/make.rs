@@ -12,7 +12,7 @@ use coterie_engine::engine::backup::TransactionRecord;
 use super::bridge::add_bridges;
 use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
-use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
+use super::generation::{FORMAT, FUNCTIONS, Generation, INDEXES, Manifest, Part, USERS};
 use super::location::Location;
 use super::log::{Bookmark, Bookmarks, Cursor};
 use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
@@ -108,6 +108,7 @@ fn is_denied(error: &ClientError) -> bool {
 /// What a cluster has besides its keys.
 struct Metadata {
     functions: Vec<u8>,
+    indexes: Vec<u8>,
     /// The error, if `ACL LIST` is turned off or not allowed.
     users: Result<Vec<u8>, String>,
     policies: Vec<Policy>,
@@ -120,6 +121,7 @@ impl Metadata {
         Ok(Metadata {
             is_single: topology.is_single && topology.members.len() > 1,
             functions: bytes_of(client, &["FUNCTION", "DUMP"])?,
+            indexes: super::indexes::ask(client)?,
             users: match users::ask(client) {
                 Err(ClientError::Refused(error)) => Err(error),
                 users => Ok(users?),
@@ -230,6 +232,7 @@ impl<'a> Run<'a> {
             generation: self.generation,
             previous,
             functions: files::write(self.folder.join(FUNCTIONS), &metadata.functions)?,
+            indexes: files::write(self.folder.join(INDEXES), &metadata.indexes)?,
             parts: self.parts.into_values().collect(),
             users,
             policies: metadata.policies,

@@ -7,6 +7,7 @@ pub mod destination;
 mod error;
 mod files;
 mod generation;
+pub mod indexes;
 pub mod leaders;
 mod location;
 mod log;

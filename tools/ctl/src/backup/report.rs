@@ -34,6 +34,7 @@ impl Summary {
         let files = parts()
             .flat_map(|it| it.file.iter().chain(&it.bridge))
             .chain(&generation.manifest.users)
+            .chain(&generation.manifest.indexes)
             .chain(&generation.manifest.functions);
         let times = generation.times();
         Summary {
@@ -193,6 +194,7 @@ fn verify(
             .map(drop);
     }
     generation.functions()?;
+    generation.indexes()?;
     check_files((0..count).filter_map(|it| generation.items(it)))
 }
 

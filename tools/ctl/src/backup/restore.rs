@@ -117,6 +117,7 @@ impl Restore<'_> {
         let policies = policies::restore(&mut self.destination, policies)?;
         self.compare_layout()?;
         self.load_libraries()?;
+        super::indexes::restore(&mut self.destination, &self.chain.last.indexes()?)?;
         each_partition(
             "partitions written",
             self.chain.partitions(),

@@ -1,0 +1,55 @@
+//! The definitions and aliases of indexes in backups and exports. A restore creates them anew, and the target builds them.
+
+use coterie_executor::node::indexes::Catalog;
+use coterie_protocol::remote;
+
+use super::destination::Destination;
+use super::error::BackupError;
+use super::nodes::{bytes_of, call};
+use crate::client::{Client, ClientError};
+use crate::output::escaped;
+
+/// Returns the encoded catalog, which is empty without indexes.
+pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
+    match bytes_of(client, &["COTERIE.BACKUP", "INDEXES"]) {
+        // Earlier versions have no indexes.
+        Err(ClientError::Refused(error)) if error.starts_with("ERR unknown") => Ok(Vec::new()),
+        answer => answer,
+    }
+}
+
+pub fn decode(bytes: &[u8]) -> Option<Catalog> {
+    match bytes {
+        [] => Some(Catalog::default()),
+        bytes => Catalog::decode(bytes),
+    }
+}
+
+/// Creates all indexes and aliases, in place of any with their names, so that a restore can be repeated.
+pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), BackupError> {
+    for (database, words) in catalog.commands() {
+        let name = words.get(1).copied().unwrap_or_default();
+        let created = destination.attempt(|client| {
+            client.call(&["SELECT", &database.0.to_string()])?;
+            if words[0] == b"FT.CREATE" {
+                call(client, &[b"FT._DROPINDEXIFX", name])?;
+            }
+            call(client, &words)
+        })?;
+        created.map_err(|error| BackupError::Index {
+            name: escaped(name),
+            error,
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the commands that create them, for `redis-cli --pipe`.
+pub fn as_commands(catalog: &Catalog) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (database, words) in catalog.commands() {
+        remote::encode(&[b"SELECT", database.0.to_string().as_bytes()], &mut out);
+        remote::encode(&words, &mut out);
+    }
+    out
+}
