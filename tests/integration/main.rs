@@ -24,6 +24,7 @@ mod redis_crate;
 mod reference;
 mod regions;
 mod scenarios;
+mod search;
 mod start;
 mod tls;
 mod undeclared_keys;
