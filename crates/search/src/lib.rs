@@ -24,6 +24,8 @@ mod pattern;
 mod pipeline;
 mod query;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod text;
 mod value;
 

@@ -207,18 +207,18 @@ fn contains(arguments: &Arguments<'_>) -> Result<Value> {
 /// Takes bytes from an offset. A negative offset counts from the end, and a negative length leaves that many off it.
 fn substr(arguments: &Arguments<'_>) -> Result<Value> {
     let text = arguments.text(0)?;
-    let clamp = |number: f64, size: usize| {
+    let place = |number: f64, size: usize| {
         let number = number.trunc();
-        ((if number < 0.0 {
+        let place = if number < 0.0 {
             size as f64 + number
         } else {
             number
-        }) as usize)
-            .min(size)
+        };
+        (place >= 0.0).then(|| (place as usize).min(size))
     };
-    let rest = &text[clamp(arguments.number(1)?, text.len())..];
+    let rest = &text[place(arguments.number(1)?, text.len()).unwrap_or(text.len())..];
     Ok(Value::text(
-        &rest[..clamp(arguments.number(2)?, rest.len())],
+        &rest[..place(arguments.number(2)?, rest.len()).unwrap_or(0)],
     ))
 }
 

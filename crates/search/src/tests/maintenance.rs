@@ -1,0 +1,61 @@
+//! Updates, removals and compaction.
+
+use super::store::{Store, Stored, partition, split};
+use crate::Command::Search;
+use crate::Scope;
+
+#[test]
+fn only_a_change_of_an_indexed_field_moves_a_document() {
+    let mut store = Store::with("SCHEMA t TAG", &["a t x", "b t x"]);
+    store.put(b"a", Stored::hash(&["t", "x", "other", "1"]), Some(50));
+    let order = |store: &Store| {
+        store
+            .run(Search, &split("* NOCONTENT"))
+            .unwrap()
+            .to_string()
+    };
+    assert_eq!(order(&store), r#"[2,"a","b"]"#);
+    assert_eq!(store.index.stamp(b"a").unwrap().version, 3);
+    store.now = 50;
+    assert_eq!(order(&store), r#"[1,"b"]"#);
+    assert_eq!(store.index.count(&Scope::all(50)), 1);
+    store.set("a t y");
+    assert_eq!(order(&store), r#"[2,"b","a"]"#);
+}
+
+#[test]
+fn memory_stays_bounded_under_churn_and_returns_afterwards() {
+    let mut store = Store::with("SCHEMA t TEXT id TAG n NUMERIC", &[]);
+    let empty = store.index.memory();
+    let mut first = 0;
+    for write in 0..40_000 {
+        // Every tenth key is written only once, so old blocks keep a few live entries.
+        let key = if write >= 3000 && write % 10 == 0 {
+            1
+        } else {
+            write % 3000
+        };
+        store.set(&format!(
+            "k{key} t `common common walking{} words{write}s` id {write} n {write}",
+            write % 7
+        ));
+        if write == 2999 {
+            first = store.index.memory();
+        }
+    }
+    assert!(
+        store.index.memory() < first * 3 / 2,
+        "{} after {first}",
+        store.index.memory()
+    );
+    while store.index.maintain() {}
+    assert_eq!(
+        store.ask(Search, "`\"common common\" -@n:[3000 inf]` LIMIT 0 0")[0],
+        300
+    );
+    store.index.remove_partition(0);
+    assert!(store.index.keys().all(|(key, _)| partition(key) != 0));
+    assert_eq!(store.ask(Search, "common LIMIT 0 0")[0], store.index.len());
+    (1..3).for_each(|partition| store.index.remove_partition(partition));
+    assert_eq!((store.index.memory(), store.index.garbage()), (empty, 0));
+}

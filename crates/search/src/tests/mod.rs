@@ -1,0 +1,11 @@
+//! Tests through the public API, with a stand-in for the store.
+
+mod aggregation;
+mod definitions;
+mod fuzz;
+mod maintenance;
+mod recorded;
+mod scan;
+mod searching;
+mod store;
+mod vectors;
