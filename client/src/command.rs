@@ -44,12 +44,15 @@ impl Command {
     /// Returns the slot of its first key, and those of the others if a cluster splits the command.
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> {
         let words = self.request.request();
-        let step = match words.name() {
-            name if is_one_of(name, &["DEL", "EXISTS", "MGET", "TOUCH", "UNLINK"]) => 1,
-            name if is_one_of(name, &["MSET"]) => 2,
-            _ => words.len().max(1),
+        let (step, end) = match words.name() {
+            name if is_one_of(name, &["DEL", "EXISTS", "MGET", "TOUCH", "UNLINK"]) => {
+                (1, words.len())
+            }
+            name if is_one_of(name, &["JSON.MGET"]) => (1, words.len() - 1),
+            name if is_one_of(name, &["MSET"]) => (2, words.len()),
+            _ => (1, 0),
         };
-        let others = (1 + step..words.len()).step_by(step);
+        let others = (1 + step..end).step_by(step);
         (self.slot.into_iter()).chain(others.map(move |at| Slot::of(words.arg(at))))
     }
 }
@@ -161,6 +164,7 @@ const KEY_SECOND: &[&str] = &[
     "BITOP",
     "ITEM.CALL",
     "ITEM.CALL_RO",
+    "JSON.DEBUG",
     "MEMORY",
     "OBJECT",
     "PFDEBUG",
@@ -268,6 +272,16 @@ const READS: &[&str] = &[
     "ITEM.CALL_RO",
     "ITEM.GET",
     "ITEM.RANGE",
+    "JSON.ARRINDEX",
+    "JSON.ARRLEN",
+    "JSON.DEBUG",
+    "JSON.GET",
+    "JSON.MGET",
+    "JSON.OBJKEYS",
+    "JSON.OBJLEN",
+    "JSON.RESP",
+    "JSON.STRLEN",
+    "JSON.TYPE",
     "KEYS",
     "LCS",
     "LINDEX",

@@ -13,6 +13,7 @@ mod front_ends;
 mod http;
 mod introspection;
 mod items;
+mod json;
 mod limits;
 mod local_cluster;
 mod native;

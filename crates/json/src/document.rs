@@ -9,10 +9,10 @@ use coterie_types::{Change, Command, DataType, Event, Malformed, RdbField, Tag, 
 use crate::edit::{self, Action, Operation};
 use crate::location::Location;
 use crate::node::Node;
-use crate::parse::{SyntaxError, parse};
+use crate::parse::{SyntaxError, parse, utf8};
 use crate::tree::{ARC_BYTES, Owned};
 use crate::validate::take_value;
-use crate::{LEVELS_MAX, packed};
+use crate::{LEVELS_MAX, cbor, packed};
 
 /// A JSON document. A clone takes constant time and shares the memory.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub struct Document {
 impl Document {
     /// Reads JSON text.
     pub fn parse(text: &[u8]) -> Result<Document, SyntaxError> {
-        Ok(Document::new(packed::read(&parse(text)?)))
+        Ok(Document::new(packed::read(&parse(utf8(text)?)?)))
     }
 
     /// Reads what [`Value::encode`] has written.
@@ -114,6 +114,7 @@ impl DataType for JsonType {
         Ok(Arc::new(Document::decode(bytes)?))
     }
 
+    /// Every Redis and Valkey with JSON reads this version, which is JSON text.
     fn rdb_version(&self) -> u16 {
         3
     }
@@ -123,6 +124,7 @@ impl DataType for JsonType {
             (3, [RdbField::Text(text)]) => {
                 Ok(Arc::new(Document::parse(text).map_err(|_| Malformed)?))
             }
+            (4, [RdbField::Text(bytes)]) => self.decode(&cbor::read(bytes)?),
             _ => Err(Malformed),
         }
     }

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+mod cbor;
 pub mod commands;
 mod document;
 mod edit;

@@ -3,6 +3,8 @@
 //! A location is encoded as its steps from the root. A name is a packed string, and an index is `00` and four bytes,
 //! big-endian. A location therefore begins with those of its ancestors, and elements sort by their index.
 
+use std::cmp::Ordering;
+
 use crate::node::Node;
 use crate::packed;
 use crate::print::print_escape;
@@ -10,7 +12,7 @@ use crate::print::print_escape;
 const INDEX: u8 = 0x00;
 
 /// The step from a container to one of its values.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Step<'a> {
     Index(usize),
     Name(&'a [u8]),
@@ -58,6 +60,19 @@ impl<'a> Location<'a> {
     /// Returns the first step, and the location relative to it.
     pub fn split_first(mut self) -> Option<(Step<'a>, Location<'a>)> {
         Some((Step::take(&mut self.0)?, self))
+    }
+
+    /// Orders locations so that no edit moves a later one: inner before outer, and indexes descending. Names ascend.
+    pub fn edit_order(self, other: Location<'_>) -> Ordering {
+        match self
+            .steps()
+            .zip(other.steps())
+            .find(|(left, right)| left != right)
+        {
+            Some((Step::Index(left), Step::Index(right))) => right.cmp(&left),
+            Some((left, right)) => left.cmp(&right),
+            None => other.0.len().cmp(&self.0.len()),
+        }
     }
 
     /// Returns the value that is there.

@@ -92,8 +92,8 @@ impl<'a> Node<'a> {
         match self {
             Node::Null => "null",
             Node::Bool(_) => "boolean",
-            Node::Number(Number::Integer(_)) => "integer",
-            Node::Number(_) => "number",
+            Node::Number(Number::Float(_)) => "number",
+            Node::Number(_) => "integer",
             Node::String(_) => "string",
             Node::Array(_) => "array",
             Node::Object(_) => "object",

@@ -78,10 +78,14 @@ impl SyntaxError {
     }
 }
 
+/// Returns bytes as text, if they are UTF-8.
+pub fn utf8(bytes: &[u8]) -> Result<&str, SyntaxError> {
+    str::from_utf8(bytes)
+        .map_err(|error| SyntaxError::after(&bytes[..=error.valid_up_to()], Cause::InvalidUtf8))
+}
+
 /// Returns the encoding of the value in a text. Of members with one name, the last value takes the first position.
-pub fn parse(bytes: &[u8]) -> Result<Vec<u8>, SyntaxError> {
-    let text = str::from_utf8(bytes)
-        .map_err(|error| SyntaxError::after(&bytes[..=error.valid_up_to()], Cause::InvalidUtf8))?;
+pub fn parse(text: &str) -> Result<Vec<u8>, SyntaxError> {
     let mut parser = Parser {
         text,
         at: 0,
@@ -90,7 +94,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<u8>, SyntaxError> {
     };
     match parser.document() {
         Ok(()) => Ok(parser.out),
-        Err(cause) => Err(SyntaxError::after(&bytes[..parser.at], cause)),
+        Err(cause) => Err(SyntaxError::after(&text.as_bytes()[..parser.at], cause)),
     }
 }
 

@@ -84,6 +84,7 @@ fn heading(group: &str) -> String {
         "generic" => "Keys".into(),
         "geo" => "Geospatial".into(),
         "hyperloglog" => "HyperLogLog".into(),
+        "json" => "JSON".into(),
         "pubsub" => "Pub/sub".into(),
         _ => group[..1].to_uppercase() + &group[1..].replace('-', " "),
     }

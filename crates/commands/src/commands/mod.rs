@@ -20,6 +20,8 @@ mod hot_keys;
 mod hyperloglog;
 mod info;
 mod items;
+#[cfg(feature = "json")]
+mod json;
 mod keys;
 mod latency;
 mod lists;

@@ -6,7 +6,10 @@ use crate::store::effect::Effect;
 use crate::store::module::{Change, Tag, Value};
 
 /// Makes the types of this build known to the store, which must precede the reading of any data.
-pub fn register_types() {}
+pub fn register_types() {
+    #[cfg(feature = "json")]
+    crate::store::module::register(&coterie_json::JsonType);
+}
 
 /// Returns the entry's value; an error if it holds another type.
 pub fn value_of<T: Value>(entry: Option<&Entry>) -> Result<Option<&T>, CommandError> {

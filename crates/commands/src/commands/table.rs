@@ -34,6 +34,8 @@ static FAMILIES: &[&[CommandSpec]] = &[
     hyperloglog::COMMANDS,
     info::COMMANDS,
     items::COMMANDS,
+    #[cfg(feature = "json")]
+    super::json::COMMANDS,
     keys::COMMANDS,
     latency::COMMANDS,
     lists::COMMANDS,

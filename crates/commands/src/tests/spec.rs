@@ -80,7 +80,7 @@ fn only_writes_are_plain_and_only_keys_are_taken_apart() {
             spec.keys,
             Keys::Range {
                 first: 1,
-                last: -1,
+                last: ..0,
                 ..
             }
         );

@@ -2,7 +2,7 @@
 
 use coterie_protocol::ReplyWriter;
 
-use super::editor::{Editor, last};
+use super::editor::{Editor, Order, last};
 use super::read::compact_text;
 use super::{Call, Error, Outcome};
 use crate::DOCUMENT_BYTES_MAX;
@@ -12,11 +12,9 @@ use crate::node::Array;
 use crate::packed::Open;
 use crate::path::position;
 
-const NO_ARRAY: &str = "not an array";
-
 /// `JSON.ARRAPPEND key path value [value ...]`
 pub fn arrappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    insert(call, 3, Some, "json.arrappend")
+    insert(call, 3, (Some, Order::AsFound), "json.arrappend")
 }
 
 /// `JSON.ARRINSERT key path index value [value ...]`
@@ -26,14 +24,14 @@ pub fn arrinsert<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         Ok(index) => (index <= length).then_some(index),
         Err(_) => length.checked_add_signed(index as isize),
     };
-    insert(call, 4, offset, "json.arrinsert")
+    insert(call, 4, (offset, Order::InnerFirst), "json.arrinsert")
 }
 
 /// Inserts the arguments from `first` on, at an offset that depends on the length of the array.
 fn insert<'a>(
     call: &mut Call<'a, '_, '_>,
     first: usize,
-    offset: impl Fn(usize) -> Option<usize>,
+    (offset, order): (impl Fn(usize) -> Option<usize>, Order),
     event: &'static str,
 ) -> Outcome<'a> {
     if call.request.len() <= first {
@@ -48,8 +46,8 @@ fn insert<'a>(
         }
     }
     open.close_array(call.request.len() - first, &mut values);
-    let (path, inserted) = (call.path(2)?, Array::packed(&values));
-    let (lengths, change) = call.edit_each(&path, |editor, location, node| {
+    let inserted = Array::packed(&values);
+    let (lengths, change) = call.edit_each(2, order, |editor, location, node| {
         let Some(length) = node.as_array().map(Array::len) else {
             return Ok(None);
         };
@@ -64,7 +62,7 @@ fn insert<'a>(
         )?;
         Ok(Some(length + inserted.len()))
     })?;
-    call.reply_lengths(&path, lengths, NO_ARRAY)?;
+    call.reply_lengths(2, lengths, Error::NoArray)?;
     call.writes(change, event)
 }
 
@@ -89,9 +87,11 @@ fn remove(
 
 /// `JSON.ARRPOP key [path [index]]`
 pub fn arrpop<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(4)?;
-    let (path, index) = (call.path(2)?, call.integer_or(3, -1)?);
-    let (results, change) = call.edit_each(&path, |editor, location, node| {
+    if call.request.len() > 3 && call.request.arg(2).eq_ignore_ascii_case(b"FORMAT") {
+        return Err(Error::Format);
+    }
+    let index = call.integer_or(3, -1)?;
+    let (results, change) = call.edit_each(2, Order::InnerFirst, |editor, location, node| {
         let Some(array) = node.as_array() else {
             return Ok(None);
         };
@@ -107,8 +107,8 @@ pub fn arrpop<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         Some(text) => reply.bulk(&text),
         None => reply.null(),
     };
-    match path.is_legacy() {
-        true => write(call.reply, last(&path, results, NO_ARRAY)?),
+    match call.has_legacy_path(2) {
+        true => write(call.reply, last(results).ok_or(Error::NoArray)?),
         false => call.reply_each(results, write),
     }
     call.writes(change, "json.arrpop")
@@ -116,8 +116,8 @@ pub fn arrpop<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 
 /// `JSON.ARRTRIM key path start stop`
 pub fn arrtrim<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    let (path, start, stop) = (call.path(2)?, call.integer(3)?, call.integer(4)?);
-    let (lengths, change) = call.edit_each(&path, |editor, location, node| {
+    let (start, stop) = (call.integer(3)?, call.integer(4)?);
+    let (lengths, change) = call.edit_each(2, Order::InnerFirst, |editor, location, node| {
         let Some(array) = node.as_array() else {
             return Ok(None);
         };
@@ -128,6 +128,6 @@ pub fn arrtrim<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         remove(editor, location, 0, kept.start)?;
         Ok(Some(kept.len()))
     })?;
-    call.reply_lengths(&path, lengths, NO_ARRAY)?;
+    call.reply_lengths(2, lengths, Error::NoArray)?;
     call.writes(change, "json.arrtrim")
 }

@@ -5,13 +5,13 @@ use std::ops::Bound;
 
 use coterie_types::Value;
 
-use super::{Call, Change, Error, PathArgument, write_count};
+use super::{Call, Change, Error, write_count};
 use crate::budget::Budget;
 use crate::document::Document;
 use crate::edit::{Action, Operation};
 use crate::location::Location;
 use crate::node::Node;
-use crate::path::Match;
+use crate::path::{Match, Path};
 use crate::{DOCUMENT_BYTES_MAX, LEVELS_MAX};
 
 /// The steps for applying an operation in a batch, and for applying a batch.
@@ -110,53 +110,79 @@ fn overlaps(location: Location<'_>, others: &BTreeSet<&[u8]>) -> bool {
         || after.is_some_and(|it| it.starts_with(location.0))
 }
 
+/// The result for each match, which is `None` for a value of another type, and the change of the document.
+type Edited<T> = (Vec<Option<T>>, Option<Change>);
+
+/// The order in which a command edits its matches. Its reply for a legacy path is that of the last one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    AsFound,
+    /// See [`Location::edit_order`].
+    InnerFirst,
+}
+
+/// Lets a function edit the matches of a path in turn. It sees the earlier edits.
+pub fn edit_matches<T>(
+    document: &Document,
+    (path, matches, order): (&Path, &[Match<'_>], Order),
+    budget: &Budget,
+    mut edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
+) -> Result<Edited<T>, Error> {
+    let mut turns = Vec::from_iter(matches.iter().enumerate());
+    if order == Order::InnerFirst {
+        turns.sort_by(|left, right| left.1.location().edit_order(right.1.location()));
+    }
+    let (mut editor, mut results) = (
+        Editor::new(document, budget),
+        Vec::from_iter(matches.iter().map(|_| None)),
+    );
+    // The copy is made, and brought up to date, only when a match overlaps an edit that it lacks.
+    let (mut copy, mut applied_bytes, mut unapplied) = (None, 0, BTreeSet::new());
+    let may_overlap = path.may_overlap();
+    for (turn, (position, found)) in turns.into_iter().enumerate() {
+        let (location, start) = (found.location(), editor.edit.len());
+        if may_overlap && overlaps(location, &unapplied) {
+            apply(
+                copy.get_or_insert_with(|| document.clone()),
+                &editor.edit[applied_bytes..],
+                budget,
+            )?;
+            (applied_bytes, unapplied) = (start, BTreeSet::new());
+        }
+        let node = copy
+            .as_ref()
+            .map_or(Some(found.node), |copy| location.resolve(copy.root()));
+        results[if path.is_legacy() { turn } else { position }] =
+            node.map_or(Ok(None), |node| edit(&mut editor, location, node))?;
+        if may_overlap && editor.edit.len() > start {
+            unapplied.insert(location.0);
+        }
+    }
+    Ok((results, editor.finish()))
+}
+
 impl Call<'_, '_, '_> {
-    /// Lets a function edit each match in turn. It sees the earlier edits, and returns `None` for a value of another
-    /// type.
+    /// Edits all matches of the path in an argument.
     pub(super) fn edit_each<T>(
         &self,
-        path: &PathArgument<'_>,
-        mut edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
-    ) -> Result<(Vec<Option<T>>, Option<Change>), Error> {
-        let document = self.existing_document()?;
-        let matches = path.path.locate(document.root(), self.budget)?;
-        let (mut editor, mut results) = (
-            Editor::new(document, self.budget),
-            Vec::with_capacity(matches.len()),
-        );
-        // The copy is made, and brought up to date, only when a match overlaps an edit that it lacks.
-        let (mut copy, mut applied_bytes, mut unapplied) = (None, 0, BTreeSet::new());
-        let may_overlap = path.path.may_overlap();
-        for found in &matches {
-            let (location, start) = (found.location(), editor.edit.len());
-            if may_overlap && overlaps(location, &unapplied) {
-                apply(
-                    copy.get_or_insert_with(|| document.clone()),
-                    &editor.edit[applied_bytes..],
-                    self.budget,
-                )?;
-                (applied_bytes, unapplied) = (start, BTreeSet::new());
-            }
-            let node = copy
-                .as_ref()
-                .map_or(Some(found.node), |copy| location.resolve(copy.root()));
-            results.push(node.map_or(Ok(None), |node| edit(&mut editor, location, node))?);
-            if may_overlap && editor.edit.len() > start {
-                unapplied.insert(location.0);
-            }
-        }
-        Ok((results, editor.finish()))
+        path: usize,
+        order: Order,
+        edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
+    ) -> Result<Edited<T>, Error> {
+        let (document, path) = (self.existing_document()?, self.path(path)?);
+        let matches = path.locate(document.root(), self.budget)?;
+        edit_matches(document, (&path, &matches, order), self.budget, edit)
     }
 
-    /// Replies with the new length of each match, or with that of the last one for a legacy path.
+    /// Replies with the new length of each match, or with that of the last one if that argument is a legacy path.
     pub(super) fn reply_lengths(
         &mut self,
-        path: &PathArgument<'_>,
+        path: usize,
         lengths: Vec<Option<usize>>,
-        problem: &'static str,
+        none: Error,
     ) -> Result<(), Error> {
-        match path.is_legacy() {
-            true => write_count(self.reply, last(path, lengths, problem)?),
+        match self.has_legacy_path(path) {
+            true => write_count(self.reply, last(lengths).ok_or(none)?),
             false => self.reply_each(lengths, write_count),
         }
         Ok(())
@@ -164,14 +190,6 @@ impl Call<'_, '_, '_> {
 }
 
 /// Returns the result of the last match that had the right type.
-pub(super) fn last<T>(
-    path: &PathArgument<'_>,
-    results: Vec<Option<T>>,
-    problem: &'static str,
-) -> Result<T, Error> {
-    results
-        .into_iter()
-        .flatten()
-        .next_back()
-        .ok_or_else(|| path.missing_or(problem))
+pub fn last<T>(results: Vec<Option<T>>) -> Option<T> {
+    results.into_iter().flatten().next_back()
 }

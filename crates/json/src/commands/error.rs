@@ -1,9 +1,9 @@
 //! The errors of the commands, with the texts of Redis, some of which lack a code.
 
+use crate::DOCUMENT_BYTES_MAX;
 use crate::budget::Exhausted;
 use crate::parse::SyntaxError;
 use crate::path::PathError;
-use crate::{DOCUMENT_BYTES_MAX, LEVELS_MAX};
 
 /// An error reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -13,23 +13,30 @@ pub enum Error {
     Arity,
     #[error("ERR syntax error")]
     Syntax,
-    #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+    #[error("Existing key has wrong Redis type")]
     WrongType,
     #[error("ERR could not perform this operation on a key that doesn't exist")]
     NoKey,
     #[error("ERR new objects must be created at the root")]
     NotAtRoot,
-    #[error("ERR Path '{0}' does not exist")]
-    NoPath(String),
-    #[error("ERR Path '{0}' does not exist or {1}")]
-    NoPathOr(String, &'static str),
-    #[error("WRONGTYPE wrong type of path value - expected {expected} but found {found}")]
-    WrongValue {
-        expected: &'static str,
-        found: &'static str,
-    },
-    #[error("ERR wrong static path")]
+    #[error("ERR Path does not exist")]
+    NoPath,
+    #[error("ERR Path does not exist or not an array")]
+    NoArray,
+    #[error("ERR Path does not exist or not an object")]
+    NoObject,
+    #[error("ERR Path does not exist or not a string")]
+    NoString,
+    #[error("ERR Path does not exist or not a bool")]
+    NoBool,
+    #[error("ERR Path does not exist or does not contains a number")]
+    NoNumber,
+    #[error("WRONGTYPE wrong type of path value - expected {0}")]
+    Expected(&'static str),
+    #[error("Err wrong static path")]
     NotSingular,
+    #[error("ERR array index out of range")]
+    NoElement,
     #[error("ERR index out of bounds")]
     OutOfBounds,
     #[error("Couldn't parse as integer")]
@@ -46,17 +53,21 @@ pub enum Error {
     UnknownPrecision,
     #[error("value out of range for {0}")]
     OutOfRange(&'static str),
-    #[error("ERR unknown subcommand - try `JSON.DEBUG HELP`")]
-    UnknownSubcommand,
-    #[error("ERR recursion limit exceeded: a document has at most {LEVELS_MAX} levels")]
+    #[error("ERR FORMAT argument is not supported")]
+    Format,
+    #[error("ERR recursion limit exceeded")]
     TooDeep,
     #[error("ERR a document, and a change of one, can take at most {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge,
     /// With [`Budget::short`](crate::Budget::short), the command may succeed on another thread.
     #[error("ERR {0}")]
     Exhausted(#[from] Exhausted),
+    /// A value to store is no JSON.
     #[error(transparent)]
     Json(#[from] SyntaxError),
+    /// An operand is no JSON.
+    #[error("ERR {0}")]
+    Operand(SyntaxError),
     #[error(transparent)]
     Path(#[from] PathError),
 }

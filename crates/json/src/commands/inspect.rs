@@ -2,34 +2,45 @@
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::{Call, Error, Outcome, PathArgument, write_count};
+use super::{Call, Error, Outcome, write_count};
 use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::node::{Array, Node, Object, Text};
 use crate::packed;
-use crate::path::{equal, position};
+use crate::path::{Path, equal, position};
 
 /// Writes a fact about a value, or returns false if the value is of another type.
 type Report<'f> = &'f dyn Fn(&mut ReplyWriter<'_>, Node<'_>) -> Result<bool, Exhausted>;
 
+/// The errors of a command, in which Redis follows no rule.
+struct Errors {
+    /// For a missing key, unless the path is a legacy path.
+    no_key: Error,
+    /// For a legacy path without matches. Without one, the reply is null.
+    no_match: Option<Error>,
+    /// For a legacy path whose first match is of another type.
+    other_type: Error,
+}
+
 impl Call<'_, '_, '_> {
-    /// Reports on every match. For a legacy path, reports on the first, which must be of the expected type, or returns
-    /// false if there is none.
+    /// Reports on every match, or on the first one for a legacy path.
     fn report(
         &mut self,
         document: &Document,
-        path: &PathArgument<'_>,
-        expected: &'static str,
+        path: &Path,
+        errors: Errors,
         report: Report<'_>,
-    ) -> Result<bool, Error> {
-        let matches = path.path.select_within(document.root(), self.budget)?;
+    ) -> Result<(), Error> {
+        let matches = path.select_within(document.root(), self.budget)?;
         if path.is_legacy() {
             return match matches.first() {
-                Some(&first) if !report(self.reply, first)? => Err(Error::WrongValue {
-                    expected,
-                    found: first.type_name(),
-                }),
-                first => Ok(first.is_some()),
+                Some(&first) => report(self.reply, first)?
+                    .then_some(())
+                    .ok_or(errors.other_type),
+                None => errors
+                    .no_match
+                    .map_or(Ok(()), Err)
+                    .map(|()| self.reply.null()),
             };
         }
         self.reply.array(matches.len());
@@ -39,29 +50,26 @@ impl Call<'_, '_, '_> {
                 self.reply.null();
             }
         }
-        Ok(true)
+        Ok(())
     }
 }
 
-/// Runs a command with the arguments `key [path]`. A legacy path without matches is an error, unless `is_optional`.
-fn inspect<'a>(
-    call: &mut Call<'a, '_, '_>,
-    expected: &'static str,
-    is_optional: bool,
-    report: Report<'_>,
-) -> Outcome<'a> {
-    call.check_arguments_max(3)?;
-    let path = call.path(2)?;
+/// Runs a command with the arguments `key [path]`.
+fn inspect<'a>(call: &mut Call<'a, '_, '_>, errors: Errors, report: Report<'_>) -> Outcome<'a> {
     match call.document()? {
-        None if path.is_legacy() => call.reply.null(),
-        None => return Err(Error::NoKey),
-        Some(document) => match call.report(document, &path, expected, report)? {
-            true => {}
-            false if is_optional => call.reply.null(),
-            false => return Err(path.missing()),
-        },
+        Some(document) => call.report(document, &call.path(2)?, errors, report)?,
+        None if call.has_legacy_path(2) => call.reply.null(),
+        None => return Err(errors.no_key),
     }
     Ok(Vec::new())
+}
+
+fn errors(no_match: Option<Error>, other_type: Error) -> Errors {
+    Errors {
+        no_key: Error::NoKey,
+        no_match,
+        other_type,
+    }
 }
 
 fn write_length(reply: &mut ReplyWriter<'_>, length: Option<usize>) -> Result<bool, Exhausted> {
@@ -70,21 +78,27 @@ fn write_length(reply: &mut ReplyWriter<'_>, length: Option<usize>) -> Result<bo
 
 /// `JSON.STRLEN key [path]`, which counts bytes.
 pub fn strlen<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    inspect(call, "string", false, &|reply, node| {
+    let errors = errors(Some(Error::NoPath), Error::Expected("string"));
+    inspect(call, errors, &|reply, node| {
         write_length(reply, node.as_text().map(Text::len))
     })
 }
 
 /// `JSON.ARRLEN key [path]`
 pub fn arrlen<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    inspect(call, "array", false, &|reply, node| {
+    let errors = errors(Some(Error::NoPath), Error::NoArray);
+    inspect(call, errors, &|reply, node| {
         write_length(reply, node.as_array().map(Array::len))
     })
 }
 
 /// `JSON.OBJLEN key [path]`
 pub fn objlen<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    inspect(call, "object", true, &|reply, node| {
+    let errors = Errors {
+        no_key: Error::NoObject,
+        ..errors(None, Error::Expected("object"))
+    };
+    inspect(call, errors, &|reply, node| {
         write_length(reply, node.as_object().map(Object::len))
     })
 }
@@ -92,7 +106,7 @@ pub fn objlen<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 /// `JSON.OBJKEYS key [path]`
 pub fn objkeys<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     let budget = call.budget;
-    inspect(call, "object", true, &|reply, node| {
+    inspect(call, errors(None, Error::NoObject), &|reply, node| {
         let Node::Object(object) = node else {
             return Ok(false);
         };
@@ -108,7 +122,6 @@ pub fn objkeys<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 
 /// `JSON.TYPE key [path]`. In RESP3, its reply is wrapped in an array.
 pub fn type_of<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(3)?;
     if call.reply.version() == RespVersion::Resp3 {
         call.reply.array(1);
     }
@@ -117,17 +130,24 @@ pub fn type_of<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         Ok(true)
     };
     match call.document()? {
-        Some(document) if call.report(document, &call.path(2)?, "value", report)? => {}
-        _ => call.reply.null(),
+        Some(document) => call.report(
+            document,
+            &call.path(2)?,
+            errors(None, Error::NoPath),
+            report,
+        )?,
+        None => call.reply.null(),
     }
     Ok(Vec::new())
 }
 
 /// `JSON.ARRINDEX key path value [start [stop]]`
 pub fn arrindex<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(6)?;
-    let (path, value, budget) = (call.path(2)?, call.value(3)?, call.budget);
+    let (value, budget) = (call.operand(3)?, call.budget);
     let range = (call.integer_or(4, 0)?, call.integer_or(5, 0)?);
+    if call.request.len() > 6 {
+        return Err(Error::Arity);
+    }
     let report: Report<'_> = &|reply, node| {
         let index = node
             .as_array()
@@ -137,14 +157,18 @@ pub fn arrindex<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             .map(|index| reply.integer(index.map_or(-1, |it| it as i64)))
             .is_some())
     };
-    match call.document()? {
-        Some(document) if call.report(document, &path, "array", report)? => Ok(Vec::new()),
-        _ => Err(path.missing()),
-    }
+    let document = call.document()?.ok_or(Error::NoPath)?;
+    call.report(
+        document,
+        &call.path(2)?,
+        errors(Some(Error::NoPath), Error::Expected("array")),
+        report,
+    )?;
+    Ok(Vec::new())
 }
 
 /// Finds a value from `start` to before `stop`, which means the end if it is 0. A `start` beyond the end means the last
-/// element.
+/// element. An integer does not equal a float here.
 fn index_of(
     value: Node<'_>,
     array: Array<'_>,
@@ -158,37 +182,25 @@ fn index_of(
         position(stop, array)
     };
     for (index, element) in (start..stop).zip(array.iter().skip(start)) {
-        if equal(element, value, budget)? {
+        if equal(element, value, budget)? && element.as_number() == value.as_number() {
             return Ok(Some(index));
         }
     }
     Ok(None)
 }
 
-/// `JSON.DEBUG MEMORY key [path]` and `JSON.DEBUG HELP`
-pub fn debug<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    match &call.request.arg(1).to_ascii_uppercase()[..] {
-        b"MEMORY" => memory(call)?,
-        b"HELP" => {
-            call.reply.array(2);
-            call.reply
-                .bulk(b"MEMORY <key> [path] - reports memory usage");
-            call.reply.bulk(b"HELP                - this message");
-        }
-        _ => return Err(Error::UnknownSubcommand),
+/// `JSON.DEBUG MEMORY key [path]`
+pub fn memory<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    let report: Report<'_> = &|reply, node| write_length(reply, Some(node.memory_bytes()));
+    match call.document_of(call.request.arg(2))? {
+        Some(document) => call.report(
+            document,
+            &call.path(3)?,
+            errors(Some(Error::NoPath), Error::NoPath),
+            report,
+        )?,
+        None if call.has_legacy_path(3) => call.reply.integer(0),
+        None => call.reply.array(0),
     }
     Ok(Vec::new())
-}
-
-fn memory(call: &mut Call<'_, '_, '_>) -> Result<(), Error> {
-    call.check_arguments_max(4)?;
-    let (key, path) = (call.request.get(2).ok_or(Error::Arity)?, call.path(3)?);
-    let report: Report<'_> = &|reply, node| write_length(reply, Some(node.memory_bytes()));
-    match call.document_of(key)? {
-        None if path.is_legacy() => call.reply.integer(0),
-        None => call.reply.array(0),
-        Some(document) if call.report(document, &path, "value", report)? => {}
-        Some(_) => return Err(path.missing()),
-    }
-    Ok(())
 }

@@ -19,11 +19,11 @@ use crate::DOCUMENT_BYTES_MAX;
 use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::parse::parse;
-use crate::path::Path;
+use crate::path::{Path, is_legacy};
 use crate::print::{Printer, Style};
 pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
 pub use error::Error;
-pub use inspect::{arrindex, arrlen, debug, objkeys, objlen, strlen, type_of};
+pub use inspect::{arrindex, arrlen, memory, objkeys, objlen, strlen, type_of};
 pub use read::{get, mget, resp};
 pub use remove::{clear, del};
 pub use scalars::{numincrby, nummultby, numpowby, strappend, toggle};
@@ -35,7 +35,7 @@ const TEXT_BYTES_MAX: usize = 2 * DOCUMENT_BYTES_MAX;
 /// The function of a command.
 pub type Handler = for<'a> fn(&mut Call<'a, '_, '_>) -> Outcome<'a>;
 
-/// The writes of a command, in the order in which they must be made.
+/// The writes of a command, at most one for each key.
 pub type Outcome<'a> = Result<Vec<Write<'a>>, Error>;
 
 /// The keys of a database.
@@ -70,23 +70,9 @@ pub enum Change {
     Delete,
 }
 
-/// A path, with the text by which errors name it.
-struct PathArgument<'a> {
-    text: &'a str,
-    path: Path,
-}
-
 impl<'a, 'd> Call<'a, 'd, '_> {
     fn key(&self) -> &'a [u8] {
         self.request.arg(1)
-    }
-
-    fn check_arguments_max(&self, count: usize) -> Result<(), Error> {
-        if self.request.len() <= count {
-            Ok(())
-        } else {
-            Err(Error::Arity)
-        }
     }
 
     fn document_of(&self, key: &[u8]) -> Result<Option<&'d Document>, Error> {
@@ -105,18 +91,20 @@ impl<'a, 'd> Call<'a, 'd, '_> {
     }
 
     /// Reads the path in an argument. Without that argument, it is the legacy path of the root.
-    fn path(&self, index: usize) -> Result<PathArgument<'a>, Error> {
+    fn path(&self, index: usize) -> Result<Path, Error> {
         self.parse_path(self.request.get(index).unwrap_or(b"."))
     }
 
-    fn parse_path(&self, text: &'a [u8]) -> Result<PathArgument<'a>, Error> {
-        let text = str::from_utf8(text).map_err(|_| Error::NotUtf8)?;
+    fn has_legacy_path(&self, index: usize) -> bool {
+        self.request.get(index).is_none_or(is_legacy)
+    }
+
+    fn parse_path(&self, text: &[u8]) -> Result<Path, Error> {
         self.budget.admit(text.len());
         self.budget.spend(text.len())?;
-        Ok(PathArgument {
-            text,
-            path: Path::parse(text)?,
-        })
+        Ok(Path::parse(
+            str::from_utf8(text).map_err(|_| Error::NotUtf8)?,
+        )?)
     }
 
     /// Returns the encoding of the JSON in an argument.
@@ -124,7 +112,15 @@ impl<'a, 'd> Call<'a, 'd, '_> {
         let text = self.request.arg(index);
         self.budget.admit(text.len());
         self.budget.spend_text(text.len())?;
-        Ok(parse(text)?)
+        Ok(parse(str::from_utf8(text).map_err(|_| Error::NotUtf8)?)?)
+    }
+
+    /// Does the same for a value that is not stored as it is.
+    fn operand(&self, index: usize) -> Result<Vec<u8>, Error> {
+        self.value(index).map_err(|error| match error {
+            Error::Json(error) => Error::Operand(error),
+            other => other,
+        })
     }
 
     fn integer(&self, index: usize) -> Result<i64, Error> {
@@ -186,18 +182,4 @@ fn text(
 
 fn write_count(reply: &mut ReplyWriter<'_>, count: usize) {
     reply.integer(count as i64);
-}
-
-impl PathArgument<'_> {
-    fn is_legacy(&self) -> bool {
-        self.path.is_legacy()
-    }
-
-    fn missing(&self) -> Error {
-        Error::NoPath(Path::full_text(self.text).into())
-    }
-
-    fn missing_or(&self, problem: &'static str) -> Error {
-        Error::NoPathOr(Path::full_text(self.text).into(), problem)
-    }
 }

@@ -1,7 +1,7 @@
-//! The option `FPHA` of `JSON.SET`, which rounds arrays of floats to a narrower type.
+//! The option `FPHA` of `JSON.SET`, which rounds arrays of numbers to a floating-point type.
 
 use super::Error;
-use crate::node::{Array, Node};
+use crate::node::Node;
 use crate::number::Number;
 use crate::packed::{self, Open};
 
@@ -9,6 +9,7 @@ use crate::packed::{self, Open};
 #[derive(Clone, Copy)]
 pub struct Precision {
     name: &'static str,
+    name_in_errors: &'static str,
     fraction_bits: i32,
     exponent_max: i32,
 }
@@ -16,21 +17,25 @@ pub struct Precision {
 const PRECISIONS: [Precision; 4] = [
     Precision {
         name: "FP16",
+        name_in_errors: "F16",
         fraction_bits: 10,
         exponent_max: 15,
     },
     Precision {
         name: "BF16",
+        name_in_errors: "BF16",
         fraction_bits: 7,
         exponent_max: 127,
     },
     Precision {
         name: "FP32",
+        name_in_errors: "F32",
         fraction_bits: 23,
         exponent_max: 127,
     },
     Precision {
         name: "FP64",
+        name_in_errors: "F64",
         fraction_bits: 52,
         exponent_max: 1023,
     },
@@ -59,10 +64,10 @@ impl Precision {
         let rounded = (number / unit).round_ties_even() * unit;
         (exponent(rounded) <= self.exponent_max)
             .then_some(rounded)
-            .ok_or(Error::OutOfRange(self.name))
+            .ok_or(Error::OutOfRange(self.name_in_errors))
     }
 
-    /// Returns the encoding of a value in which each array of numbers that has a float is rounded.
+    /// Returns the encoding of a value in which each array of numbers is rounded.
     pub fn round_arrays(self, value: Node<'_>) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(value.encoded_bytes_max());
         self.encode(value, &mut out).map(|()| out)
@@ -71,7 +76,10 @@ impl Precision {
     fn encode(self, value: Node<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
         match value {
             Node::Array(array) => {
-                let (open, is_rounded) = (Open::new(out), is_of_floats(array));
+                let (open, is_rounded) = (
+                    Open::new(out),
+                    array.iter().all(|it| it.as_number().is_some()),
+                );
                 for element in array.iter() {
                     match element.as_f64().filter(|_| is_rounded) {
                         Some(number) => {
@@ -94,11 +102,4 @@ impl Precision {
         }
         Ok(())
     }
-}
-
-fn is_of_floats(array: Array<'_>) -> bool {
-    array.iter().all(|it| matches!(it, Node::Number(_)))
-        && array
-            .iter()
-            .any(|it| matches!(it, Node::Number(Number::Float(_))))
 }

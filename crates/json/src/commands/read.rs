@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::DoubleFormat;
 
-use super::{Call, Error, Outcome, PathArgument, text};
+use super::{Call, Error, Outcome, text};
 use crate::budget::{Budget, Exhausted};
 use crate::node::Node;
 use crate::number::Number;
+use crate::path::Path;
 use crate::print::{Printer, Style, text_bytes_guess};
 
 /// `JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path ...]`
@@ -22,6 +23,7 @@ pub fn get<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             () if is("NEWLINE") => &mut style.newline,
             () if is("SPACE") => &mut style.space,
             () if is("NOESCAPE") => continue,
+            () if is("FORMAT") => return Err(Error::Format),
             () => {
                 paths.push(argument);
                 continue;
@@ -37,7 +39,7 @@ pub fn get<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         let paths = paths
             .into_iter()
             .filter(|it| seen.insert(*it))
-            .map(|it| call.parse_path(it));
+            .map(|it| call.parse_path(it).map(|path| (it, path)));
         text_of_several(
             document.root(),
             &paths.collect::<Result<Vec<_>, _>>()?,
@@ -46,7 +48,7 @@ pub fn get<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         )?
     } else {
         let path = call.parse_path(paths.pop().unwrap_or(b"."))?;
-        text_of_one(document.root(), &path, style, call.budget)?.ok_or_else(|| path.missing())?
+        text_of_one(document.root(), &path, style, call.budget)?.ok_or(Error::NoPath)?
     };
     call.reply.bulk(&text);
     Ok(Vec::new())
@@ -67,11 +69,11 @@ fn print_matches(
 /// Returns `None` for a legacy path without matches.
 fn text_of_one(
     root: Node<'_>,
-    path: &PathArgument<'_>,
+    path: &Path,
     style: Style<'_>,
     budget: &Budget,
 ) -> Result<Option<Vec<u8>>, Exhausted> {
-    let matches = path.path.select_within(root, budget)?;
+    let matches = path.select_within(root, budget)?;
     if matches.is_empty() && path.is_legacy() {
         return Ok(None);
     }
@@ -85,15 +87,15 @@ fn text_of_one(
 /// Returns an object with a member for each path. The paths count as legacy only if all are.
 fn text_of_several(
     root: Node<'_>,
-    paths: &[PathArgument<'_>],
+    paths: &[(&[u8], Path)],
     style: Style<'_>,
     budget: &Budget,
 ) -> Result<Vec<u8>, Error> {
-    let (is_legacy, mut members) = (paths.iter().all(PathArgument::is_legacy), Vec::new());
-    for path in paths {
-        match path.path.select_within(root, budget)? {
-            matches if matches.is_empty() && is_legacy => return Err(path.missing()),
-            matches => members.push((path.text.as_bytes(), matches)),
+    let (is_legacy, mut members) = (paths.iter().all(|it| it.1.is_legacy()), Vec::new());
+    for (name, path) in paths {
+        match path.select_within(root, budget)? {
+            matches if matches.is_empty() && is_legacy => return Err(Error::NoPath),
+            matches => members.push((*name, matches)),
         }
     }
     Ok(text(budget, (style, 0), |printer| {
@@ -131,15 +133,14 @@ pub fn mget<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 
 /// `JSON.RESP key [path]`
 pub fn resp<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(3)?;
     let Some(document) = call.document()? else {
         call.reply.null();
         return Ok(Vec::new());
     };
     let path = call.path(2)?;
-    let mut matches = path.path.select_within(document.root(), call.budget)?;
+    let mut matches = path.select_within(document.root(), call.budget)?;
     match path.is_legacy() {
-        true if matches.is_empty() => return Err(path.missing()),
+        true if matches.is_empty() => return Err(Error::NoPath),
         true => matches.truncate(1),
         false => call.reply.array(matches.len()),
     }

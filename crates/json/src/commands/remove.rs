@@ -1,7 +1,7 @@
 //! `JSON.DEL` and `JSON.CLEAR`.
 
 use super::editor::{Editor, outermost};
-use super::{Call, Change, Outcome, write_count};
+use super::{Call, Change, Error, Outcome, write_count};
 use crate::edit::Action;
 use crate::node::{Array, Node, Object};
 use crate::number::Number;
@@ -9,12 +9,11 @@ use crate::path::Match;
 
 /// `JSON.DEL key [path]`, and `JSON.FORGET`. It deletes the key if it leaves the root empty.
 pub fn del<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(3)?;
     let Some(document) = call.document()? else {
         call.reply.integer(0);
         return Ok(Vec::new());
     };
-    let (root, path) = (document.root(), call.path(2)?.path);
+    let (root, path) = (document.root(), call.path(2)?);
     let matches = outermost(path.locate(root, call.budget)?);
     write_count(call.reply, matches.len());
     let children = matches
@@ -37,7 +36,9 @@ pub fn del<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 
 /// `JSON.CLEAR key [path]`
 pub fn clear<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(3)?;
+    if call.request.len() > 3 {
+        return Err(Error::Arity);
+    }
     let document = call.existing_document()?;
     let cleared = |found: &Match<'_>| match found.node {
         Node::Array(array) if !array.is_empty() => Some(Node::Array(Array::EMPTY)),
@@ -46,7 +47,7 @@ pub fn clear<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         _ => None,
     };
     let (mut editor, mut count) = (Editor::new(document, call.budget), 0);
-    for found in outermost(call.path(2)?.path.locate(document.root(), call.budget)?) {
+    for found in outermost(call.path(2)?.locate(document.root(), call.budget)?) {
         if let Some(new) = cleared(&found) {
             editor.replace(found.location(), found.node, new)?;
             count += 1;

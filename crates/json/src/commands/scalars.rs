@@ -2,7 +2,7 @@
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::editor::last;
+use super::editor::{Order, last};
 use super::read::write_number;
 use super::{Call, Error, Outcome};
 use crate::edit::Action;
@@ -42,12 +42,11 @@ fn calculate<'a>(
     (of_integers, of_floats): Arithmetic,
     event: &'static str,
 ) -> Outcome<'a> {
-    let path = call.path(2)?;
     // As in Redis, a bad operand is an error only if the path matches a number.
     let operand = call
-        .value(3)
+        .operand(3)
         .and_then(|it| packed::read(&it).as_number().ok_or(Error::NotNumber));
-    let (results, change) = call.edit_each(&path, |editor, location, node| {
+    let (results, change) = call.edit_each(2, Order::AsFound, |editor, location, node| {
         let Node::Number(old) = node else {
             return Ok(None);
         };
@@ -64,11 +63,11 @@ fn calculate<'a>(
             .replace(location, node, Node::Number(new))
             .map(|()| Some(new))
     })?;
-    match (call.reply.version(), path.is_legacy()) {
+    match (call.reply.version(), call.has_legacy_path(2)) {
         (RespVersion::Resp3, _) => call.reply_each(results, write_number),
         (_, true) => call
             .reply
-            .bulk(&Node::Number(last(&path, results, "does not contains a number")?).to_json()),
+            .bulk(&Node::Number(last(results).ok_or(Error::NoNumber)?).to_json()),
         (_, false) => {
             let mut array = Vec::new();
             packed::write_array(
@@ -83,15 +82,15 @@ fn calculate<'a>(
 
 /// `JSON.TOGGLE key path`
 pub fn toggle<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    let path = call.path(2)?;
-    let (results, change) = call.edit_each(&path, |editor, location, node| match node {
-        Node::Bool(old) => editor
-            .replace(location, node, Node::Bool(!old))
-            .map(|()| Some(!old)),
-        _ => Ok(None),
-    })?;
-    match path.is_legacy() {
-        true => call.reply.bulk_display(last(&path, results, "not a bool")?),
+    let (results, change) =
+        call.edit_each(2, Order::AsFound, |editor, location, node| match node {
+            Node::Bool(old) => editor
+                .replace(location, node, Node::Bool(!old))
+                .map(|()| Some(!old)),
+            _ => Ok(None),
+        })?;
+    match call.has_legacy_path(2) {
+        true => call.reply.bulk_display(last(results).ok_or(Error::NoBool)?),
         false => call.reply_each(results, |reply: &mut ReplyWriter<'_>, new| {
             reply.integer(new.into())
         }),
@@ -101,24 +100,19 @@ pub fn toggle<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 
 /// `JSON.STRAPPEND key [path] value`
 pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    call.check_arguments_max(4)?;
-    let (path, value) = match call.request.len() {
-        3 => (call.parse_path(b".")?, call.value(2)),
-        _ => (call.path(2)?, call.value(3)),
+    // An argument beyond the last one stands for the root.
+    let (path, value) = if call.request.len() == 3 {
+        (3, 2)
+    } else {
+        (2, 3)
     };
-    let (lengths, change) = call.edit_each(&path, |editor, location, node| {
+    let value = call.operand(value);
+    let (lengths, change) = call.edit_each(path, Order::AsFound, |editor, location, node| {
         let Node::String(old) = node else {
             return Ok(None);
         };
-        let suffix = match packed::read(value.as_ref().map_err(Error::clone)?) {
-            Node::String(suffix) => suffix.to_bytes(),
-            other => {
-                return Err(Error::WrongValue {
-                    expected: "string",
-                    found: other.type_name(),
-                });
-            }
-        };
+        let value = packed::read(value.as_ref().map_err(Error::clone)?);
+        let suffix = value.as_text().ok_or(Error::Expected("string"))?.to_bytes();
         editor.push(
             location,
             Action::Append {
@@ -128,6 +122,6 @@ pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         )?;
         Ok(Some(old.len() + suffix.len()))
     })?;
-    call.reply_lengths(&path, lengths, "not a string")?;
+    call.reply_lengths(path, lengths, Error::NoString)?;
     call.writes(change, "json.strappend")
 }

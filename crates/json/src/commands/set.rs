@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::editor::{Editor, apply, outermost};
+use coterie_types::Value;
+
+use super::editor::{Editor, Order, apply, edit_matches, outermost};
 use super::precision::Precision;
 use super::{Call, Change, Error, Outcome, Write};
+use crate::DOCUMENT_BYTES_MAX;
 use crate::budget::Budget;
 use crate::document::Document;
 use crate::edit::Action;
@@ -31,6 +34,10 @@ pub fn set<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             (b"FPHA", _) => {
                 precision = Some(Precision::named(options.next().ok_or(Error::Arity)?)?)
             }
+            (b"FORMAT", _) => match &options.next().ok_or(Error::Arity)?.to_ascii_uppercase()[..] {
+                b"JSON" | b"STRING" => {}
+                _ => return Err(Error::Format),
+            },
             _ => return Err(Error::Syntax),
         }
     }
@@ -38,12 +45,22 @@ pub fn set<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     if let Some(precision) = precision {
         value = precision.round_arrays(packed::read(&value))?;
     }
-    let change = change_to_set(document, &call.path(2)?.path, value, condition, call.budget)?;
+    set_and_reply(call, document, value, condition, "json.set")
+}
+
+fn set_and_reply<'a>(
+    call: &mut Call<'a, '_, '_>,
+    document: Option<&Document>,
+    value: Vec<u8>,
+    condition: Condition,
+    event: &'static str,
+) -> Outcome<'a> {
+    let change = change_to_set(document, &call.path(2)?, value, condition, call.budget)?;
     match change {
         Some(_) => call.reply.ok(),
         None => call.reply.null(),
     }
-    call.writes(change, "json.set")
+    call.writes(change, event)
 }
 
 /// `JSON.MSET key path value [key path value ...]`
@@ -51,39 +68,56 @@ pub fn mset<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     if call.request.len() % 3 != 1 {
         return Err(Error::Arity);
     }
-    let triples = (1..call.request.len())
-        .step_by(3)
-        .map(|at| (call.request.arg(at), at));
-    let last_use = BTreeMap::from_iter(triples.clone());
-    // A key that is named again has its changes made on a copy as well.
-    let (mut copies, mut writes) = (BTreeMap::<_, Document>::new(), Vec::new());
-    for (key, at) in triples {
-        let document = match copies.get(key) {
-            Some(copy) => Some(copy),
-            None => call.document_of(key)?,
-        };
-        let (path, value) = (call.path(at + 1)?.path, call.value(at + 2)?);
-        let Some(change) = change_to_set(document, &path, value, Condition::Always, call.budget)?
-        else {
-            continue;
-        };
-        match (&change, document.cloned()) {
-            _ if last_use[key] == at => {}
-            (Change::Put(value), _) => drop(copies.insert(key, Document::new(packed::read(value)))),
-            (Change::Edit(edit), Some(mut copy)) => {
-                apply(&mut copy, edit, call.budget)?;
-                copies.insert(key, copy);
-            }
-            _ => {}
-        }
-        writes.push(Write {
+    let (mut keys, mut places) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for at in (1..call.request.len()).step_by(3) {
+        let of_key = places.entry(call.request.arg(at)).or_default();
+        keys.extend(of_key.is_empty().then(|| call.request.arg(at)));
+        of_key.push(at);
+    }
+    let mut writes = Vec::with_capacity(keys.len());
+    for key in keys {
+        let change = change_to_set_all(call, call.document_of(key)?.cloned(), &places[key])?;
+        writes.extend(change.map(|change| Write {
             key,
             change,
             event: "json.mset",
-        });
+        }));
     }
     call.reply.ok();
     Ok(writes)
+}
+
+/// Returns one change for the triples of a key, which begin at these arguments. Each sees the earlier ones.
+fn change_to_set_all(
+    call: &Call<'_, '_, '_>,
+    mut copy: Option<Document>,
+    places: &[usize],
+) -> Result<Option<Change>, Error> {
+    let (mut edits, mut is_replaced) = (Vec::new(), false);
+    for &at in places {
+        let (value, path) = (call.value(at + 2)?, call.path(at + 1)?);
+        match (
+            change_to_set(copy.as_ref(), &path, value, Condition::Always, call.budget)?,
+            &mut copy,
+        ) {
+            (only, _) if places.len() == 1 => return Ok(only),
+            (Some(Change::Put(value)), _) => {
+                (copy, is_replaced) = (Some(Document::new(packed::read(&value))), true)
+            }
+            (Some(Change::Edit(edit)), Some(copy)) => {
+                apply(copy, &edit, call.budget)?;
+                edits.extend_from_slice(&edit);
+            }
+            _ => {}
+        }
+        if edits.len() > DOCUMENT_BYTES_MAX {
+            return Err(Error::TooLarge);
+        }
+    }
+    Ok(match copy {
+        Some(copy) if is_replaced => Some(Change::Put((&copy as &dyn Value).encoded())),
+        _ => (!edits.is_empty()).then_some(Change::Edit(edits)),
+    })
 }
 
 /// Returns the change that sets an encoded value; `None` if the condition fails or the parent is missing.
@@ -102,6 +136,7 @@ fn change_to_set(
     let (mut editor, value) = (Editor::new(document, budget), packed::read(&value));
     let matches = outermost(path.locate(document.root(), budget)?);
     match (matches.is_empty(), condition) {
+        (false, Condition::IfAbsent) if !path.is_singular() => return Err(Error::NotSingular),
         (true, Condition::IfPresent) | (false, Condition::IfAbsent) => {}
         (true, _) => add_member(&mut editor, document, path, value)?,
         (false, _) => matches
@@ -121,7 +156,7 @@ fn add_member(
     if !path.is_singular() {
         return Err(Error::NotSingular);
     }
-    let (parent, name) = path.split_name().ok_or(Error::OutOfBounds)?;
+    let (parent, name) = path.split_name().ok_or(Error::NoElement)?;
     let parent = parent.locate(document.root(), editor.budget)?.pop();
     let Some(mut parent) = parent.filter(|it| it.node.as_object().is_some()) else {
         return Ok(());
@@ -135,34 +170,33 @@ pub fn merge<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     if call.request.len() > 4 {
         return Err(Error::Syntax);
     }
-    let (document, encoded_patch, path) = (call.document()?, call.value(3)?, call.path(2)?.path);
-    let patch = packed::read(&encoded_patch);
+    let (document, encoded_patch, path) = (call.document()?, call.value(3)?, call.path(2)?);
     let matches = document.map_or(Ok(Vec::new()), |it| path.locate(it.root(), call.budget))?;
     let (Some(document), false) = (document, matches.is_empty()) else {
-        let change = change_to_set(
+        return set_and_reply(
+            call,
             document,
-            &path,
             encoded_patch,
             Condition::Always,
-            call.budget,
-        )?;
-        match change {
-            Some(_) => call.reply.ok(),
-            None => call.reply.null(),
-        }
-        return call.writes(change, "json.merge");
+            "json.merge",
+        );
     };
-    let mut editor = Editor::new(document, call.budget);
-    for mut found in outermost(matches) {
-        merge_at(
-            &mut editor,
-            &mut found.encoded_location,
-            Some(found.node),
-            patch,
-        )?;
-    }
+    let (_, change) = edit_matches(
+        document,
+        (&path, &matches, Order::InnerFirst),
+        call.budget,
+        |editor, location, old| {
+            merge_at(
+                editor,
+                &mut location.0.to_vec(),
+                Some(old),
+                packed::read(&encoded_patch),
+            )
+            .map(Some)
+        },
+    )?;
     call.reply.ok();
-    call.writes(editor.finish(), "json.merge")
+    call.writes(change, "json.merge")
 }
 
 /// Applies a merge patch (RFC 7396) to the value at a location, with one operation for each value that changes.

@@ -12,12 +12,14 @@ impl<'a> Selection<'_, 'a> {
         self.nested(|| match filter {
             Filter::Any(filters) => self.has_one(true, filters, current),
             Filter::All(filters) => Ok(!self.has_one(false, filters, current)?),
-            Filter::Exists(term) => Ok(self.value(term, current)?.is_some()),
+            Filter::Exists(term) => self.any(term, current, &|_| Ok(true)),
             Filter::Compare(left, operator, right) => {
-                match (self.value(left, current)?, self.value(right, current)?) {
-                    (Some(left), Some(right)) => self.compare(left, *operator, right),
-                    _ => Ok(false),
-                }
+                let any_pair = self.any(left, current, &|left| {
+                    self.any(right, current, &|right| {
+                        self.compare(left, *operator, right)
+                    })
+                })?;
+                Ok(any_pair != matches!(operator, Operator::NotEqual))
             }
         })
     }
@@ -37,24 +39,27 @@ impl<'a> Selection<'_, 'a> {
         Ok(false)
     }
 
-    /// Returns the value of a term. A path has one only if it has exactly one match.
-    fn value<'t>(&self, term: &'t Term, current: Node<'a>) -> Result<Option<Node<'t>>, Exhausted>
-    where
-        'a: 't,
-    {
+    /// Returns whether one of the values of a term passes a test.
+    fn any(
+        &self,
+        term: &Term,
+        current: Node<'a>,
+        test: &dyn Fn(Node<'_>) -> Result<bool, Exhausted>,
+    ) -> Result<bool, Exhausted> {
         let (start, segments) = match term {
-            Term::Literal(literal) => return Ok(Some(literal.root())),
+            Term::Literal(literal) => return test(literal.root()),
             Term::Current(segments) => (current, segments),
             Term::Root(segments) => (self.root, segments),
         };
-        let (mut last, mut count) = (None, 0usize);
+        let mut has_passed = false;
         self.walk(start, &Trail(None), segments, &mut |node, _| {
-            (last, count) = (Some(node), count + 1);
+            has_passed = has_passed || test(node)?;
             Ok(())
         })?;
-        Ok(last.filter(|_| count == 1))
+        Ok(has_passed)
     }
 
+    /// Compares two values. `!=` holds if no pair of values is equal, so it looks for one that is.
     fn compare(
         &self,
         left: Node<'_>,
@@ -64,8 +69,7 @@ impl<'a> Selection<'_, 'a> {
         let is =
             |wanted: fn(Ordering) -> bool| Ok(order(left, right, self.budget)?.is_some_and(wanted));
         match (operator, left, right) {
-            (Operator::Equal, ..) => is(Ordering::is_eq),
-            (Operator::NotEqual, ..) => Ok(!is(Ordering::is_eq)?),
+            (Operator::Equal | Operator::NotEqual, ..) => equal(left, right, self.budget),
             (Operator::Less, ..) => is(Ordering::is_lt),
             (Operator::LessOrEqual, ..) => is(Ordering::is_le),
             (Operator::Greater, ..) => is(Ordering::is_gt),
@@ -83,7 +87,7 @@ impl<'a> Selection<'_, 'a> {
     }
 }
 
-/// Orders two numbers, strings or booleans. Other values are equal, or have no order.
+/// Orders two scalars of one type. Other values have no order.
 fn order(left: Node<'_>, right: Node<'_>, budget: &Budget) -> Result<Option<Ordering>, Exhausted> {
     Ok(match (left, right) {
         (Node::Number(left), Node::Number(right)) => left.compare(right),
@@ -92,17 +96,18 @@ fn order(left: Node<'_>, right: Node<'_>, budget: &Budget) -> Result<Option<Orde
             budget.spend_bytes(left.len() + right.len())?;
             Some(left.to_bytes().cmp(&right.to_bytes()))
         }
-        _ => equal(left, right, budget)?.then_some(Ordering::Equal),
+        (Node::Null, Node::Null) => Some(Ordering::Equal),
+        _ => None,
     })
 }
 
-/// Returns whether two values are the same but for the order of members. An integer never equals a float here.
+/// Returns whether two values are the same but for the order of members, and the types of numbers.
 pub fn equal(left: Node<'_>, right: Node<'_>, budget: &Budget) -> Result<bool, Exhausted> {
     budget.spend(1)?;
     Ok(match (left, right) {
         (Node::Null, Node::Null) => true,
         (Node::Bool(left), Node::Bool(right)) => left == right,
-        (Node::Number(left), Node::Number(right)) => left == right,
+        (Node::Number(left), Node::Number(right)) => left.compare(right) == Some(Ordering::Equal),
         (Node::String(left), Node::String(right)) if left.len() == right.len() => {
             budget.spend_bytes(left.len())?;
             left.to_bytes() == right.to_bytes()

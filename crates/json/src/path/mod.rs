@@ -9,7 +9,7 @@ use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::node::Node;
 pub use filter::equal;
-pub use parse::PathError;
+pub use parse::{PathError, is_legacy};
 pub use select::{Match, position};
 
 /// A parsed path.

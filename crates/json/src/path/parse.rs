@@ -6,7 +6,9 @@ use super::{Filter, Operator, Path, Segment, Selector, Term};
 use crate::LEVELS_MAX;
 use crate::document::Document;
 use crate::node::{Node, Text};
-use crate::number::Number;
+use crate::packed;
+use crate::parse::{parse, utf8};
+use crate::print::print_escape;
 
 /// The longest path. A parsed path takes up to a hundred times the memory of its text.
 const PATH_BYTES_MAX: usize = 1 << 20;
@@ -14,12 +16,10 @@ const PATH_BYTES_MAX: usize = 1 << 20;
 /// Error for text that is no path, or that exceeds a limit.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PathError {
-    #[error("Error occurred on position {}, \"{before} ---->>>> {after}\", expected {expected}.", before.len())]
-    Syntax {
-        before: String,
-        after: String,
-        expected: &'static str,
-    },
+    #[error(
+        "Error occurred at position {at}, Error at position {at}: expected one of the following: {expected}"
+    )]
+    Syntax { at: usize, expected: &'static str },
     #[error("the path is nested more than {LEVELS_MAX} levels deep")]
     TooDeep,
     #[error("the path is longer than {PATH_BYTES_MAX} bytes")]
@@ -31,7 +31,12 @@ impl Path {
         if text.len() > PATH_BYTES_MAX {
             return Err(PathError::TooLong);
         }
-        let full = Path::full_text(text);
+        let full = match text {
+            _ if !is_legacy(text.as_bytes()) => Cow::Borrowed(text),
+            "." => Cow::Borrowed("$"),
+            _ if text.starts_with('.') => Cow::Owned(format!("${text}")),
+            _ => Cow::Owned(format!("$.{text}")),
+        };
         let mut parser = Parser {
             text: &full,
             at: 1,
@@ -41,21 +46,16 @@ impl Path {
         match parser.rest() {
             "" => Ok(Path {
                 segments,
-                is_legacy: full != text,
+                is_legacy: is_legacy(text.as_bytes()),
             }),
-            _ => Err(parser.expected("one of the following: EOI, literal, all")),
+            _ => Err(parser.expected("EOI, '..'")),
         }
     }
+}
 
-    /// Returns the JSONPath that a legacy path stands for, and any other path as it is.
-    pub(crate) fn full_text(text: &str) -> Cow<'_, str> {
-        match text.as_bytes() {
-            [b'$'] | [b'$', b'.' | b'[', ..] => Cow::Borrowed(text),
-            [b'.'] => Cow::Borrowed("$"),
-            [b'.', ..] => Cow::Owned(format!("${text}")),
-            _ => Cow::Owned(format!("$.{text}")),
-        }
-    }
+/// Returns whether the text is to be read as a legacy path, whatever else it holds.
+pub fn is_legacy(text: &[u8]) -> bool {
+    !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
 }
 
 struct Parser<'a> {
@@ -70,33 +70,13 @@ fn is_space(character: char) -> bool {
 }
 
 fn is_in_name(character: char) -> bool {
-    !is_space(character)
-        && !matches!(
-            character,
-            '.' | '['
-                | ']'
-                | '('
-                | ')'
-                | '*'
-                | ','
-                | '<'
-                | '>'
-                | '='
-                | '!'
-                | '&'
-                | '|'
-                | '"'
-                | '\''
-                | '?'
-        )
+    character.is_ascii_alphanumeric() || !character.is_ascii() || "_-#$%+/:^`~".contains(character)
 }
 
 impl<'a> Parser<'a> {
     fn expected(&self, expected: &'static str) -> PathError {
-        let (before, after) = self.text.split_at(self.at);
         PathError::Syntax {
-            before: before.into(),
-            after: after.into(),
+            at: self.at,
             expected,
         }
     }
@@ -155,8 +135,9 @@ impl<'a> Parser<'a> {
             } else if self.skip("*") {
                 vec![Selector::Wildcard]
             } else {
+                self.rest();
                 match self.take_while(is_in_name) {
-                    "" => return Err(self.expected("one of the following: literal, all")),
+                    "" => return Err(self.expected("<string>, '*'")),
                     name => vec![Selector::Name(name.into())],
                 }
             };
@@ -177,7 +158,7 @@ impl<'a> Parser<'a> {
         }
         let start = self.integer();
         if !self.skip(":") {
-            let expected = "one of the following: string, number, range, all, filter";
+            let expected = "'<string>[,<string>,...]', '<number>', ['start:end:steps'], '*'";
             return start
                 .map(Selector::Index)
                 .ok_or_else(|| self.expected(expected));
@@ -186,47 +167,60 @@ impl<'a> Parser<'a> {
         let step = if self.skip(":") { self.integer() } else { None };
         match usize::try_from(step.unwrap_or(1)) {
             Ok(step @ 1..) => Ok(Selector::Slice { start, end, step }),
-            _ => Err(self.expected("a positive step")),
+            _ => Err(self.expected("pos_number")),
         }
     }
 
-    /// Reads an integer, which saturates.
+    /// Reads an integer without leading zeros, which saturates.
     fn integer(&mut self) -> Option<i64> {
-        let rest = self.rest();
-        let is_negative = rest.starts_with('-');
-        rest[usize::from(is_negative)..]
-            .chars()
-            .next()
-            .filter(char::is_ascii_digit)?;
-        self.at += usize::from(is_negative);
-        let magnitude = self
-            .take_while(|it| it.is_ascii_digit())
-            .parse()
-            .unwrap_or(i64::MAX);
+        let is_negative = self.rest().starts_with('-');
+        let digits = match self.rest().as_bytes()[usize::from(is_negative)..] {
+            [b'0', b'0'..=b'9', ..] => return None,
+            [b'0'..=b'9', ..] => {
+                self.at += usize::from(is_negative);
+                self.take_while(|it| it.is_ascii_digit())
+            }
+            _ => return None,
+        };
+        let magnitude = digits.parse().unwrap_or(i64::MAX);
         Some(if is_negative { -magnitude } else { magnitude })
     }
 
-    /// Reads a string in either kind of quotes. A backslash that begins no escape stands for itself, as regular
-    /// expressions need.
+    /// Reads a string in either kind of quotes. It has the escapes of JSON, but may also hold control characters.
     fn string(&mut self) -> Result<Option<String>, PathError> {
-        let Some(quote @ ('"' | '\'')) = self.rest().chars().next() else {
+        let [quote @ (b'"' | b'\''), ref body @ ..] = *self.rest().as_bytes() else {
             return Ok(None);
         };
-        self.at += 1;
-        let mut string = String::new();
+        let (invalid, mut rest, mut json) = (self.expected("<string>"), body, b"\"".to_vec());
         loop {
-            string.push_str(self.take_while(|it| it != quote && it != '\\'));
-            let (character, length) = match self.text.as_bytes()[self.at..] {
-                [] => return Err(self.expected("the end of the string")),
-                [b'\\', escaped @ (b'\\' | b'"' | b'\''), ..] => (char::from(escaped), 2),
-                [b'\\', ..] => ('\\', 1),
-                _ => break,
+            let length = match *rest {
+                [byte, ..] if byte == quote => break,
+                [b'\\', byte @ (b'"' | b'\''), ..] if byte != quote => return Err(invalid),
+                [b'\\', _, ..] => 2,
+                [_, ..] => 1,
+                [] => return Err(invalid),
             };
-            string.push(character);
-            self.at += length;
+            match rest[..length] {
+                [b'\\', b'\''] => json.push(b'\''),
+                [byte @ (..0x20 | b'"')] => print_escape(byte, &mut json),
+                ref other => json.extend_from_slice(other),
+            }
+            rest = &rest[length..];
         }
-        self.at += 1;
-        Ok(Some(string))
+        json.push(b'"');
+        self.at += body.len() - rest.len() + 2;
+        let encoding = utf8(&json).and_then(parse).map_err(|_| invalid)?;
+        Ok(packed::read(&encoding).as_str().map(Cow::into_owned))
+    }
+
+    /// Reads what follows `@` or `$` in a filter, where the first name needs no dot.
+    fn subquery(&mut self) -> Result<Vec<Segment>, PathError> {
+        let name = Some(self.take_while(is_in_name)).filter(|name| !name.is_empty());
+        let first = name.map(|name| Segment {
+            is_recursive: false,
+            selectors: vec![Selector::Name(name.into())],
+        });
+        Ok(first.into_iter().chain(self.segments()?).collect())
     }
 
     fn filter(&mut self) -> Result<Filter, PathError> {
@@ -265,9 +259,9 @@ impl<'a> Parser<'a> {
 
     fn term(&mut self) -> Result<Term, PathError> {
         if self.skip("@") {
-            return self.segments().map(Term::Current);
+            return self.subquery().map(Term::Current);
         } else if self.skip("$") {
-            return self.segments().map(Term::Root);
+            return self.subquery().map(Term::Root);
         } else if let Some(string) = self.string()? {
             return Ok(Term::Literal(Document::new(Node::String(Text::flat(
                 string.as_bytes(),
@@ -276,18 +270,12 @@ impl<'a> Parser<'a> {
         let start = self.at;
         let word =
             self.take_while(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '+' | '.'));
-        let literal = match word {
-            "true" => Some(Node::Bool(true)),
-            "false" => Some(Node::Bool(false)),
-            "null" => Some(Node::Null),
-            _ => Number::from_text(word).map(Node::Number),
+        let Ok(literal) = Document::parse(word.as_bytes()) else {
+            self.at = start;
+            return Err(self
+                .expected("decimal, from_current, from_root, boolean_true, boolean_false, null"));
         };
-        literal
-            .map(|it| Term::Literal(Document::new(it)))
-            .ok_or_else(|| {
-                self.at = start;
-                self.expected("one of the following: string, number, boolean, null, path")
-            })
+        Ok(Term::Literal(literal))
     }
 }
 

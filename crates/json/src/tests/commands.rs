@@ -29,6 +29,12 @@ fn matches_that_overlap_see_each_other() {
         ("[[[1]]]", "ARRPOP k $..*", "[[]]"),
         (r#"{"a":{"a":1}}"#, "SET k $..a 2", r#"{"a":2}"#),
         ("[0,1,2,3]", "DEL k $[0,2,0]", "[1,3]"),
+        ("{}", "MSET k $.a 1 k $ {} k $.b 2", r#"{"b":2}"#),
+        (
+            r#"{"a":{"a":{}}}"#,
+            r#"MERGE k $..a {"b":1}"#,
+            r#"{"a":{"a":{"b":1},"b":1}}"#,
+        ),
         ("{}", "MSET k $.a [] k $.b 1 k $.b 2", r#"{"a":[],"b":2}"#),
     ];
     for (before, command, after) in cases {

@@ -17,7 +17,7 @@ pub const COMMANDS: [(&str, usize, Handler); 24] = [
     ("ARRPOP", 2, commands::arrpop),
     ("ARRTRIM", 5, commands::arrtrim),
     ("CLEAR", 2, commands::clear),
-    ("DEBUG", 2, commands::debug),
+    ("DEBUG", 3, commands::memory),
     ("DEL", 2, commands::del),
     ("GET", 2, commands::get),
     ("MERGE", 4, commands::merge),

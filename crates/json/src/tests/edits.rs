@@ -152,7 +152,7 @@ proptest! {
             prop_assert_eq!(text_of(&snapshot), before);
             let encoding = (&document as &dyn Value).encoded();
             prop_assert!(encoding.len() <= document.encoded_bytes_max());
-            prop_assert_eq!(encoding, crate::parse::parse(model.text().as_bytes()).unwrap());
+            prop_assert_eq!(encoding, crate::parse::parse(&model.text()).unwrap());
             let events = JsonType.describe(Change::Edit(&edit)).unwrap();
             prop_assert_eq!(events.len(), operations.len());
             for event in events {

@@ -1,6 +1,6 @@
 //! JSON text, and the encoding.
 
-use coterie_types::{DataType, Value};
+use coterie_types::{DataType, RdbField, Value};
 use proptest::prelude::*;
 
 use super::{damage, damaged, models, text_of};
@@ -77,17 +77,63 @@ fn nesting_is_limited() {
     assert!(Document::decode(&deeper).is_err());
 }
 
+/// The bytes are from `DUMP` of Redis 8.8.
+const CBOR: [(&[u8], &str); 9] = [
+    (
+        b"\xa2\x61a\x83\xf5\xf4\x61x\x61b\xa0",
+        r#"{"a":[true,false,"x"],"b":{}}"#,
+    ),
+    (b"\x82\x01\xf9\x41\x00", "[1,2.5]"),
+    (b"\x39\x01\x2b", "-300"),
+    (b"\xfb\x3f\xb9\x99\x99\x99\x99\x99\x9a", "0.1"),
+    (b"\xd8\x4d\x44\x2c\x01\xff\xff", "[300,-1]"),
+    (
+        b"\xd8\x47\x48\xff\xff\xff\xff\xff\xff\xff\xff",
+        "[18446744073709551615]",
+    ),
+    (b"\xd8\x54\x42\x66\x3c", "[1.099609375]"),
+    (b"\xd8\x55\x44\x40\x50\xc3\x47", "[100000.5]"),
+    (b"\xda\x00\x01\x00\x00\x42\x00\x48", "[131072.0]"),
+];
+
+fn read_cbor(bytes: &[u8]) -> Option<String> {
+    let value = JsonType.read_rdb(4, &[RdbField::Text(bytes.into())]).ok()?;
+    value.downcast().map(text_of)
+}
+
+#[test]
+fn the_values_of_redis_8_8_are_read() {
+    for (bytes, text) in CBOR {
+        assert_eq!(read_cbor(bytes).as_deref(), Some(text));
+    }
+    for broken in [
+        &[0x81; 100_000][..],
+        b"\x9b\xff\xff\xff\xff\xff\xff\xff\xff",
+        b"\xf9\x7c\x00",
+        b"\xa1\x01\x01",
+    ] {
+        assert_eq!(read_cbor(broken), None);
+    }
+}
+
 fn json_bytes() -> BoxedStrategy<u8> {
     prop::sample::select(&b"[]{},:\"\\u d8e.-+019tn\n\xff"[..]).boxed()
 }
 
 proptest! {
     #[test]
+    fn fuzz_cbor(sample in 0..CBOR.len(), damage in damage(any::<u8>().boxed())) {
+        if let Some(text) = read_cbor(&damaged(CBOR[sample].0.to_vec(), &damage)) {
+            prop_assert_eq!(text_of(&Document::parse(text.as_bytes()).unwrap()), text);
+        }
+    }
+
+    #[test]
     fn fuzz_round_trips(model in models()) {
         let document = model.document();
         prop_assert_eq!(text_of(&document), model.text());
         let encoding = (&document as &dyn Value).encoded();
-        prop_assert_eq!(&encoding, &crate::parse::parse(model.text().as_bytes()).unwrap());
+        prop_assert_eq!(&encoding, &crate::parse::parse(&model.text()).unwrap());
         prop_assert!(encoding.len() <= document.encoded_bytes_max());
         prop_assert_eq!(&JsonType.decode(&encoding).unwrap().encoded(), &encoding);
         prop_assert_eq!(&JsonType.read_rdb(3, &document.to_rdb()).unwrap().encoded(), &encoding);

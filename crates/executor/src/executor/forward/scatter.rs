@@ -84,13 +84,15 @@ impl Split {
     pub fn new(node: &Node, spec: &CommandSpec, words: Request<'_>) -> Result<Self, CommandError> {
         // `step` is the number of arguments for each key, the key included.
         let (step, parts) = (spec.keys.step(), spec.parts);
-        if !(words.len() - 1).is_multiple_of(step) {
+        // Every part gets the arguments that follow the keys.
+        let end = spec.keys.positions(words).range.end;
+        if !(end - 1).is_multiple_of(step) {
             return Err(CommandError::Arity(spec.name.into()));
         }
         let mut places: BTreeMap<PartitionId, Vec<usize>> = BTreeMap::new();
         // A key that is named again is read once, or every part could be as large as the limit.
-        let firsts = (parts == Parts::Values).then(|| first_places(words));
-        for index in (1..words.len()).step_by(step) {
+        let firsts = (parts == Parts::Values).then(|| first_places(words, end));
+        for index in (1..end).step_by(step) {
             if firsts
                 .as_ref()
                 .is_none_or(|firsts| firsts[index - 1] == index)
@@ -104,6 +106,7 @@ impl Split {
             for &index in indexes {
                 arguments.extend((index..index + step).map(|index| words.arg(index)));
             }
+            arguments.extend(words.iter().skip(end));
             OwnedRequest::new(&arguments)
         });
         Ok(Split {
@@ -159,10 +162,10 @@ async fn execute_split(
         .unwrap_or_else(|| split.join(replies, origin.resp, limit))
 }
 
-/// Returns, for each argument after the name, the index at which it first occurs.
-fn first_places(request: Request<'_>) -> Vec<usize> {
+/// Returns, for each argument between the name and `end`, the index at which it first occurs.
+fn first_places(request: Request<'_>, end: usize) -> Vec<usize> {
     let mut seen = hashbrown::HashMap::new();
-    (1..request.len())
+    (1..end)
         .map(|index| *seen.entry(request.arg(index)).or_insert(index))
         .collect()
 }

@@ -56,6 +56,7 @@ const CATEGORIES: &[(&str, Membership)] = &[
     ("scripting", |spec| {
         spec.categories.contains(Categories::SCRIPTING)
     }),
+    ("json", |spec| spec.categories.contains(Categories::JSON)),
     ("search", |spec| {
         spec.categories.contains(Categories::SEARCH)
     }),

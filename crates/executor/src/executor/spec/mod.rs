@@ -195,6 +195,8 @@ bitflags! {
         const DANGEROUS = 1 << 4;
         /// `@admin`, where the flag `ADMIN` does not imply it
         const ADMIN = 1 << 5;
+        /// `@json`
+        const JSON = 1 << 15;
         /// `@search`
         const SEARCH = 1 << 16;
         /// `@hash`
