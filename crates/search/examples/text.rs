@@ -1,9 +1,9 @@
-//! Times indexing and text queries: `text DOCUMENTS QUERIES...`.
+//! Measures the CPU time of indexing and of text queries, on Linux: `text DOCUMENTS QUERIES...`.
 //!
 //! Each line of the first file is a document, and each line of the others is a query for the ten best keys and the total.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_search::{Command, Content, Definition, Index, Query, Scope, Settings, Stamp};
@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         std::fs::read_to_string(files.next().ok_or("usage: text DOCUMENTS QUERIES...")?)?;
     let definition = Arc::new(Definition::parse(&[b"texts", b"SCHEMA", b"text", b"TEXT"])?);
     let mut index = Index::new(definition.clone());
-    let start = Instant::now();
+    let start = cpu_time()?;
     for (version, line) in (0..).zip(documents.lines()) {
         let (key, hash) = (
             format!("doc:{version}"),
@@ -38,20 +38,20 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let count = index.len().max(1);
     println!(
         "indexing: {:.1?} and {} bytes each",
-        start.elapsed() / count as u32,
+        (cpu_time()? - start) / count as u32,
         index.memory() / count
     );
     for file in files {
         let queries = std::fs::read_to_string(&file)?;
-        let mut best = std::time::Duration::MAX;
+        let mut best = Duration::MAX;
         let mut total = 0;
         for _ in 0..ROUNDS {
-            let start = Instant::now();
+            let start = cpu_time()?;
             total = queries
                 .lines()
                 .map(|text| search(&index, text))
                 .sum::<Result<u64, _>>()?;
-            best = best.min(start.elapsed());
+            best = best.min(cpu_time()? - start);
         }
         let count = queries.lines().count().max(1);
         println!(
@@ -61,6 +61,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         );
     }
     Ok(())
+}
+
+fn cpu_time() -> Result<Duration, Box<dyn std::error::Error>> {
+    // Yielding makes the kernel bring the count up to date.
+    std::thread::yield_now();
+    let counts = std::fs::read_to_string("/proc/thread-self/schedstat")?;
+    Ok(Duration::from_nanos(
+        counts.split(' ').next().unwrap_or_default().parse()?,
+    ))
 }
 
 /// Runs all phases of a query, and returns its total.

@@ -85,7 +85,10 @@ impl Definition {
         }
         for (list, option) in [
             (rule.get("prefixes"), "PREFIX"),
-            (info.get("stopwords_list"), "STOPWORDS"),
+            (
+                info.get("stopwords_list").or(info.get("stop_words")),
+                "STOPWORDS",
+            ),
         ] {
             if let Some(list) = list {
                 args.extend([option.into(), list.texts().count().to_string().into()]);

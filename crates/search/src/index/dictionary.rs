@@ -65,6 +65,10 @@ impl Term {
         &self.key[2..]
     }
 
+    pub fn has_dead_entries(&self) -> bool {
+        self.dead > 0
+    }
+
     /// Returns whether dead entries are over a third of the list. A sweep then costs at most three steps for each.
     fn is_sparse(&self) -> bool {
         self.dead > self.live / 2

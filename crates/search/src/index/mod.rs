@@ -40,15 +40,16 @@ pub struct Stamp {
     pub expires_at: Option<u64>,
 }
 
-/// The part of a document that matching reads for each posting. It is small, so that the table stays in the caches.
+/// The part of a document that decides whether a query may see it.
 #[derive(Clone, Copy)]
 pub(crate) struct Summary {
     /// The number is `VACANT` in a free slot.
     pub number: u64,
-    pub length: f32,
     pub partition: u16,
     pub expires: bool,
 }
+
+const SLOT_BYTES: usize = size_of::<Option<Record>>() + size_of::<Summary>() + size_of::<f32>();
 
 /// No document has this number.
 const VACANT: u64 = 0;
@@ -86,6 +87,8 @@ struct Failures {
 pub struct Index {
     definition: Arc<Definition>,
     pub(crate) summaries: Vec<Summary>,
+    /// The weighted number of words in each document. Scoring reads it for each posting, so it has a dense table.
+    pub(crate) lengths: Vec<f32>,
     records: Vec<Option<Record>>,
     free: Vec<u32>,
     hasher: DefaultHashBuilder,
@@ -126,6 +129,7 @@ impl Index {
         Index {
             definition,
             summaries: Vec::new(),
+            lengths: Vec::new(),
             records: Vec::new(),
             free: Vec::new(),
             hasher: DefaultHashBuilder::default(),
@@ -184,7 +188,7 @@ impl Index {
     }
 
     fn table_memory(&self) -> usize {
-        self.records.len() * size_of::<(Option<Record>, Summary)>() + self.record_bytes
+        self.records.len() * SLOT_BYTES + self.record_bytes
     }
 
     fn vector_memory(&self) -> usize {
@@ -196,7 +200,7 @@ impl Index {
 
     /// Estimates the part of [`Index::memory`] that compaction will free or new documents will reuse.
     pub fn garbage(&self) -> usize {
-        self.free.len() * size_of::<(Option<Record>, Summary)>()
+        self.free.len() * SLOT_BYTES
             + self.dictionary.garbage()
             + self
                 .vectors
@@ -254,9 +258,9 @@ impl Index {
             None => {
                 let slot = self.free.pop().unwrap_or_else(|| {
                     self.records.push(None);
+                    self.lengths.push(0.0);
                     self.summaries.push(Summary {
                         number: VACANT,
-                        length: 0.0,
                         partition: 0,
                         expires: false,
                     });
@@ -291,10 +295,10 @@ impl Index {
         let (length, expires) = (parts.length as f32, stamp.expires_at.is_some());
         self.summaries[slot as usize] = Summary {
             number: doc.number,
-            length,
             partition: stamp.partition,
             expires,
         };
+        self.lengths[slot as usize] = length;
         self.total_length += f64::from(length);
         self.expiring += usize::from(expires);
         let (terms, sort_keys) = (terms.into(), parts.sort_keys.into());
@@ -343,7 +347,7 @@ impl Index {
             .expect("a slot in use has a record");
         let summary = &mut self.summaries[slot as usize];
         summary.number = VACANT;
-        self.total_length -= f64::from(summary.length);
+        self.total_length -= f64::from(self.lengths[slot as usize]);
         self.expiring -= usize::from(summary.expires);
         self.record_bytes -= record.memory();
         record
@@ -433,6 +437,11 @@ impl Index {
         }
     }
 
+    #[inline]
+    pub(crate) fn is_live(&self, doc: Doc) -> bool {
+        self.summaries[doc.slot as usize].number == doc.number
+    }
+
     /// Returns the documents in the order of their slots.
     pub(crate) fn docs(&self) -> impl Iterator<Item = Doc> {
         (0..self.summaries.len() as u32)
@@ -443,9 +452,7 @@ impl Index {
     /// Returns the documents that have a term, in the order of writing.
     pub(crate) fn docs_with<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = Doc> {
         let entries = term.postings.blocks().iter().flat_map(|block| block.iter());
-        entries
-            .map(|(doc, _)| doc)
-            .filter(|doc| self.summaries[doc.slot as usize].number == doc.number)
+        entries.map(|(doc, _)| doc).filter(|&doc| self.is_live(doc))
     }
 
     /// Returns the first value of a numeric or sortable field.

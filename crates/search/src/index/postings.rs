@@ -131,6 +131,7 @@ impl Postings {
         Cursor {
             blocks: &self.blocks,
             at: 0,
+            next: 0,
         }
     }
 
@@ -204,29 +205,40 @@ impl Postings {
 pub(crate) struct Cursor<'a> {
     blocks: &'a [Block],
     at: usize,
+    /// The list has no number from the last one sought up to this one, so most misses take one comparison.
+    next: u64,
 }
 
 impl<'a> Cursor<'a> {
     #[inline]
     pub fn find(&mut self, number: u64) -> Option<&'a [Occurrence]> {
+        if number < self.next {
+            None
+        } else {
+            self.seek(number)
+        }
+    }
+
+    fn seek(&mut self, number: u64) -> Option<&'a [Occurrence]> {
         if self.blocks.first()?.last_number() < number {
             self.blocks = &self.blocks[self
                 .blocks
                 .partition_point(|block| block.last_number() < number)..];
             self.at = 0;
+            self.next = u64::MAX;
         }
         let block = self.blocks.first()?;
-        let offset = number.checked_sub(block.base)? as u32;
+        let offset = number.saturating_sub(block.base) as u32;
         // Galloping takes time logarithmic in the distance, so it suits both dense and sparse lookups.
         let rest = &block.entries[self.at..];
-        let mut reach = 1;
+        let (mut passed, mut reach) = (0, 8);
         while reach < rest.len() && rest[reach - 1].offset < offset {
-            reach *= 4;
+            (passed, reach) = (reach, reach * 3);
         }
-        let passed = reach / 4;
         self.at += passed
             + rest[passed..reach.min(rest.len())].partition_point(|entry| entry.offset < offset);
         let entry = &block.entries[self.at];
-        (entry.offset == offset).then(|| block.occurrences(entry))
+        self.next = block.base + u64::from(entry.offset);
+        (self.next == number).then(|| block.occurrences(entry))
     }
 }

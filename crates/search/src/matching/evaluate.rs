@@ -3,6 +3,8 @@
 //! An intersection collects the matches of its smallest part, and lets each other part filter them. All lists are in
 //! the order of writing.
 
+use smallvec::SmallVec;
+
 use super::plan::{Match, Plan, Word, in_order};
 use super::score::Scoring;
 use crate::error::Result;
@@ -11,7 +13,7 @@ use crate::meter::Meter;
 use crate::syntax::Proximity;
 
 /// Nested operators copy their candidates, and do so in chunks to bound their memory.
-pub(super) const CHUNK: usize = 16_384;
+const CHUNK: usize = 16_384;
 
 pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
@@ -30,9 +32,8 @@ impl Evaluator<'_> {
     fn append(&self, plan: &Plan<'_>, out: &mut Vec<Match>) -> Result<()> {
         let matches = match plan {
             Plan::Word(word) => {
-                return self.append_list(word.term, out, |found, length| {
-                    self.score(word, found, length)
-                });
+                return self
+                    .append_list(word.term, out, |found, slot| self.score(word, found, slot));
             }
             Plan::Exact(term) => return self.append_list(term, out, |_, _| Some(0.0)),
             Plan::All => match self.index.dictionary.get(Space::Everything, b"") {
@@ -74,20 +75,19 @@ impl Evaluator<'_> {
         &self,
         term: &Term,
         out: &mut Vec<Match>,
-        score: impl Fn(&[Occurrence], f32) -> Option<f64>,
+        score: impl Fn(&[Occurrence], u32) -> Option<f64>,
     ) -> Result<()> {
         out.reserve(term.live as usize);
+        let has_dead = term.has_dead_entries();
         for block in term.postings.blocks() {
             self.meter.tick(block.len())?;
             for (doc, occurrences) in block.iter() {
-                let summary = &self.index.summaries[doc.slot as usize];
-                if summary.number == doc.number
-                    && let Some(score) = score(occurrences, summary.length)
+                if (!has_dead || self.index.is_live(doc))
+                    && let Some(score) = score(occurrences, doc.slot)
                 {
                     out.push(Match {
-                        number: doc.number,
                         score,
-                        slot: doc.slot,
+                        ..doc.into()
                     });
                 }
             }
@@ -96,16 +96,26 @@ impl Evaluator<'_> {
     }
 
     /// Returns the score of a word in a document, if it occurs in one of its fields.
-    #[inline]
-    fn score(&self, word: &Word<'_>, occurrences: &[Occurrence], length: f32) -> Option<f64> {
-        let fields = occurrences
-            .iter()
-            .map(|occurrence| occurrence.field())
-            .filter(|&field| word.fields.contains(field));
-        let frequency = fields
-            .map(|field| self.index.weights[field])
-            .reduce(|sum, weight| sum + weight)?;
-        Some(word.factor * self.scoring.word(frequency, length))
+    #[inline(always)]
+    fn score(&self, word: &Word<'_>, occurrences: &[Occurrence], slot: u32) -> Option<f64> {
+        let weight = |occurrence: &Occurrence| {
+            word.fields
+                .contains(occurrence.field())
+                .then(|| self.index.weights[occurrence.field()])
+        };
+        let frequency = match occurrences {
+            [only] => weight(only)?,
+            several => several
+                .iter()
+                .filter_map(weight)
+                .reduce(|sum, weight| sum + weight)?,
+        };
+        Some(
+            word.factor
+                * self
+                    .scoring
+                    .word(frequency, self.index.lengths[slot as usize]),
+        )
     }
 
     fn union(&self, children: &[Plan<'_>]) -> Result<Vec<Match>> {
@@ -188,16 +198,7 @@ impl Evaluator<'_> {
         self.meter.tick(4 * matches.len())?;
         match plan {
             Plan::All => {}
-            Plan::Word(word) => {
-                let mut cursor = word.term.postings.cursor();
-                keep_scored(matches, |found| {
-                    self.score(
-                        word,
-                        cursor.find(found.number)?,
-                        self.index.summaries[found.slot as usize].length,
-                    )
-                });
-            }
+            Plan::Word(word) => self.retain_words(&[word], matches),
             Plan::Exact(term) => {
                 let mut cursor = term.postings.cursor();
                 matches.retain(|found| cursor.find(found.number).is_some());
@@ -211,8 +212,18 @@ impl Evaluator<'_> {
             }
             Plan::Or(children) => {
                 let probes = children.len().saturating_mul(matches.len());
-                if plan.size(probes) < probes {
+                let words: Vec<_> = children.iter().map_while(Plan::as_word).collect();
+                // A miss in a list takes a fraction of the time of collecting one of its entries.
+                let budget = if words.len() == children.len() {
+                    probes / 8
+                } else {
+                    probes
+                };
+                if plan.size(budget) < budget {
                     keep_scored(matches, lookup(&self.union(children)?));
+                } else if words.len() == children.len() {
+                    self.meter.tick(probes)?;
+                    self.retain_words(&words, matches);
                 } else {
                     self.probe(children, matches, |score| score)?;
                 }
@@ -225,6 +236,21 @@ impl Evaluator<'_> {
             })?,
         }
         Ok(())
+    }
+
+    /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
+    fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) {
+        let mut cursors: SmallVec<[_; 8]> = words
+            .iter()
+            .map(|word| (word.term.postings.cursor(), *word))
+            .collect();
+        let cursors = &mut cursors[..];
+        keep_scored(matches, |found| {
+            let scores = cursors.iter_mut().filter_map(|(cursor, word)| {
+                self.score(word, cursor.find(found.number)?, found.slot)
+            });
+            scores.reduce(|sum, score| self.scoring.either(sum, score))
+        });
     }
 
     /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.

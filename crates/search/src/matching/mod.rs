@@ -31,15 +31,11 @@ pub struct Scope<'a> {
     pub now: u64,
     /// Tells whether a partition is answered here. Without it, all are.
     pub partitions: Option<&'a dyn Fn(u16) -> bool>,
-    /// Tells whether a key is to be ignored.
-    pub hidden: Option<&'a KeyPredicate<'a>>,
     /// Is asked every few thousand steps, and ends the query with a timeout by returning true.
     pub stop: &'a dyn Fn() -> bool,
     /// Whether no other result will be merged with this one. The hits before `LIMIT`'s offset are then left out.
     pub alone: bool,
 }
-
-type KeyPredicate<'a> = dyn Fn(&[u8]) -> bool + 'a;
 
 impl Scope<'_> {
     /// Returns the scope of all documents that have not expired, for a query that runs alone and is never stopped.
@@ -47,14 +43,13 @@ impl Scope<'_> {
         Scope {
             now,
             partitions: None,
-            hidden: None,
             stop: &|| false,
             alone: true,
         }
     }
 
     fn is_whole(&self, index: &Index) -> bool {
-        self.partitions.is_none() && self.hidden.is_none() && index.expiring == 0
+        self.partitions.is_none() && index.expiring == 0
     }
 
     pub(crate) fn includes(&self, index: &Index, slot: u32) -> bool {
@@ -67,9 +62,6 @@ impl Scope<'_> {
                     .stamp
                     .expires_at
                     .is_some_and(|time| time <= self.now))
-            && !self
-                .hidden
-                .is_some_and(|hidden| hidden(&index.record(slot).key))
     }
 }
 
@@ -123,7 +115,16 @@ impl Index {
                 .window
                 .filter(|_| scope.alone)
                 .map_or(0, |window| window.offset);
-            for found in ranked.iter().skip(matches.skipped) {
+            let ranked = ranked.get(matches.skipped..).unwrap_or_default();
+            // Reading the keys in one loop overlaps their cache misses, which cloning them one by one would not.
+            std::hint::black_box(
+                ranked
+                    .iter()
+                    .take(64)
+                    .filter_map(|found| self.record(found.slot).key.first())
+                    .max(),
+            );
+            for found in ranked {
                 meter.tick(16 + query.origins.len())?;
                 matches.hits.push(search.hit(query, place, found));
             }

@@ -67,6 +67,14 @@ impl<'a> Plan<'a> {
         }
     }
 
+    pub fn as_word(&self) -> Option<&Word<'a>> {
+        if let Plan::Word(word) = self {
+            Some(word)
+        } else {
+            None
+        }
+    }
+
     /// Returns about how many documents it matches, or `cap` if that is less. It takes at most `cap` steps for a region.
     pub fn size(&self, cap: usize) -> usize {
         let size = match self {
@@ -95,8 +103,8 @@ pub(super) struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     pub fn plan(&mut self, node: &Node, weight: f64) -> Result<Plan<'a>> {
-        self.meter.tick(16)?;
         let index = self.index;
+        self.meter.tick(16 + index.weights.len())?;
         Ok(match node {
             Node::All => Plan::All,
             Node::Nothing => Plan::nothing(),

@@ -130,9 +130,7 @@ impl Scoring {
             Scorer::Bm25 | Scorer::Bm25Normalized | Scorer::Bm25Legacy => sum * own,
             Scorer::Bm25Tanh => (sum * own / 4.0).tanh(),
             Scorer::TfIdf => sum * own / f64::from(index.record(slot).top_frequency.max(1.0)),
-            Scorer::TfIdfByLength => {
-                sum * own / f64::from(index.summaries[slot as usize].length.max(1.0))
-            }
+            Scorer::TfIdfByLength => sum * own / f64::from(index.lengths[slot as usize].max(1.0)),
             Scorer::DisMax => sum,
             Scorer::Document => own,
             Scorer::Zero => 0.0,

@@ -103,6 +103,9 @@ impl Rows<'_> {
     /// Returns this node's part of the result.
     pub fn finish(mut self) -> Result<Partial> {
         self.prune(0);
+        if let Some(step) = &self.query.local_group {
+            step.run(&mut self.partial.rows, &Meter::new(&|| false))?;
+        }
         Ok(self.partial)
     }
 
@@ -145,8 +148,7 @@ impl Query {
             .map(|partial| partial.skipped)
             .max()
             .unwrap_or(0);
-        let fits =
-            |row: &Row| row.branch < self.branches.len() && row.values.len() == self.origins.len();
+        let fits = |row: &Row| row.branch < self.branches.len();
         if !partials.iter().flat_map(|partial| &partial.rows).all(fits) {
             return Err(Error::Malformed);
         }

@@ -80,7 +80,7 @@ fn push_value(out: &mut Vec<u8>, value: &Option<Value>) {
             push_bytes(out, text);
         }
         Some(Value::List(_) | Value::Map(_)) => {
-            unreachable!("only steps make lists, and they run after merging")
+            unreachable!("lists are made only after merging")
         }
     }
 }

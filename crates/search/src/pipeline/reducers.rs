@@ -19,6 +19,11 @@ pub(crate) enum Reducer {
     CountDistinct(usize),
     /// A statistic of those values of a column that are numbers.
     Statistic(usize, fn(&[f64]) -> f64),
+    /// A statistic that can also be taken of its own results for parts of the rows.
+    Fold(usize, fn(&[f64]) -> f64),
+    Mean(usize),
+    /// The sum of one column divided by that of another.
+    Ratio(usize, usize),
     Quantile(usize, f64),
     ToList(usize),
     FirstValue(usize, SortKeys),
@@ -44,14 +49,14 @@ impl Reducer {
         let reducer = match function {
             "COUNT" => Reducer::Count,
             "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(column(&mut args)?),
-            "SUM" => Reducer::Statistic(column(&mut args)?, |numbers| numbers.iter().sum()),
-            "MIN" => Reducer::Statistic(column(&mut args)?, |numbers| {
+            "SUM" => Reducer::Fold(column(&mut args)?, sum),
+            "MIN" => Reducer::Fold(column(&mut args)?, |numbers| {
                 numbers.iter().copied().fold(f64::INFINITY, f64::min)
             }),
-            "MAX" => Reducer::Statistic(column(&mut args)?, |numbers| {
+            "MAX" => Reducer::Fold(column(&mut args)?, |numbers| {
                 numbers.iter().copied().fold(f64::NEG_INFINITY, f64::max)
             }),
-            "AVG" => Reducer::Statistic(column(&mut args)?, mean),
+            "AVG" => Reducer::Mean(column(&mut args)?),
             "STDDEV" => Reducer::Statistic(column(&mut args)?, standard_deviation),
             "QUANTILE" => {
                 let (column, fraction) = (column(&mut args)?, args.number(function)?);
@@ -86,6 +91,24 @@ impl Reducer {
         Ok(reducer)
     }
 
+    /// Returns the reducers for one node's rows, whose results begin at column `at`, and the one that combines those.
+    pub(super) fn split(&self, at: usize) -> Option<(Vec<Reducer>, Reducer)> {
+        Some(match *self {
+            Reducer::Count => (vec![Reducer::Count], Reducer::Fold(at, sum)),
+            Reducer::Fold(column, fold) => {
+                (vec![Reducer::Fold(column, fold)], Reducer::Fold(at, fold))
+            }
+            Reducer::Mean(column) => {
+                let count = Reducer::Statistic(column, |numbers| numbers.len() as f64);
+                (
+                    vec![Reducer::Fold(column, sum), count],
+                    Reducer::Ratio(at, at + 1),
+                )
+            }
+            _ => return None,
+        })
+    }
+
     pub(super) fn reduce(&self, rows: &[&Row]) -> Value {
         let values = |column: usize| {
             rows.iter()
@@ -103,7 +126,13 @@ impl Reducer {
             Reducer::CountDistinct(column) => {
                 Value::Number(values(column).collect::<HashSet<_>>().len() as f64)
             }
-            Reducer::Statistic(column, statistic) => Value::Number(statistic(&numbers(column))),
+            Reducer::Mean(column) => Value::Number(mean(&numbers(column))),
+            Reducer::Ratio(above, below) => {
+                Value::Number(sum(&numbers(above)) / sum(&numbers(below)))
+            }
+            Reducer::Statistic(column, statistic) | Reducer::Fold(column, statistic) => {
+                Value::Number(statistic(&numbers(column)))
+            }
             Reducer::Quantile(column, fraction) => {
                 Value::Number(quantile(&mut numbers(column), fraction))
             }
@@ -198,8 +227,12 @@ impl Collect {
     }
 }
 
+fn sum(numbers: &[f64]) -> f64 {
+    numbers.iter().sum()
+}
+
 fn mean(numbers: &[f64]) -> f64 {
-    numbers.iter().sum::<f64>() / numbers.len() as f64
+    sum(numbers) / numbers.len() as f64
 }
 
 /// Returns the standard deviation of a sample.

@@ -48,6 +48,23 @@ pub(super) fn compare(keys: &[(usize, bool)], one: &Row, other: &Row) -> Orderin
 }
 
 impl Step {
+    /// Splits a `GROUPBY` if its reducers allow. Returns the step that each node runs on its own rows, and becomes the
+    /// one that combines their groups.
+    pub fn split_group(&mut self) -> Option<Step> {
+        let Step::Group(keys, reducers) = self else {
+            return None;
+        };
+        let (mut local, mut combining) = (Vec::new(), Vec::new());
+        for reducer in reducers {
+            let (parts, whole) = reducer.split(keys.len() + local.len())?;
+            local.extend(parts);
+            combining.push(whole);
+        }
+        let keys = std::mem::take(keys);
+        *self = Step::Group((0..keys.len()).collect(), combining);
+        Some(Step::Group(keys, local))
+    }
+
     pub(super) fn run(&self, rows: &mut Vec<Row>, meter: &Meter<'_>) -> Result<()> {
         match self {
             Step::Apply(expression, column) => {
@@ -111,6 +128,7 @@ fn group(
                 let values = key.iter().map(|&value| Some(value.clone())).collect();
                 groups.push((
                     Row {
+                        version: row.version,
                         values,
                         ..Row::default()
                     },

@@ -126,7 +126,7 @@ impl<'a> Columns<'a> {
         Ok(column)
     }
 
-    /// Names the distances that a query yields, and returns them too if `shown`.
+    /// Names the distances that a query yields, and returns them too if `is_shown`.
     pub fn add_distances(&mut self, selection: &Selection, is_shown: bool) -> Result<()> {
         for (place, vector) in selection.vectors.iter().enumerate() {
             let Some(name) = &vector.name else { continue };

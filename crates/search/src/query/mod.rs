@@ -172,6 +172,8 @@ pub struct Query {
     pub(crate) origins: Vec<Origin>,
     /// Whether rows also have all fields of their hashes.
     pub(crate) loads_hash: bool,
+    /// The grouping that each node does before merging, so that it sends groups instead of rows.
+    pub(crate) local_group: Option<Step>,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
@@ -204,7 +206,11 @@ impl Query {
         shape: Shape,
     ) -> Query {
         let (origins, loads_hash, output) = columns.finish();
+        let mut local_group = None;
         if !matches!(shape, Shape::Hybrid) {
+            if branch.nearest().is_none() {
+                local_group = steps.first_mut().and_then(Step::split_group);
+            }
             branch.absorb(&mut steps, &origins);
             if !matches!(branch.rank, Rank::Score)
                 && !origins.iter().any(|origin| matches!(origin, Origin::Score))
@@ -219,6 +225,7 @@ impl Query {
             fusion: None,
             origins,
             loads_hash,
+            local_group,
             steps,
             output,
             shape,

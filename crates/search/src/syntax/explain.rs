@@ -51,11 +51,11 @@ impl Explanation<'_> {
     }
 
     fn within(&self, fields: &Fields) -> String {
-        let Fields::Only(flags) = fields else {
+        if matches!(fields, Fields::All) {
             return String::new();
-        };
-        let names: Vec<_> = (0..flags.len())
-            .filter(|&field| flags[field])
+        }
+        let names: Vec<_> = (0..self.definition.fields.len())
+            .filter(|&field| fields.contains(field))
             .map(|field| self.name(field))
             .collect();
         format!("{}:", names.join("|"))

@@ -43,8 +43,8 @@ impl<'a> Params<'a> {
 pub(crate) enum Fields {
     #[default]
     All,
-    /// Each field of the schema has a flag.
-    Only(Arc<[bool]>),
+    /// Each field of the schema has a bit.
+    Only(Arc<[u64]>),
 }
 
 impl Fields {
@@ -52,16 +52,18 @@ impl Fields {
     pub fn contains(&self, field: usize) -> bool {
         match self {
             Fields::All => true,
-            Fields::Only(flags) => flags[field],
+            Fields::Only(bits) => bits[field / 64] >> (field % 64) & 1 == 1,
         }
     }
 
     pub fn narrowed(&self, definition: &Definition, keep: impl Fn(usize) -> bool) -> Fields {
-        Fields::Only(
-            (0..definition.fields.len())
-                .map(|field| self.contains(field) && keep(field))
-                .collect(),
-        )
+        let mut bits = vec![0; definition.fields.len().div_ceil(64)];
+        for field in
+            (0..definition.fields.len()).filter(|&field| self.contains(field) && keep(field))
+        {
+            bits[field / 64] |= 1 << (field % 64);
+        }
+        Fields::Only(bits.into())
     }
 }
 

@@ -87,6 +87,26 @@ fn steps_follow_each_other() {
 }
 
 #[test]
+fn leaders_send_groups_instead_of_rows() {
+    let mut store = fruits();
+    (0..300).for_each(|number| store.set(&format!("k{number} color red n {number}")));
+    let line = "@color:{red} GROUPBY 1 @color REDUCE AVG 1 @n AS mean REDUCE COUNT 0 AS count";
+    assert_eq!(
+        store.ask(Aggregate, line),
+        json!([1, ["color", "red", "mean", "148.552980132", "count", "302"]])
+    );
+    let query = store.parse(Aggregate, &split(line)).unwrap();
+    assert!(
+        store
+            .partial(&query, &crate::Scope::all(0))
+            .unwrap()
+            .encode()
+            .len()
+            < 100
+    );
+}
+
+#[test]
 fn expressions() {
     let store = fruits();
     for (expression, expected) in [
