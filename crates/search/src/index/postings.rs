@@ -49,6 +49,8 @@ struct Entry {
 /// Consecutive entries of a list. A block is never empty.
 pub(crate) struct Block {
     base: u64,
+    /// The number of the last entry, which skipping can read without touching the entries.
+    last: u64,
     entries: Vec<Entry>,
     occurrences: Vec<Occurrence>,
 }
@@ -78,14 +80,6 @@ impl Block {
         }
         let at = (entry.payload.0 & !SEVERAL) as usize;
         &self.occurrences[at + 1..][..self.occurrences[at].0 as usize]
-    }
-
-    fn last_number(&self) -> u64 {
-        self.base
-            + self
-                .entries
-                .last()
-                .map_or(0, |entry| u64::from(entry.offset))
     }
 
     fn has_room_for(&self, doc: Doc) -> bool {
@@ -147,7 +141,7 @@ impl Postings {
             payload: occurrence,
         };
         match self.blocks.last_mut() {
-            Some(block) if block.last_number() == doc.number => {
+            Some(block) if block.last == doc.number => {
                 *memory -= block.memory();
                 let count = block.repeat(occurrence);
                 *memory += block.memory();
@@ -156,11 +150,13 @@ impl Postings {
             Some(block) if block.has_room_for(doc) => {
                 *memory -= block.memory();
                 block.entries.push(entry(block.base));
+                block.last = doc.number;
                 *memory += block.memory();
             }
             _ => {
                 let block = Block {
                     base: doc.number,
+                    last: doc.number,
                     entries: vec![entry(doc.number)],
                     occurrences: Vec::new(),
                 };
@@ -220,10 +216,8 @@ impl<'a> Cursor<'a> {
     }
 
     fn seek(&mut self, number: u64) -> Option<&'a [Occurrence]> {
-        if self.blocks.first()?.last_number() < number {
-            self.blocks = &self.blocks[self
-                .blocks
-                .partition_point(|block| block.last_number() < number)..];
+        if self.blocks.first()?.last < number {
+            self.blocks = &self.blocks[self.blocks.partition_point(|block| block.last < number)..];
             self.at = 0;
             self.next = u64::MAX;
         }

@@ -50,9 +50,16 @@ impl Evaluator<'_> {
             }
             Plan::Listed(matches) => matches.clone(),
             Plan::And(children, proximity) => {
-                let order = self.by_size(children);
-                let mut matches = self.collect(order[0])?;
-                self.retain_all(&order[1..], children, *proximity, &mut matches)?;
+                let mut order = self.by_size(children);
+                let mut matches = match order[0].unscored() {
+                    // Most candidates are dropped, so the words that find them are scored last.
+                    Some(lists) => {
+                        order.rotate_left(1);
+                        self.collect(&lists)?
+                    }
+                    None => self.collect(order.remove(0))?,
+                };
+                self.retain_all(&order, children, *proximity, &mut matches)?;
                 matches
             }
             Plan::Or(children) => self.union(children)?,

@@ -75,6 +75,20 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns the lists of a word or a union of words, without their scores and fields.
+    pub fn unscored(&self) -> Option<Plan<'a>> {
+        match self {
+            Plan::Word(word) => Some(Plan::Exact(word.term)),
+            Plan::Or(children) => {
+                let lists = children
+                    .iter()
+                    .map(|child| Some(Plan::Exact(child.as_word()?.term)));
+                lists.collect::<Option<_>>().map(Plan::Or)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns about how many documents it matches, or `cap` if that is less. It takes at most `cap` steps for a region.
     pub fn size(&self, cap: usize) -> usize {
         let size = match self {

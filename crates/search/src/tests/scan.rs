@@ -175,6 +175,36 @@ fn apply(store: &mut Store, writes: Vec<Write>) -> Vec<(String, Document)> {
     model
 }
 
+/// The lists here have many blocks, and the candidates are more than one chunk.
+#[test]
+fn long_lists_are_combined_exactly() {
+    let mut store = Store::with("SCHEMA t TEXT", &[]);
+    for number in 0..20_000 {
+        store.set(&format!(
+            "k{number} t `a{} b{} c{}`",
+            number % 2,
+            number % 3,
+            number % 1500
+        ));
+    }
+    let count = |holds: fn(&usize) -> bool| (0..20_000).filter(holds).count();
+    for (query, expected) in [
+        ("a0 b0", count(|number| number % 6 == 0)),
+        ("\"b1 c7\"", count(|number| number % 1500 == 7)),
+        ("a0 | b0 | b1", count(|number| number % 6 != 5)),
+        (
+            "-(a0 -b0) ~c1",
+            count(|number| number % 2 == 1 || number % 3 == 0),
+        ),
+    ] {
+        assert_eq!(
+            store.ask(Search, &format!("`{query}` LIMIT 0 0"))[0],
+            expected,
+            "{query}"
+        );
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
