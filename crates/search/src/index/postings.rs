@@ -49,6 +49,8 @@ struct Entry {
 /// Consecutive entries of a list. A block is never empty.
 pub(crate) struct Block {
     base: u64,
+    /// The number of the last entry, which skipping can read without touching the entries.
+    last: u64,
     entries: Vec<Entry>,
     occurrences: Vec<Occurrence>,
 }
@@ -78,14 +80,6 @@ impl Block {
         }
         let at = (entry.payload.0 & !SEVERAL) as usize;
         &self.occurrences[at + 1..][..self.occurrences[at].0 as usize]
-    }
-
-    fn last_number(&self) -> u64 {
-        self.base
-            + self
-                .entries
-                .last()
-                .map_or(0, |entry| u64::from(entry.offset))
     }
 
     fn has_room_for(&self, doc: Doc) -> bool {
@@ -131,6 +125,7 @@ impl Postings {
         Cursor {
             blocks: &self.blocks,
             at: 0,
+            next: 0,
         }
     }
 
@@ -146,7 +141,7 @@ impl Postings {
             payload: occurrence,
         };
         match self.blocks.last_mut() {
-            Some(block) if block.last_number() == doc.number => {
+            Some(block) if block.last == doc.number => {
                 *memory -= block.memory();
                 let count = block.repeat(occurrence);
                 *memory += block.memory();
@@ -155,11 +150,13 @@ impl Postings {
             Some(block) if block.has_room_for(doc) => {
                 *memory -= block.memory();
                 block.entries.push(entry(block.base));
+                block.last = doc.number;
                 *memory += block.memory();
             }
             _ => {
                 let block = Block {
                     base: doc.number,
+                    last: doc.number,
                     entries: vec![entry(doc.number)],
                     occurrences: Vec::new(),
                 };
@@ -204,29 +201,38 @@ impl Postings {
 pub(crate) struct Cursor<'a> {
     blocks: &'a [Block],
     at: usize,
+    /// The list has no number from the last one sought up to this one, so most misses take one comparison.
+    next: u64,
 }
 
 impl<'a> Cursor<'a> {
     #[inline]
     pub fn find(&mut self, number: u64) -> Option<&'a [Occurrence]> {
-        if self.blocks.first()?.last_number() < number {
-            self.blocks = &self.blocks[self
-                .blocks
-                .partition_point(|block| block.last_number() < number)..];
+        if number < self.next {
+            None
+        } else {
+            self.seek(number)
+        }
+    }
+
+    fn seek(&mut self, number: u64) -> Option<&'a [Occurrence]> {
+        if self.blocks.first()?.last < number {
+            self.blocks = &self.blocks[self.blocks.partition_point(|block| block.last < number)..];
             self.at = 0;
+            self.next = u64::MAX;
         }
         let block = self.blocks.first()?;
-        let offset = number.checked_sub(block.base)? as u32;
+        let offset = number.saturating_sub(block.base) as u32;
         // Galloping takes time logarithmic in the distance, so it suits both dense and sparse lookups.
         let rest = &block.entries[self.at..];
-        let mut reach = 1;
+        let (mut passed, mut reach) = (0, 8);
         while reach < rest.len() && rest[reach - 1].offset < offset {
-            reach *= 4;
+            (passed, reach) = (reach, reach * 3);
         }
-        let passed = reach / 4;
         self.at += passed
             + rest[passed..reach.min(rest.len())].partition_point(|entry| entry.offset < offset);
         let entry = &block.entries[self.at];
-        (entry.offset == offset).then(|| block.occurrences(entry))
+        self.next = block.base + u64::from(entry.offset);
+        (self.next == number).then(|| block.occurrences(entry))
     }
 }
