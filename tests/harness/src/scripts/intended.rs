@@ -38,6 +38,11 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
         "more than 64 samples stay allowed, as in Redis 7.0",
     ),
     (
+        "redis8/acl",
+        "ACL CAT",
+        "the reference lacks the modules for JSON and search, and so their categories",
+    ),
+    (
         "redis8/hash_whole",
         "OBJECT ENCODING e2",
         "a copy is built anew, so it does not remember what the original once held",
