@@ -10,7 +10,6 @@ use coterie_protocol::internal::{
 };
 use coterie_protocol::{ClusterId, NodeId};
 
-use super::start::topology_directory;
 use super::{ClusterNode, agreement, healing, ports, recovery, restore, search};
 use crate::changes;
 use crate::commands;
@@ -23,7 +22,7 @@ use crate::server::forwarded::Executors;
 use crate::server::native::NativeClients;
 use crate::topology::bootstrap::{Answer, Bootstrap, Question};
 use crate::topology::{
-    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+    self, BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
 };
 use crate::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 
@@ -78,8 +77,10 @@ impl Handler for Dispatch {
             (Service::PubSub, None, _) => self.node.hear(from.node(), &body),
             (Service::Membership, Some(call), _) if body == restore::QUESTION => {
                 let own = own_id(self.node.engine.log().id());
-                let (directory, from) =
-                    (topology_directory(&self.node.config.load()), from.clone());
+                let (directory, from) = (
+                    topology::directory(&self.node.config.load().dir),
+                    from.clone(),
+                );
                 tokio::spawn(
                     async move { from.reply(call, &restore::answer(own, directory).await) },
                 );
@@ -104,7 +105,8 @@ impl Handler for Dispatch {
             }
             (Service::Membership, Some(call), _) if body == healing::QUESTION => {
                 let (node, from) = (self.node.clone(), from.clone());
-                tokio::spawn(async move { from.reply(call, &healing::answer(node).await) });
+                let answer = healing::answer(node, cluster.is_some_and(|it| it.is_successor()));
+                tokio::spawn(async move { from.reply(call, &answer.await) });
             }
             (Service::Join, Some(call), _) if let Some(answer) = self.answer_bootstrap(&body) => {
                 from.reply(call, &answer.encode());
@@ -188,6 +190,7 @@ impl Handler for Dispatch {
             cluster.membership.link_changed(peer, up);
             cluster.replication.link_changed(peer, up);
             self.node.remote.steer(&cluster.replication);
+            cluster.check_namesakes();
         }
         if up {
             self.node.remote.reconnected(peer);
