@@ -4,6 +4,7 @@ mod bad_input;
 mod cluster;
 mod cold;
 mod data;
+mod indexes;
 
 use coterie_grpc::condition::Kind;
 use coterie_grpc::{Condition, CoterieClient, GetRequest, PutRequest, message};

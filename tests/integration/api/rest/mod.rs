@@ -1,6 +1,7 @@
 //! The HTTP and JSON routes, on one node and through a follower.
 
 mod functions;
+mod indexes;
 mod items;
 mod keys;
 mod refusals;
@@ -27,6 +28,7 @@ fn all_routes(api: &Api, redis: &mut Connection) {
     items::batches(api, redis);
     functions::read(api, redis);
     functions::write(api, redis);
+    indexes::search(api, redis);
     refusals::wrong_types(api, redis);
     refusals::permissions(api, redis);
 }

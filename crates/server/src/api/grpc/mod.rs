@@ -2,6 +2,7 @@
 
 mod deadline;
 mod health;
+mod indexes;
 mod message;
 mod reflection;
 mod requests;

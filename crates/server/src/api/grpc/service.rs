@@ -5,6 +5,7 @@ use coterie_grpc::{self as pb, message};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::indexes;
 use super::requests::{self, condition, configured, target};
 use crate::api::Caller;
 use crate::api::operations::{self, Compute, Etag, Item, KeyWrite, Outcome, Stored};
@@ -126,6 +127,46 @@ impl Coterie for Service {
         Ok(Response::new(message!(pb::ComputeResponse {
             result: String::from_utf8_lossy(&json).into_owned()
         })))
+    }
+
+    async fn create_index(
+        &self,
+        request: Request<pb::CreateIndexRequest>,
+    ) -> Answer<pb::CreateIndexResponse> {
+        let request = request.into_inner();
+        let caller = configured(&self.0, request.options.as_ref())?;
+        let name = request.name.clone();
+        operations::create_index(&caller, name.as_bytes(), indexes::definition(request)).await?;
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn get_index(&self, request: Request<pb::IndexRequest>) -> Answer<pb::GetIndexResponse> {
+        let request = request.into_inner();
+        let caller = configured(&self.0, request.options.as_ref())?;
+        let status = operations::index_status(&caller, request.name.as_bytes()).await?;
+        Ok(Response::new(message!(pb::GetIndexResponse {
+            documents: status.documents,
+            building: status.is_building,
+            failures: status.failures,
+        })))
+    }
+
+    async fn delete_index(
+        &self,
+        request: Request<pb::IndexRequest>,
+    ) -> Answer<pb::DeleteIndexResponse> {
+        let request = request.into_inner();
+        let caller = configured(&self.0, request.options.as_ref())?;
+        operations::delete_index(&caller, request.name.as_bytes()).await?;
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn search(&self, request: Request<pb::SearchRequest>) -> Answer<pb::SearchResponse> {
+        let request = request.into_inner();
+        let caller = configured(&self.0, request.options.as_ref())?;
+        let (name, search) = (request.index.clone(), indexes::search(request)?);
+        let found = operations::search(&caller, name.as_bytes(), search).await?;
+        Ok(Response::new(indexes::found(found)))
     }
 
     async fn watch(

@@ -54,10 +54,10 @@ impl Value {
         (!self.0.starts_with(b"_")).then_some(self)
     }
 
-    /// Returns the content of a string, or the digits of an integer.
+    /// Returns the content of a string, or the digits of a number.
     pub fn bytes(self) -> Result<Bytes, ApiError> {
-        let token =
-            frame::next_token(&mut &self.0[..]).filter(|it| matches!(it.kind, b'$' | b'+' | b':'));
+        let token = frame::next_token(&mut &self.0[..])
+            .filter(|it| matches!(it.kind, b'$' | b'+' | b':' | b','));
         Ok(self.0.slice_ref(token.ok_or_else(unexpected)?.content))
     }
 
@@ -87,6 +87,25 @@ impl Value {
         Ok(Vec::from_iter(
             elements.iter().map(|it| Value(self.0.slice_ref(it))),
         ))
+    }
+
+    /// Returns the names and values of a map.
+    pub fn pairs(&self) -> Result<Vec<(Bytes, Value)>, ApiError> {
+        let mut rest = &self.0[..];
+        let head = frame::next_token(&mut rest).filter(|it| it.kind == b'%');
+        let mut next = || {
+            let length = frame::length(rest).ok_or_else(unexpected)?;
+            let element = rest.split_off(..length).ok_or_else(unexpected)?;
+            Ok::<_, ApiError>(Value(self.0.slice_ref(element)))
+        };
+        let pair = |_| Ok((next()?.bytes()?, next()?));
+        (0..head.ok_or_else(unexpected)?.number).map(pair).collect()
+    }
+
+    /// Returns the value that a map has under a name.
+    pub fn field(&self, name: &str) -> Result<Value, ApiError> {
+        let found = self.pairs()?.into_iter().find(|it| it.0 == name);
+        found.map(|it| it.1).ok_or_else(unexpected)
     }
 
     /// Returns the first elements of an array. A newer node may send more.

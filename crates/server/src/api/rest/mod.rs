@@ -1,10 +1,11 @@
-//! Keys, items, functions and statistics over HTTP and JSON, as `openapi.json` describes them.
+//! Keys, items, functions, indexes and statistics over HTTP and JSON, as `openapi.json` describes them.
 
 mod accept;
 mod batch;
 mod call;
 mod conditions;
 mod functions;
+mod indexes;
 mod input;
 mod items;
 mod keys;
@@ -61,6 +62,10 @@ pub async fn answer(
         Endpoint::PostFunction => Box::pin(functions::post(call()?, body)).await,
         Endpoint::GetFunction => Box::pin(functions::get(call()?)).await,
         Endpoint::DeleteFunction => Box::pin(functions::delete(call()?)).await,
+        Endpoint::GetIndex => Box::pin(indexes::get(call()?)).await,
+        Endpoint::PutIndex => Box::pin(indexes::put(call()?, body)).await,
+        Endpoint::DeleteIndex => Box::pin(indexes::delete(call()?)).await,
+        Endpoint::Search => Box::pin(indexes::search(call()?, body)).await,
         Endpoint::ClusterStatistics => Box::pin(statistics::cluster(call()?)).await,
         Endpoint::AdminStatistics => Box::pin(statistics::admin(call()?)).await,
         Endpoint::Watch => Box::pin(watch::get(call()?)).await,

@@ -29,6 +29,10 @@ pub enum Endpoint {
     PostFunction,
     GetFunction,
     DeleteFunction,
+    GetIndex,
+    PutIndex,
+    DeleteIndex,
+    Search,
     ClusterStatistics,
     AdminStatistics,
     Watch,
@@ -45,7 +49,7 @@ impl Endpoint {
         let names = match self {
             GetKey | ReadKeys => ["expiry", COMMON],
             ListKeys => ["prefix count cursor", COMMON],
-            GetItem | Batch | WriteKeys => ["", COMMON],
+            GetItem | Batch | WriteKeys | Search => ["", COMMON],
             PutKey => ["ttl context", COMMON],
             DeleteKey => ["context", COMMON],
             PostItem | PutItem => ["ttl if_version", COMMON],
@@ -54,7 +58,7 @@ impl Endpoint {
             ReadingCall => ["fn arg prefix from to reverse limit", COMMON],
             WritingCall => ["fn prefix from to reverse limit", COMMON],
             Watch => ["key prefix cursor db _token", ""],
-            ClusterStatistics | AdminStatistics => ["db", ""],
+            GetIndex | PutIndex | DeleteIndex | ClusterStatistics | AdminStatistics => ["db", ""],
             Functions | PostFunction | GetFunction | DeleteFunction | Health | Description => {
                 ["", ""]
             }
@@ -88,7 +92,7 @@ impl Endpoint {
 /// An endpoint, with the decoded names from its path or its query. Those that it lacks are empty.
 pub struct Route {
     pub endpoint: Endpoint,
-    /// The key, the partition key or the name of the function.
+    /// The key, the partition key or the name of the function or index.
     pub name: Bytes,
     pub range_key: Bytes,
 }
@@ -112,13 +116,17 @@ const FUNCTION: Methods = (
     "GET, DELETE, HEAD",
     &[GetFunction, DeleteFunction, GetFunction],
 );
+const INDEX: Methods = (
+    "GET, PUT, DELETE, HEAD",
+    &[GetIndex, PutIndex, DeleteIndex, GetIndex],
+);
 const RANGE: Methods = ("GET, POST, HEAD", &[Range, WritingCall, Range]);
 
 /// Returns whether a path belongs to this API. No command has one of these names.
 pub fn serves(path: &str) -> bool {
     matches!(
         path.split('/').nth(1),
-        Some("api" | "items" | "batch" | "functions" | "openapi.json")
+        Some("api" | "items" | "batch" | "functions" | "indexes" | "openapi.json")
     )
 }
 
@@ -185,6 +193,13 @@ fn resolve(path: &str) -> Option<(Methods, Names<'_>)> {
     }
     if let Some(name) = path.strip_prefix("/functions/") {
         return Some((FUNCTION, Names::Path([name, ""])));
+    }
+    if let Some(rest) = path.strip_prefix("/indexes/") {
+        return match rest.split_once('/') {
+            None => Some((INDEX, Names::Path([rest, ""]))),
+            Some((name, "search")) => Some((("POST", &[Search]), Names::Path([name, ""]))),
+            Some(_) => None,
+        };
     }
     let methods: Methods = match path {
         "/api/v1/kv" => return Some((KEY, Names::Query(&["key"]))),

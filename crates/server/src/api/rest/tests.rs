@@ -12,7 +12,7 @@ use proptest::sample::select;
 use serde_json::Value;
 
 use super::route::{Endpoint, Route, serves};
-use super::{OPENAPI, batch, conditions, functions, items, keys, many_keys, output};
+use super::{OPENAPI, batch, conditions, functions, indexes, items, keys, many_keys, output};
 use crate::api::operations::{Condition, Etag};
 use crate::api::{Body, ErrorKind};
 
@@ -70,6 +70,8 @@ const BODIES: &[&str] = &[
     r#"{"message_base64":"/wA="}"#,
     r#"{"partition_key":"p","range_key_base64":"/w==","message":"m"}"#,
     r#"{"args":["a","b"]}"#,
+    r#"{"json":true,"prefixes":["a"],"fields":[{"name":"n","path":"$.n","type":"tag","options":["SORTABLE"]}]}"#,
+    r#"{"query":"*","params":{"a":"b","c":1,"d":[0.5,1]},"fields":["n"],"sort":"n","limit":1}"#,
     r#"{"keys":[{"key":"a"},{"key_base64":"/w=="}]}"#,
     r#"{"keys":[{"key":"a","value":"b","ttl":1}]}"#,
     r#"{"operations":[{"op":"put","partition_key":"p","message":"m","ttl":4294967295,"if_version":"7"}]}"#,
@@ -107,6 +109,8 @@ proptest! {
                 items::parse_message(&body).err(),
                 items::parse_item(&body).err(),
                 functions::parse_arguments(&body).err(),
+                indexes::parse_definition(&body).err(),
+                indexes::parse_search(&body).err(),
                 batch::parse(&body).err(),
                 many_keys::parse_names(&body).err(),
                 many_keys::parse_entries(&body).err(),
