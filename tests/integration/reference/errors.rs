@@ -19,7 +19,9 @@ const CONTEXTS: &[&str] = &[
     "&[u8] = b",
 ];
 /// Words in capitals that begin other messages in those places.
-const NOT_CODES: &[&str] = &["ACL", "CLIENT", "CONFIG", "DUMP", "RDB", "TLS", "WAL"];
+const NOT_CODES: &[&str] = &[
+    "ACL", "CLIENT", "CONFIG", "DUMP", "EOF", "EPSILON", "RDB", "TLS", "WAL",
+];
 
 fn is_code(word: &&str) -> bool {
     word.len() > 2

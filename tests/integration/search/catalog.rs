@@ -47,6 +47,7 @@ fn a_flush_drops_the_indexes_of_its_databases() {
     refuses(&mut client, "FLUSHALL now", "syntax");
     assert_eq!(found(&mut client, "*"), "1 doc:a");
     client.expect_ok("FLUSHALL");
+    server.kill();
     server.restart();
     let client = &mut server.connect();
     client.expect_ok("SELECT 1");

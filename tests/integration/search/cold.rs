@@ -33,6 +33,7 @@ fn cold_values_are_indexed_and_returned_but_not_read_for_matching() {
     assert_never_blocked(client);
     spill(client);
     client.expect_ok("SAVE");
+    server.kill();
     server.restart();
     assert_eq!(flat(&server.connect().run(query)), expected);
 }
@@ -46,7 +47,11 @@ fn a_damaged_value_is_an_error_until_its_key_is_replaced() {
     assert_eq!(total(client, "*"), 3);
     spill(client);
     damage(&server.dir(), &value[..32]);
-    refuses(client, "FT.SEARCH idx *", "doc:1");
+    refuses(
+        client,
+        "FT.SEARCH idx *",
+        "DAMAGED The value of key 'doc:1'",
+    );
     client.expect_ok("FT.ALTER idx SCHEMA ADD more TAG");
     refuses(client, "FT.SEARCH idx * LIMIT 0 0", "doc:1");
     run(client, &["DEL doc:1"]);

@@ -21,6 +21,7 @@ fn an_index_that_does_not_fit_says_so_and_is_built_once_it_does() {
     let client = &mut server.connect();
     fill(client, 2000);
     client.expect_ok(CREATE);
+    server.kill();
     server.restart_with(|it| *it = it.clone().flag("maxmemory", "100kb"));
     let client = &mut server.connect();
     refuses(client, "FT.SEARCH idx *", "does not fit in 'maxmemory'");

@@ -13,7 +13,6 @@ use super::pace::{Interrupt, Pace};
 use super::question::{Answers, Question};
 use super::{Search, defer};
 use crate::aside::aside;
-use crate::executor::admission::region::check_complete;
 use crate::executor::forward::scatter::everywhere_within;
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::Reply;
@@ -142,7 +141,6 @@ fn read_replies(
 
 /// Executes [`SHARE`].
 pub fn share(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    check_complete(call.node)?;
     let number = |index| parse_u64(call.request.arg(index)).ok_or(CommandError::NotInteger);
     let (id, deadline) = (number(1)?, deadline_in(number(2)?));
     let (node, origin) = (call.node.clone(), call.session.origin.clone());

@@ -2,6 +2,8 @@
 
 use coterie_search::{Content, HashFields, Source};
 
+use crate::executor::{CommandError, cold};
+use crate::store::cold::{ColdError, UnreadableKey};
 use crate::store::{Entry, HashView, Kind};
 
 /// The fields of a hash that have not expired.
@@ -57,6 +59,15 @@ pub fn with_content<R>(
             Some(read(Content::Hash(&LiveFields { hash, now_ms })))
         }
     }
+}
+
+/// Returns the error for a cold value that could not be read, as other commands word it.
+pub fn unreadable(key: &[u8], error: &UnreadableKey) -> CommandError {
+    let cause = match error.is_damaged() {
+        true => ColdError::Damaged,
+        false => ColdError::Unavailable(error.to_string()),
+    };
+    cold::unreadable(key, cause)
 }
 
 /// Returns the earliest expiry of the fields that are live at a time.

@@ -20,7 +20,7 @@ const CURSORS_EVERY: Duration = Duration::from_secs(1);
 /// Number of marks beyond which the writers of an index wait. That bounds the time that a query waits for them.
 const MARKS_MAX: usize = 16 * 1024;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 enum Progress {
     Idle,
     /// A long command, a long query or a lack of memory is in the way.
@@ -46,29 +46,37 @@ pub async fn keep_indexing(node: Arc<Node>) {
     }
 }
 
-/// Works on all indexes in turn, until the time is over or none has more than new marks.
+/// Works on all indexes in turn, until the time is over or none has more than new marks. Those have woken the next turn.
 fn take_turn(node: &Node) -> Progress {
     let (indexes, began) = (Search::of(node).indexes.load_full(), Instant::now());
     for index in indexes.iter() {
         index.cursors.drop_idle(node.now_ms());
     }
+    let (mut busy, mut outcome) = (Vec::from_iter(indexes.iter()), Progress::Idle);
     loop {
-        let (mut busiest, mut lagging) = (Progress::Idle, Vec::new());
-        for index in indexes.iter() {
+        let mut lagging = Vec::new();
+        busy.retain(|index| {
             let progress = step(node, index).unwrap_or(Progress::Blocked);
-            if progress == Progress::Lagging {
-                lagging.push((index.database, index.subscription.clone()));
+            match progress {
+                Progress::Lagging => lagging.push((index.database, index.subscription.clone())),
+                Progress::Blocked => outcome = progress,
+                Progress::Idle | Progress::Working => {}
             }
-            busiest = busiest.max(progress);
-        }
+            matches!(progress, Progress::Working | Progress::Lagging)
+        });
         node.indexes.set_lagging(lagging);
-        let garbage = indexes
-            .iter()
-            .map(|it| it.sizes.garbage_bytes.load(Relaxed));
-        node.indexes.garbage_bytes.store(garbage.sum(), Relaxed);
-        if busiest < Progress::Working || began.elapsed() >= TURN {
-            return busiest;
+        if busy.is_empty() || began.elapsed() >= TURN {
+            break;
         }
+    }
+    let garbage = indexes
+        .iter()
+        .map(|it| it.sizes.garbage_bytes.load(Relaxed));
+    node.indexes.garbage_bytes.store(garbage.sum(), Relaxed);
+    if busy.is_empty() {
+        outcome
+    } else {
+        Progress::Working
     }
 }
 

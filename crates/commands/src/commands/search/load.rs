@@ -6,11 +6,10 @@ use coterie_protocol::PartitionId;
 use coterie_search::{Hit, Matches, Partial, Query, Rows};
 
 use super::contents::{Logged, logged};
-use super::document::{has_type, with_content};
+use super::document::{has_type, unreadable, with_content};
 use super::live::LiveIndex;
 use super::local::Data;
 use super::pace::{Interrupt, Pace};
-use crate::executor::CommandError;
 use crate::store::cold::PinnedQueue;
 use crate::store::{Entry, Store};
 
@@ -72,7 +71,9 @@ impl<'a> Loader<'a> {
             let is_last = next == matches.hits.len();
             if matches!(step, Step::Later) || cold_hits.len() == COLD_KEYS || is_last {
                 for hit in cold_hits.drain(..) {
-                    let read = cold.read(self.store).map_err(CommandError::err)?;
+                    let read = cold
+                        .read(self.store)
+                        .map_err(|error| unreadable(&hit.key, &error))?;
                     if !self.add(&mut rows, hit, read.as_ref().map(|it| &it.1))? {
                         return Ok(None);
                     }

@@ -9,6 +9,7 @@ use coterie_search::{Query, Scope};
 
 use super::Search;
 use super::contents::{Contents, Key, Logged};
+use super::document;
 use super::drain::{Drained, now_ms};
 use super::live::LiveIndex;
 use super::load::Loader;
@@ -18,7 +19,8 @@ use crate::aside::aside;
 use crate::executor::CommandError;
 use crate::lock::ReadGuard;
 use crate::node::Node;
-use crate::store::{Partition, PartitionGuard, Store};
+use crate::store::region::Access;
+use crate::store::{PartitionGuard, Store};
 
 /// Number of runs of a query whose documents keep changing. The last one omits those (Q4).
 const RUNS: usize = 3;
@@ -45,7 +47,7 @@ impl Data<'_, '_> {
         id: PartitionId,
         database: DatabaseId,
         pace: &Pace,
-        visit: impl FnOnce(&mut Partition) -> R,
+        visit: impl FnOnce(&mut PartitionGuard<'_>) -> R,
     ) -> Result<R, Interrupt> {
         match self {
             Data::Locked(guards, _) => Ok(visit(&mut guards[id.index()])),
@@ -130,6 +132,7 @@ impl Task {
                 Data::Shared(_) => now_ms(node),
                 Data::Locked(_, now_ms) => *now_ms,
             };
+            self.check_copied(node, data, pace)?;
             let contents = self.snapshot(node, data, now_ms, pace)?;
             let Question::Rows(query) = &*self.question else {
                 return self.describe(&contents, now_ms, pace);
@@ -138,11 +141,31 @@ impl Task {
             let matches = self.in_scope(now_ms, pace, |scope| contents.index.find(query, scope))?;
             let mut seen = contents.logged.clone();
             drop(contents);
+            self.check_copied(node, data, pace)?;
             let loader = self.loader(node, query, (now_ms, pace), run == RUNS);
             if let Some(partial) = loader.load(&matches, data, &mut seen)? {
                 return Ok(Found::new(Answer::Rows(partial), seen));
             }
         }
+    }
+
+    /// Fails while a standby copies one of the partitions from its primary (Q8). A copy may begin at any time.
+    fn check_copied(
+        &self,
+        node: &Node,
+        data: &mut Data<'_, '_>,
+        pace: &Pace,
+    ) -> Result<(), Interrupt> {
+        if !node.region.is_standby() {
+            return Ok(());
+        }
+        for id in node.engine.store().ids().filter(|id| self.includes(*id)) {
+            let access = data.with(id, self.index.database, pace, |it| it.region().access())?;
+            if access == Access::Loading {
+                return Err(LOADING.into());
+            }
+        }
+        Ok(())
     }
 
     fn loader<'a>(
@@ -176,8 +199,8 @@ impl Task {
         loop {
             let contents = self.catch_up(node, data, pace)?;
             let mut unreadable = contents.unreadable.iter().filter(|it| is_asked(&it.0));
-            if has_read_again && let Some((_, error)) = unreadable.next() {
-                return Err(CommandError::err(error).into());
+            if has_read_again && let Some((key, error)) = unreadable.next() {
+                return Err(document::unreadable(key, error).into());
             }
             let stale = unreadable.map(|it| it.0);
             let stale = stale.chain(contents.lapses.due(now_ms).filter(is_asked));
@@ -286,6 +309,9 @@ impl Task {
     }
 }
 
+const LOADING: CommandError = CommandError::line(
+    "LOADING The copy from the primary region has not finished: see COTERIE.REGION STATUS",
+);
 pub const CHANGED: CommandError =
     CommandError::line("ERR The index was altered or dropped during the query");
 

@@ -17,7 +17,6 @@ use super::question::{Answers, Question, settings};
 use super::{defer, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
-use crate::executor::admission::region::check_complete;
 use crate::executor::routing::router::SPREAD;
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
@@ -50,7 +49,6 @@ pub fn describe(call: &mut Control<'_, '_>) -> Outcome {
 
 /// Asks the [`Question`] with this name, whose arguments follow the name of the index.
 fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
-    check_complete(call.node)?;
     let mut words = OwnedRequest::new(&[question]);
     (call.request.iter().skip(2)).for_each(|word| words.push(word));
     if call.transaction.is_some() {

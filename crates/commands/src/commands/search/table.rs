@@ -122,7 +122,10 @@ pub static COMMANDS: &[CommandSpec] = &[
     read(("ft.info", 2, "Returns the definition and the statistics of an index.", &[INDEX]), query::describe),
     local(("ft.explain", -3, "Returns how a query is parsed.", QUERY), query::explain),
     local(("ft.explaincli", -3, "Returns how a query is parsed, line by line.", QUERY), query::explain_in_lines),
-    local(("ft._list", 1, "Returns the names of the indexes in the selected database.", &[]), info::list),
+    CommandSpec {
+        categories: Categories::SEARCH.union(Categories::ADMIN),
+        ..local(("ft._list", 1, "Returns the names of the indexes in the selected database.", &[]), info::list)
+    },
     build(("ft.create", -5, "Creates an index over hashes or JSON documents.", &[INDEX, OPTIONS, FIELDS.after("SCHEMA")]), |it| manage::create(it, IfDone::Fail)),
     build(("ft.alter", -5, "Adds fields to an index.", &[INDEX, Argument::word("schema", "SCHEMA"), FIELDS.after("ADD")]), |it| manage::alter(it, IfDone::Fail)),
     remove(("ft.dropindex", -2, "Drops an index, and with DD its documents.", &[INDEX, Argument::word("dd", "DD").optional()]), |it| manage::drop_index(it, IfDone::Fail)),
