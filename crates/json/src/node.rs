@@ -174,7 +174,7 @@ impl<'a> Text<'a> {
     pub fn to_bytes(self) -> Cow<'a, [u8]> {
         match self.0 {
             Layout::Packed(text) => Cow::Borrowed(text),
-            Layout::Tree(rope) => Cow::Owned(rope.concatenated()),
+            Layout::Tree(rope) => rope.to_bytes(),
         }
     }
 
@@ -357,11 +357,12 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-/// Returns the content of a name or of a piece of a rope, which is never a tree.
+/// Returns the content of a string that nothing was appended to, such as a name.
 #[inline]
 pub(crate) fn flat_text(node: Node<'_>) -> &[u8] {
     match node {
         Node::String(Text(Layout::Packed(text))) => text,
+        Node::String(Text(Layout::Tree(rope))) => rope.original(),
         _ => &[],
     }
 }

@@ -17,11 +17,9 @@ fn json_test_suite() {
     let mut count = 0;
     for file in std::fs::read_dir(folder("COTERIE_TEST_JSON_SUITE")).unwrap() {
         let file = file.unwrap();
-        let (name, result) = (
-            file.file_name(),
-            Document::parse(&std::fs::read(file.path()).unwrap()),
-        );
-        if let kind @ (b'y' | b'n') = name.as_encoded_bytes()[0] {
+        let name = file.file_name();
+        if let [kind @ (b'y' | b'n'), b'_', ..] = *name.as_encoded_bytes() {
+            let result = Document::parse(&std::fs::read(file.path()).unwrap());
             assert_eq!(result.is_ok(), kind == b'y', "{name:?}");
             count += 1;
         }

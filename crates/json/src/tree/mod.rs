@@ -12,7 +12,7 @@ pub use list::{Leaf, List, Splice};
 pub use map::{Map, MemberChanges};
 pub use rope::Rope;
 
-/// The size up to which a container is packed, and so the most that an edit copies of one. Unit tests get trees early.
+/// The size up to which a value is packed, and so the most that an edit copies of one. Unit tests get trees early.
 const PACKED_BYTES_MAX: usize = if cfg!(test) { 48 } else { 4096 };
 
 /// The two counters of an `Arc`.
@@ -21,7 +21,6 @@ pub const ARC_BYTES: usize = 2 * size_of::<usize>();
 /// A value that is cloned in constant time.
 #[derive(Clone)]
 pub enum Owned {
-    /// A small value, or a string of any length.
     Packed(Arc<[u8]>),
     String(Arc<Rope>),
     Array(Arc<List>),
@@ -41,6 +40,9 @@ impl Owned {
                 if is_small =>
             {
                 Owned::Packed(bytes.into())
+            }
+            Node::String(Text(Layout::Packed(text))) if !is_small => {
+                Owned::String(Arc::new(Rope::new(text)))
             }
             Node::Array(array) => Owned::Array(Arc::new(List::new(array.iter()))),
             Node::Object(object) => Owned::Object(Arc::new(Map::new(|| object.iter()))),

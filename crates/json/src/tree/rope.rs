@@ -1,10 +1,16 @@
-//! A long string that has been appended to, as a list of its pieces.
+//! A long string: its original text, and a list of the pieces that were appended.
 
-use super::{List, Splice};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::{ARC_BYTES, List, PACKED_BYTES_MAX, Splice};
 use crate::node::{Elements, Node, Text, flat_text};
+use crate::packed::HEADER_BYTES_MAX;
 
 pub struct Rope {
     len: usize,
+    original: Arc<[u8]>,
+    /// Strings that are small enough to be packed. One may end inside a character.
     pieces: List,
 }
 
@@ -12,7 +18,8 @@ impl Rope {
     pub fn new(text: &[u8]) -> Rope {
         Rope {
             len: text.len(),
-            pieces: List::new([Node::String(Text::flat(text))]),
+            original: text.into(),
+            pieces: List::new([]),
         }
     }
 
@@ -21,25 +28,36 @@ impl Rope {
         self.len
     }
 
+    pub fn original(&self) -> &[u8] {
+        &self.original
+    }
+
     pub fn allocated_bytes(&self) -> usize {
-        self.pieces.allocated_bytes()
+        ARC_BYTES + self.original.len() + self.pieces.allocated_bytes()
     }
 
     pub fn appended(&self, suffix: &[u8]) -> Rope {
-        let piece = (!suffix.is_empty()).then_some(Node::String(Text::flat(suffix)));
+        let pieces = suffix
+            .chunks(PACKED_BYTES_MAX - HEADER_BYTES_MAX)
+            .map(|it| Node::String(Text::flat(it)));
         Rope {
             len: self.len + suffix.len(),
+            original: self.original.clone(),
             pieces: self
                 .pieces
-                .spliced(&[Splice::new(self.pieces.len(), 0, piece)]),
+                .spliced(&[Splice::new(self.pieces.len(), 0, pieces)]),
         }
     }
 
-    pub fn concatenated(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Cow<'_, [u8]> {
+        if self.len == self.original.len() {
+            return Cow::Borrowed(&self.original);
+        }
         let mut text = Vec::with_capacity(self.len);
+        text.extend_from_slice(&self.original);
         for piece in Elements::of(&self.pieces) {
             text.extend_from_slice(flat_text(piece));
         }
-        text
+        Cow::Owned(text)
     }
 }
