@@ -119,6 +119,10 @@ pub fn mget<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     let path = call.path(keys.end)?;
     call.reply.array(keys.len());
     for index in keys {
+        if call.reply.has_overflowed() {
+            break;
+        }
+        call.check_reply()?;
         // As for `MGET`, a key of another type counts as missing.
         let document = call.document_of(call.request.arg(index)).unwrap_or(None);
         match document.map_or(Ok(None), |it| {
