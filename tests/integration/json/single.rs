@@ -115,6 +115,15 @@ fn a_document_keeps_its_expiry_until_it_expires() {
     expect(client, &[("JSON.SET k $ 1", "OK"), ("TTL k", "-1")]);
 }
 
+/// Returns the end of the WAL, which has to be in its first segment.
+fn logged_bytes(client: &mut Connection) -> u64 {
+    let info = client.run("INFO everything").text();
+    let offset = info
+        .lines()
+        .find_map(|line| line.strip_prefix("log_appended:1:"));
+    offset.unwrap().trim().parse().unwrap()
+}
+
 #[test]
 fn the_log_grows_by_the_edit() {
     let server = server();
@@ -128,9 +137,9 @@ fn the_log_grows_by_the_edit() {
         r#"JSON.STRAPPEND k '$[?(@.id==77777)].tags[0]' '"x"'"#,
         "JSON.ARRTRIM k $ 10 -10",
     ] {
-        let before = client.info("log_appended");
+        let before = logged_bytes(client);
         assert!(!client.run(command).is_error(""), "{command}");
-        let logged = client.info("log_appended") - before;
+        let logged = logged_bytes(client) - before;
         assert!((1..200).contains(&logged), "{command} logs {logged} bytes");
     }
 }
@@ -142,7 +151,7 @@ fn a_command_that_fails_changes_nothing() {
     let deep = "[".repeat(100) + &"]".repeat(100);
     let document = format!(r#"{{"a":[1,2],"b":[],"m":1,"n":9223372036854775807,"deep":{deep}}}"#);
     assert!(client.call(&["JSON.SET", "k", "$", &document]).is_ok());
-    let logged = client.info("log_appended");
+    let logged = logged_bytes(client);
     for (command, error) in [
         ("JSON.NUMINCRBY k $.* 1", "ERR numeric overflow"),
         ("JSON.ARRINSERT k $.* 2 0", "ERR index out of bounds"),
@@ -172,7 +181,7 @@ fn a_command_that_fails_changes_nothing() {
         assert!(reply.is_error(error), "{command:.60}: {reply}");
     }
     expect(client, &[("JSON.GET k", &document), ("DBSIZE", "1")]);
-    assert_eq!(client.info("log_appended"), logged);
+    assert_eq!(logged_bytes(client), logged);
 }
 
 #[test]
