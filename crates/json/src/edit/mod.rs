@@ -1,7 +1,7 @@
 //! Edits, which are what the log stores of a change to a part of a document.
 //!
 //! An edit is a sequence of operations that take effect one after another. Each is a [location](crate::location), a
-//! tag, and operands. Values are [packed](crate::packed), and numbers take four bytes, little-endian.
+//! tag, and operands. Values are [packed], and numbers take four bytes, little-endian.
 //!
 //! | Tag | Operation | Operands |
 //! | --- | --- | --- |
