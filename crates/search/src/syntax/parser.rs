@@ -416,10 +416,12 @@ impl<'a> Parser<'a> {
     fn in_fields(&mut self, names: &[FieldName<'_>]) -> Result<Operand> {
         let definition = self.context.definition;
         let mut named = vec![false; definition.fields.len()];
-        for name in names {
-            if let Some(place) = self.resolve(name, "TEXT")? {
-                named[place] = true;
-            }
+        let places: Result<Vec<_>> = names
+            .iter()
+            .map(|name| self.resolve(name, "TEXT"))
+            .collect();
+        for &place in places.iter().flatten().flatten() {
+            named[place] = true;
         }
         let fields = self.fields().narrowed(definition, |field| named[field]);
         let outer = self.fields.replace(fields);
@@ -429,7 +431,8 @@ impl<'a> Parser<'a> {
             self.union(Parser::run)
         };
         self.fields = outer;
-        node
+        // As in Redis, a syntax error is reported before a wrong field.
+        node.and_then(|node| places.map(|_| node))
     }
 
     /// Returns the place of an indexed field of this type. Dialect 1 finds nothing in a field that is not one.

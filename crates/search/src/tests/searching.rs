@@ -93,6 +93,7 @@ fn errors_name_their_cause() {
             "@title:{red}",
             "Expected a TAG field at offset 0 near title",
         ),
+        ("`@tags:(@price:[0 1])`", "Syntax error at offset 7 near @"),
         ("`red )`", "Syntax error at offset 4 near )"),
         ("$word", "No such parameter `word`"),
         (
