@@ -54,9 +54,8 @@ impl Fusion {
                 }
             }
         }
-        fused.sort_by(|(one, this), (other, that)| {
-            other.total_cmp(one).then(this.version.cmp(&that.version))
-        });
+        // The sort is stable, so ties keep their order in the rankings.
+        fused.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         for (sum, row) in &mut fused {
             row.set(self.combined, Value::Number(*sum));
         }
