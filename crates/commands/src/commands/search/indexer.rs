@@ -32,6 +32,10 @@ enum Progress {
 
 pub async fn keep_indexing(node: Arc<Node>) {
     let search = Search::of(&node);
+    if search.indexes.load().is_empty() {
+        // A node without indexes needs no thread for them.
+        search.work.notified().await;
+    }
     loop {
         let own = node.clone();
         match aside(move || take_turn(&own)).await {
