@@ -56,6 +56,7 @@ fn commands_span_the_partitions_of_a_sharded_cluster() {
     let cluster = Cluster::start(setup(3).sharded());
     let client = &mut cluster.client(1);
     client.set_protocol(Protocol::Resp3);
+    client.run("HELLO 3");
     assert_replies_as_recorded(client);
     let numbers = |offset: usize| Vec::from_iter((0..12).map(|it| (it + offset).to_string()));
     client.expect_ok(&set_all("$", |it| format!(r#"{{"id":{it}}}"#)));
