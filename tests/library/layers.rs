@@ -139,6 +139,12 @@ fn sources() -> Vec<PathBuf> {
     sources
 }
 
+/// Returns whether a crate has the server's layers and size limits. Data types and indexes know of neither.
+fn is_layered(source: &Path) -> bool {
+    let manifest = fs::read_to_string(source.with_file_name("Cargo.toml")).expect("a manifest");
+    manifest.contains("coterie-base")
+}
+
 /// Returns the path and text of each file below a directory.
 fn texts(source: &Path) -> impl Iterator<Item = (PathBuf, String)> + use<> {
     let mut found = Vec::new();
@@ -158,7 +164,7 @@ fn crates_are_small_and_their_tests_have_the_small_limits() {
         let lib = fs::read_to_string(source.join("lib.rs")).expect("a library");
         assert_eq!(
             lib.contains("::unit_tests!();"),
-            all.contains("#[test]"),
+            all.contains("#[test]") && is_layered(&source),
             "{source:?}"
         );
     }
@@ -215,7 +221,7 @@ fn only_the_system_layer_knows_the_operating_system() {
 #[test]
 fn imports_run_downwards() {
     let mut wrong = Vec::new();
-    for source in sources() {
+    for source in sources().into_iter().filter(|it| is_layered(it)) {
         for (path, text) in texts(&source) {
             let file = path.strip_prefix(&source).expect("below src").display();
             let file = file.to_string();
