@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 
-use coterie_harness::{Cluster, Connection, Link, Reply, Setup, wait_until};
+use coterie_harness::{Cluster, Connection, Detection, Link, Reply, Setup, wait_until};
 
 use super::{CREATE, fill, flat, refuses};
 
@@ -129,6 +129,8 @@ fn a_leader_without_a_majority_answers_no_query() {
     let client = &mut cluster.client(leader);
     client.expect_ok(CREATE);
     fill(client, 3);
+    cluster.set_detection(Detection::Moderate);
+    client.expect_ok("CONFIG SET write-timeout-ms 1000");
     (1..3).for_each(|it| cluster.kill((leader + it) % 3));
     assert!(client.run("HSET doc:lost n 1").is_error(""));
     wait_until("the lease has ended", || client.run("GET any").is_error(""));
