@@ -44,12 +44,15 @@ impl Command {
     /// Returns the slot of its first key, and those of the others if a cluster splits the command.
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> {
         let words = self.request.request();
-        let step = match words.name() {
-            name if is_one_of(name, &["DEL", "EXISTS", "MGET", "TOUCH", "UNLINK"]) => 1,
-            name if is_one_of(name, &["MSET"]) => 2,
-            _ => words.len().max(1),
+        let (step, end) = match words.name() {
+            name if is_one_of(name, &["DEL", "EXISTS", "MGET", "TOUCH", "UNLINK"]) => {
+                (1, words.len())
+            }
+            name if is_one_of(name, &["JSON.MGET"]) => (1, words.len() - 1),
+            name if is_one_of(name, &["MSET"]) => (2, words.len()),
+            _ => (1, 0),
         };
-        let others = (1 + step..words.len()).step_by(step);
+        let others = (1 + step..end).step_by(step);
         (self.slot.into_iter()).chain(others.map(move |at| Slot::of(words.arg(at))))
     }
 }
@@ -161,6 +164,7 @@ const KEY_SECOND: &[&str] = &[
     "BITOP",
     "ITEM.CALL",
     "ITEM.CALL_RO",
+    "JSON.DEBUG",
     "MEMORY",
     "OBJECT",
     "PFDEBUG",
@@ -193,6 +197,10 @@ const COUNTED_SECOND: &[&str] = &[
 /// any key.
 pub fn first_key(request: Request<'_>) -> Option<&[u8]> {
     let name = request.name();
+    // The first argument of a search command is an index.
+    if name.get(..3).is_some_and(|it| is_one_of(it, &["FT."])) {
+        return None;
+    }
     let row = FIRST_KEYS.iter().find(|(_, names)| is_one_of(name, names));
     match row.map_or(FirstKey::At(1), |(first, _)| *first) {
         FirstKey::None => None,
@@ -241,6 +249,14 @@ const READS: &[&str] = &[
     "EXISTS",
     "EXPIRETIME",
     "FCALL_RO",
+    "FT.AGGREGATE",
+    "FT.EXPLAIN",
+    "FT.EXPLAINCLI",
+    "FT.HYBRID",
+    "FT.INFO",
+    "FT.SEARCH",
+    "FT.TAGVALS",
+    "FT._LIST",
     "GEODIST",
     "GEOHASH",
     "GEOPOS",
@@ -268,6 +284,16 @@ const READS: &[&str] = &[
     "ITEM.CALL_RO",
     "ITEM.GET",
     "ITEM.RANGE",
+    "JSON.ARRINDEX",
+    "JSON.ARRLEN",
+    "JSON.DEBUG",
+    "JSON.GET",
+    "JSON.MGET",
+    "JSON.OBJKEYS",
+    "JSON.OBJLEN",
+    "JSON.RESP",
+    "JSON.STRLEN",
+    "JSON.TYPE",
     "KEYS",
     "LCS",
     "LINDEX",

@@ -6,6 +6,8 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+mod cbor;
+pub mod commands;
 mod document;
 mod edit;
 mod location;
@@ -15,6 +17,8 @@ mod packed;
 mod parse;
 mod path;
 mod print;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod validate;
 

@@ -92,8 +92,8 @@ impl<'a> Node<'a> {
         match self {
             Node::Null => "null",
             Node::Bool(_) => "boolean",
-            Node::Number(Number::Integer(_)) => "integer",
-            Node::Number(_) => "number",
+            Node::Number(Number::Float(_)) => "number",
+            Node::Number(_) => "integer",
             Node::String(_) => "string",
             Node::Array(_) => "array",
             Node::Object(_) => "object",
@@ -174,7 +174,7 @@ impl<'a> Text<'a> {
     pub fn to_bytes(self) -> Cow<'a, [u8]> {
         match self.0 {
             Layout::Packed(text) => Cow::Borrowed(text),
-            Layout::Tree(rope) => Cow::Owned(rope.concatenated()),
+            Layout::Tree(rope) => rope.to_bytes(),
         }
     }
 
@@ -191,6 +191,8 @@ impl<'a> Text<'a> {
 }
 
 impl<'a> Array<'a> {
+    pub(crate) const EMPTY: Self = Array(Layout::Packed(&[packed::ARRAY, 0, 0]));
+
     #[inline]
     pub(crate) fn packed(encoding: &'a [u8]) -> Self {
         Array(Layout::Packed(encoding))
@@ -285,6 +287,8 @@ impl<'a> Iterator for Elements<'a> {
 impl ExactSizeIterator for Elements<'_> {}
 
 impl<'a> Object<'a> {
+    pub(crate) const EMPTY: Self = Object(Layout::Packed(&[packed::OBJECT, 0, 0]));
+
     #[inline]
     pub(crate) fn packed(encoding: &'a [u8]) -> Self {
         Object(Layout::Packed(encoding))
@@ -353,11 +357,12 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-/// Returns the content of a name or of a piece of a rope, which is never a tree.
+/// Returns the content of a string that nothing was appended to, such as a name.
 #[inline]
 pub(crate) fn flat_text(node: Node<'_>) -> &[u8] {
     match node {
         Node::String(Text(Layout::Packed(text))) => text,
+        Node::String(Text(Layout::Tree(rope))) => rope.original(),
         _ => &[],
     }
 }

@@ -20,6 +20,8 @@ mod hot_keys;
 mod hyperloglog;
 mod info;
 mod items;
+#[cfg(feature = "json")]
+mod json;
 mod keys;
 mod latency;
 mod lists;
@@ -37,6 +39,8 @@ pub mod report;
 mod sampling;
 mod scan;
 mod scripts;
+#[cfg(feature = "search")]
+pub mod search;
 mod sentinel;
 mod server;
 mod sets;

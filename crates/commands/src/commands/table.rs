@@ -34,6 +34,8 @@ static FAMILIES: &[&[CommandSpec]] = &[
     hyperloglog::COMMANDS,
     info::COMMANDS,
     items::COMMANDS,
+    #[cfg(feature = "json")]
+    super::json::COMMANDS,
     keys::COMMANDS,
     latency::COMMANDS,
     lists::COMMANDS,
@@ -44,6 +46,8 @@ static FAMILIES: &[&[CommandSpec]] = &[
     pubsub::COMMANDS,
     scan::COMMANDS,
     scripts::COMMANDS,
+    #[cfg(feature = "search")]
+    super::search::COMMANDS,
     sentinel::COMMANDS,
     server::COMMANDS,
     sets::COMMANDS,

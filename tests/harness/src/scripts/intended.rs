@@ -30,12 +30,17 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     (
         "redis8/server_basics",
         "MODULE LIST",
-        "vector sets, which Redis has built in, are a module",
+        "the reference has the module for vector sets, but not those for JSON and search",
     ),
     (
         "redis8/server_basics",
         "CONFIG SET maxmemory-samples 0",
         "more than 64 samples stay allowed, as in Redis 7.0",
+    ),
+    (
+        "redis8/acl",
+        "ACL CAT",
+        "the reference lacks the modules for JSON and search, and so their categories",
     ),
     (
         "redis8/hash_whole",

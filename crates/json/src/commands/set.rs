@@ -1,0 +1,270 @@
+//! `JSON.SET`, `JSON.MSET` and `JSON.MERGE`.
+
+use std::collections::BTreeMap;
+
+use coterie_types::Value;
+
+use super::editor::{Editor, Order, apply, edit_matches, outermost};
+use super::precision::Precision;
+use super::{Call, Change, Error, Outcome, Write};
+use crate::DOCUMENT_BYTES_MAX;
+use crate::budget::Budget;
+use crate::document::Document;
+use crate::edit::Action;
+use crate::location::{Location, Step};
+use crate::node::{Node, Object};
+use crate::packed;
+use crate::path::Path;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Always,
+    IfAbsent,
+    IfPresent,
+}
+
+/// `JSON.SET key path value [NX | XX] [FPHA type]`
+pub fn set<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    let (mut condition, mut precision) = (Condition::Always, None);
+    let mut options = call.request.iter().skip(4);
+    while let Some(option) = options.next() {
+        match (&option.to_ascii_uppercase()[..], condition) {
+            (b"NX", Condition::Always) => condition = Condition::IfAbsent,
+            (b"XX", Condition::Always) => condition = Condition::IfPresent,
+            (b"FPHA", _) => {
+                precision = Some(Precision::named(options.next().ok_or(Error::Arity)?)?)
+            }
+            (b"FORMAT", _) => match &options.next().ok_or(Error::Arity)?.to_ascii_uppercase()[..] {
+                b"JSON" | b"STRING" => {}
+                _ => return Err(Error::Format),
+            },
+            _ => return Err(Error::Syntax),
+        }
+    }
+    let (document, mut value) = (call.document()?, call.value(3)?);
+    if let Some(precision) = precision {
+        value = precision.round_arrays(packed::read(&value))?;
+    }
+    set_and_reply(call, document, value, condition, "json.set")
+}
+
+fn set_and_reply<'a>(
+    call: &mut Call<'a, '_, '_>,
+    document: Option<&Document>,
+    value: Vec<u8>,
+    condition: Condition,
+    event: &'static str,
+) -> Outcome<'a> {
+    let change = change_to_set(document, &call.path(2)?, value, condition, call.budget)?;
+    match change {
+        Some(_) => call.reply.ok(),
+        None => call.reply.null(),
+    }
+    call.writes(change, event)
+}
+
+/// `JSON.MSET key path value [key path value ...]`
+pub fn mset<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    if call.request.len() % 3 != 1 {
+        return Err(Error::Arity);
+    }
+    let (mut keys, mut places) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for at in (1..call.request.len()).step_by(3) {
+        let of_key = places.entry(call.request.arg(at)).or_default();
+        keys.extend(of_key.is_empty().then(|| call.request.arg(at)));
+        of_key.push(at);
+    }
+    let mut writes = Vec::with_capacity(keys.len());
+    for key in keys {
+        let change = change_to_set_all(call, call.document_of(key)?.cloned(), &places[key])?;
+        writes.extend(change.map(|change| Write {
+            key,
+            change,
+            event: "json.mset",
+        }));
+    }
+    call.reply.ok();
+    Ok(writes)
+}
+
+/// Returns one change for the triples of a key, which begin at these arguments. Each sees the earlier ones.
+fn change_to_set_all(
+    call: &Call<'_, '_, '_>,
+    mut copy: Option<Document>,
+    places: &[usize],
+) -> Result<Option<Change>, Error> {
+    let (mut edits, mut is_replaced) = (Vec::new(), false);
+    for &at in places {
+        let (value, path) = (call.value(at + 2)?, call.path(at + 1)?);
+        match (
+            change_to_set(copy.as_ref(), &path, value, Condition::Always, call.budget)?,
+            &mut copy,
+        ) {
+            (only, _) if places.len() == 1 => return Ok(only),
+            (Some(Change::Put(value)), _) => {
+                (copy, is_replaced) = (Some(Document::new(packed::read(&value))), true)
+            }
+            (Some(Change::Edit(edit)), Some(copy)) => {
+                apply(copy, &edit, call.budget)?;
+                edits.extend_from_slice(&edit);
+            }
+            _ => {}
+        }
+        if edits.len() > DOCUMENT_BYTES_MAX {
+            return Err(Error::TooLarge);
+        }
+    }
+    Ok(match copy {
+        Some(copy) if is_replaced => Some(Change::Put((&copy as &dyn Value).encoded())),
+        _ => (!edits.is_empty()).then_some(Change::Edit(edits)),
+    })
+}
+
+/// Returns the change that sets an encoded value; `None` if the condition fails or the parent is missing.
+fn change_to_set(
+    document: Option<&Document>,
+    path: &Path,
+    value: Vec<u8>,
+    condition: Condition,
+    budget: &Budget,
+) -> Result<Option<Change>, Error> {
+    let document = match (document, path.is_root(), condition) {
+        (None, _, Condition::IfPresent) | (Some(_), true, Condition::IfAbsent) => return Ok(None),
+        (_, true, _) => return Ok(Some(Change::Put(value))),
+        (document, false, _) => document.ok_or(Error::NotAtRoot)?,
+    };
+    let (mut editor, value) = (Editor::new(document, budget), packed::read(&value));
+    let matches = outermost(path.locate(document.root(), budget)?);
+    match (matches.is_empty(), condition) {
+        (false, Condition::IfAbsent) if !path.is_singular() => return Err(Error::NotSingular),
+        (true, Condition::IfPresent) | (false, Condition::IfAbsent) => {}
+        (true, _) => add_member(&mut editor, document, path, value)?,
+        (false, _) => matches
+            .iter()
+            .try_for_each(|it| editor.replace(it.location(), it.node, value))?,
+    }
+    Ok(editor.finish())
+}
+
+/// Creates the member that a path without matches names, if its parent is an object.
+fn add_member(
+    editor: &mut Editor<'_>,
+    document: &Document,
+    path: &Path,
+    value: Node<'_>,
+) -> Result<(), Error> {
+    if !path.is_singular() {
+        return Err(Error::NotSingular);
+    }
+    let (parent, name) = path.split_name().ok_or(Error::NoElement)?;
+    let parent = parent.locate(document.root(), editor.budget)?.pop();
+    let Some(mut parent) = parent.filter(|it| it.node.as_object().is_some()) else {
+        return Ok(());
+    };
+    Step::Name(name.as_bytes()).encode(&mut parent.encoded_location);
+    editor.push(parent.location(), Action::Set(value))
+}
+
+/// `JSON.MERGE key path value`
+pub fn merge<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
+    if call.request.len() > 4 {
+        return Err(Error::Syntax);
+    }
+    let (document, encoded_patch, path) = (call.document()?, call.value(3)?, call.path(2)?);
+    let matches = document.map_or(Ok(Vec::new()), |it| path.locate(it.root(), call.budget))?;
+    let (Some(document), false) = (document, matches.is_empty()) else {
+        return set_and_reply(
+            call,
+            document,
+            encoded_patch,
+            Condition::Always,
+            "json.merge",
+        );
+    };
+    let (_, change) = edit_matches(
+        document,
+        (&path, &matches, Order::InnerFirst),
+        call.budget,
+        |editor, location, old| {
+            merge_at(
+                editor,
+                &mut location.0.to_vec(),
+                Some(old),
+                packed::read(&encoded_patch),
+            )
+            .map(Some)
+        },
+    )?;
+    call.reply.ok();
+    call.writes(change, "json.merge")
+}
+
+/// Applies a merge patch (RFC 7396) to the value at a location, with one operation for each value that changes.
+fn merge_at(
+    editor: &mut Editor<'_>,
+    location: &mut Vec<u8>,
+    old: Option<Node<'_>>,
+    patch: Node<'_>,
+) -> Result<(), Error> {
+    if let (Some(Node::Object(old)), Node::Object(patch)) = (old, patch) {
+        return merge_objects(editor, location, old, patch);
+    }
+    let mut new = Vec::new();
+    encode_without_nulls(patch, &mut new);
+    editor.budget.spend_text(patch.encoded_bytes_max())?;
+    editor.replace(
+        Location(location),
+        old.unwrap_or(Node::Null),
+        packed::read(&new),
+    )
+}
+
+/// Removes members last, and clears an object instead of removing all: Redis would delete a root that was left empty.
+fn merge_objects(
+    editor: &mut Editor<'_>,
+    location: &mut Vec<u8>,
+    old: Object<'_>,
+    patch: Object<'_>,
+) -> Result<(), Error> {
+    let (length, mut removed, mut sets_any) = (location.len(), Vec::new(), false);
+    for (name, value) in patch.iter() {
+        editor.budget.spend_lookup(old.len(), name.len())?;
+        if matches!(value, Node::Null) {
+            removed.extend(old.get(name).map(|_| name));
+            continue;
+        }
+        Step::Name(name).encode(location);
+        merge_at(editor, location, old.get(name), value)?;
+        location.truncate(length);
+        sets_any = true;
+    }
+    if !sets_any && !old.is_empty() && removed.len() == old.len() {
+        return editor.replace(
+            Location(location),
+            Node::Object(old),
+            Node::Object(Object::EMPTY),
+        );
+    }
+    for name in removed {
+        Step::Name(name).encode(location);
+        editor.push(Location(location), Action::Remove)?;
+        location.truncate(length);
+    }
+    Ok(())
+}
+
+fn encode_without_nulls(patch: Node<'_>, out: &mut Vec<u8>) {
+    let Node::Object(object) = patch else {
+        return patch.encode(out);
+    };
+    let (open, mut count) = (packed::Open::new(out), 0);
+    for (name, value) in object
+        .iter()
+        .filter(|(_, value)| !matches!(value, Node::Null))
+    {
+        packed::write_string(name, out);
+        encode_without_nulls(value, out);
+        count += 1;
+    }
+    open.close_object(count, out);
+}
