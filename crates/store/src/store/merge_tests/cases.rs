@@ -23,7 +23,7 @@ fn counts_of_two_actors_add_up() {
     for partition in [&mut a, &mut b] {
         partition.merge(database, &put(b"k", b"10"), at(5, 1), &access());
     }
-    let one = a.count(database, b"k", Actor(1), 3);
+    let one = a.next_count(database, b"k", Actor(1), 3);
     let first = Effect::Count {
         key: b"k",
         base: at(5, 1),
@@ -31,7 +31,7 @@ fn counts_of_two_actors_add_up() {
         delta: 3,
     };
     assert_eq!(one, first);
-    let two = b.count(database, b"k", Actor(2), -1);
+    let two = b.next_count(database, b"k", Actor(2), -1);
     for partition in [&mut a, &mut b] {
         partition.merge(database, &two, at(7, 2), &access());
         partition.merge(database, &one, at(6, 1), &access());
