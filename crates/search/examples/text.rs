@@ -90,7 +90,7 @@ fn search(index: &Index, text: &str) -> Result<u64, coterie_search::Error> {
         .hits
         .iter()
         .try_for_each(|hit| rows.add(hit, None))?;
-    let results = query.finish(vec![rows.finish()?], &|| false)?;
+    let results = query.finish(vec![rows.finish(&|| false)?], &|| false)?;
     results.write(&mut ReplyWriter::new(
         &mut Vec::with_capacity(256),
         RespVersion::Resp2,

@@ -78,6 +78,10 @@ impl Selector {
         })
     }
 
+    pub fn is_singular(&self) -> bool {
+        self.path.as_ref().is_none_or(Path::is_singular)
+    }
+
     pub fn select<'a>(&self, document: &'a Document) -> Result<Vec<Node<'a>>> {
         let Some(path) = &self.path else {
             return Ok(Vec::new());

@@ -136,6 +136,17 @@ impl Extract {
 }
 
 impl Definition {
+    /// Returns whether [`Definition::extract`] neither searches a document nor computes.
+    pub fn extracts_directly(&self) -> bool {
+        let others = self.language_field.iter().chain(&self.score_field);
+        let mut all = self
+            .fields
+            .iter()
+            .map(|field| &field.selector)
+            .chain(others);
+        self.filter.is_none() && all.all(Selector::is_singular)
+    }
+
     /// Copies the indexed values. Returns `None` if the value has another type or `FILTER` rejects it.
     pub fn extract(&self, key: &[u8], content: Content<'_>) -> Option<Extract> {
         if matches!(content, Content::Hash(_)) != (self.source() == Source::Hash)

@@ -23,6 +23,16 @@ impl Value {
         Value::Text(bytes.as_ref().into())
     }
 
+    /// Returns about its size in memory, as if it shared nothing.
+    pub fn bytes(&self) -> usize {
+        size_of::<Value>()
+            + match self {
+                Value::Null | Value::Number(_) => 0,
+                Value::Text(text) => text.len(),
+                Value::List(items) | Value::Map(items) => items.iter().map(Value::bytes).sum(),
+            }
+    }
+
     pub fn truth(holds: bool) -> Value {
         Value::Number(f64::from(u8::from(holds)))
     }

@@ -1,6 +1,6 @@
 //! Timeouts, memory, and long commands beside an index (Q7).
 
-use coterie_harness::{Server, wait_until};
+use coterie_harness::{Connection, Server, wait_until};
 
 use super::{CREATE, fill, flat, found, indexed, info, options, refuses, run, total};
 
@@ -52,4 +52,64 @@ fn writes_in_and_beside_a_long_command_are_found() {
         run(&mut client, &[&format!("HSET doc:beside n {round}")]);
     });
     assert_eq!(found(&mut client, "*"), "2 doc:long doc:beside");
+}
+
+/// Writes `doc:0` and so on, each with a tag of this size.
+fn fill_large(client: &mut Connection, count: usize, bytes: usize) {
+    let write = |it| {
+        [
+            "HSET".into(),
+            format!("doc:{it}"),
+            "tag".into(),
+            "x".repeat(bytes),
+        ]
+        .to_vec()
+    };
+    let replies = client.pipeline(&Vec::from_iter((0..count).map(write)));
+    assert!(replies.iter().all(|it| it.integer().is_some()));
+}
+
+#[test]
+fn cursors_take_only_a_part_of_the_memory() {
+    let (_server, mut client) = indexed(options().flag("maxmemory", "60mb"));
+    fill_large(&mut client, 800, 5000);
+    let open = "FT.AGGREGATE idx * LOAD 1 tag WITHCURSOR COUNT 1";
+    let id = client.run(open).items()[1].text();
+    refuses(&mut client, open, "cursors of this node");
+    run(&mut client, &[&format!("FT.CURSOR DEL idx {id}"), open]);
+}
+
+#[test]
+fn large_documents_are_all_indexed_but_not_all_loaded() {
+    let (_server, mut client) = indexed(options());
+    run(&mut client, &["MULTI"]);
+    for number in 0..40 {
+        client.call(&[
+            "HSET",
+            &format!("doc:{number}"),
+            "tag",
+            &"x".repeat(400_000),
+        ]);
+    }
+    run(&mut client, &["EXEC", "CONFIG SET max-reply-size 4mb"]);
+    assert_eq!(total(&mut client, "*"), 40);
+    refuses(
+        &mut client,
+        "FT.AGGREGATE idx * LOAD * GROUPBY 0 REDUCE COUNT 0",
+        "loaded rows",
+    );
+}
+
+#[test]
+fn a_large_parameter_can_be_used_only_a_few_times() {
+    let (_server, mut client) = indexed(options());
+    let query = |uses| {
+        format!(
+            "FT.SEARCH idx @tag:{{{}}} PARAMS 2 p {} DIALECT 2",
+            vec!["$p"; uses].join("|"),
+            "x".repeat(50_000)
+        )
+    };
+    run(&mut client, &[&query(10)]);
+    refuses(&mut client, &query(100), "substituted parameters");
 }

@@ -89,3 +89,19 @@ fn concurrent_transactions_are_seen_whole_and_documents_fit_their_query() {
         is_over.store(true, Relaxed);
     });
 }
+
+#[test]
+fn a_transaction_does_not_delete_the_documents_of_an_index() {
+    let (_server, mut client) = indexed(options());
+    fill(&mut client, 1);
+    run(
+        &mut client,
+        &["MULTI", "FT.DROPINDEX idx DD", "HSET doc:new n 1"],
+    );
+    assert!(
+        client.run("EXEC").items()[0]
+            .text()
+            .contains("before MULTI")
+    );
+    assert_eq!(found(&mut client, "*"), "2 doc:0 doc:new");
+}

@@ -148,3 +148,20 @@ fn the_indexer_catches_up_without_a_query() {
     client.expect_ok("FT.DROPINDEX idx");
     assert_eq!(client.info("search_used_memory_indexes"), 0);
 }
+
+#[test]
+fn a_hash_passes_the_filter_once_a_field_has_expired() {
+    let (_server, mut client) = indexed(options());
+    run(
+        &mut client,
+        &[
+            "DEBUG SET-ACTIVE-EXPIRE 0",
+            "FT.CREATE free FILTER !exists(@hold) SCHEMA n NUMERIC",
+            "HSET seat n 1 hold me",
+            "HEXPIRE seat 100 FIELDS 1 hold",
+        ],
+    );
+    assert_eq!(flat(&client.run("FT.SEARCH free * NOCONTENT")), "0");
+    client.expect_ok("DEBUG CLOCK-OFFSET 200000");
+    assert_eq!(flat(&client.run("FT.SEARCH free * NOCONTENT")), "1 seat");
+}

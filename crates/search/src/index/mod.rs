@@ -387,11 +387,11 @@ impl Index {
         true
     }
 
-    /// Removes the documents of a partition.
-    pub fn remove_partition(&mut self, partition: u16) {
+    /// Removes the documents of some partitions.
+    pub fn remove_partitions(&mut self, is_removed: impl Fn(u16) -> bool) {
         let keys: Vec<_> = self
             .docs()
-            .filter(|doc| self.summaries[doc.slot as usize].partition == partition)
+            .filter(|doc| is_removed(self.summaries[doc.slot as usize].partition))
             .map(|doc| self.record(doc.slot).key.clone())
             .collect();
         for key in keys {

@@ -16,11 +16,13 @@ pub(crate) use results::{SearchShape, Shape};
 pub(crate) use steps::{Step, parse_sort_keys};
 
 use crate::content::Content;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, at_most};
 use crate::matching::{Hit, Matches};
 use crate::meter::Meter;
 use crate::query::{Branch, Origin, Query, Window};
 use crate::value::{Value, compare_keys};
+
+const LOADED: &str = "The size of the loaded rows";
 
 #[derive(Default)]
 pub(crate) struct Row {
@@ -34,6 +36,11 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    fn bytes(&self) -> usize {
+        let values = self.values.iter().flatten().map(Value::bytes);
+        size_of::<Row>() + values.sum::<usize>() + self.hash.0.len()
+    }
+
     fn get(&self, column: usize) -> Option<&Value> {
         self.values.get(column)?.as_ref()
     }
@@ -67,9 +74,17 @@ impl HashCopy {
 pub struct Rows<'q> {
     query: &'q Query,
     partial: Partial,
+    bytes: usize,
+    bytes_max: usize,
 }
 
 impl Rows<'_> {
+    /// Makes [`Rows::add`] fail once the rows with contents take more than this many bytes.
+    #[must_use]
+    pub fn within(self, bytes_max: usize) -> Self {
+        Rows { bytes_max, ..self }
+    }
+
     /// Adds the next hit. Its content may be left out unless [`Query::needs_contents`].
     pub fn add(&mut self, hit: &Hit, content: Option<Content<'_>>) -> Result<()> {
         let (branch, version) = (hit.branch, hit.stamp.version);
@@ -81,18 +96,22 @@ impl Rows<'_> {
             hash: HashCopy::default(),
         };
         if let Some(content) = content {
+            let mut loaded = 0;
             for (origin, value) in self.query.origins.iter().zip(&mut row.values) {
                 if let Origin::Loaded(selector, form) = origin {
                     *value = selector.load(content, *form)?;
+                    loaded += value.as_ref().map_or(0, Value::bytes);
+                    at_most(loaded, self.bytes_max, LOADED)?;
                 }
             }
             if let (Content::Hash(hash), true) = (content, self.query.loads_hash) {
                 hash.for_each(&mut |name, value| row.hash.push(name, value));
             }
+            self.bytes += row.bytes();
         }
         self.partial.rows.push(row);
-        self.prune(1024);
-        Ok(())
+        self.prune(if self.bytes > self.bytes_max { 0 } else { 1024 });
+        at_most(self.bytes, self.bytes_max, LOADED)
     }
 
     /// Leaves out the next hit, and no longer counts it.
@@ -101,10 +120,10 @@ impl Rows<'_> {
     }
 
     /// Returns this node's part of the result.
-    pub fn finish(mut self) -> Result<Partial> {
+    pub fn finish(mut self, stop: &dyn Fn() -> bool) -> Result<Partial> {
         self.prune(0);
         if let Some(step) = &self.query.local_group {
-            step.run(&mut self.partial.rows, &Meter::new(&|| false))?;
+            step.run(&mut self.partial.rows, &Meter::new(stop))?;
         }
         Ok(self.partial)
     }
@@ -119,6 +138,7 @@ impl Rows<'_> {
         {
             rows.sort_by(|one, other| steps::compare(keys, one, other));
             rows.truncate(window.end());
+            self.bytes = self.bytes.min(rows.iter().map(Row::bytes).sum());
         }
     }
 }
@@ -134,7 +154,14 @@ impl Query {
                 skipped: matches.skipped,
                 rows,
             },
+            bytes: 0,
+            bytes_max: usize::MAX,
         }
+    }
+
+    /// Returns whether [`Query::finish`] can take long even for few rows.
+    pub fn computes(&self) -> bool {
+        (self.steps.iter()).any(|step| !matches!(step, Step::Sort(_) | Step::Limit(_)))
     }
 
     /// Merges the parts of all nodes, and runs the steps of the query on them.

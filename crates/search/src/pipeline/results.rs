@@ -40,6 +40,11 @@ pub struct Results {
 }
 
 impl Results {
+    /// Returns about the size in memory of each row that has yet to be written.
+    pub fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.rows.as_slice().iter().map(Row::bytes)
+    }
+
     pub(super) fn new(shape: Shape, output: Arc<Output>, total: u64, rows: Vec<Row>) -> Results {
         Results {
             shape,

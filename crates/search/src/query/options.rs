@@ -3,7 +3,7 @@
 use super::{Settings, Window};
 use crate::args::{self, Args};
 use crate::definition::Definition;
-use crate::error::{Error, Result, at_most, invalid, shown};
+use crate::error::{Error, Result, at_most, invalid};
 use crate::matching::Scorer;
 use crate::syntax::{Context, Fields, Params, Proximity};
 use crate::text::Language;
@@ -100,9 +100,7 @@ impl<'a> Options<'a> {
             ));
         }
         for pair in words.chunks_exact(2) {
-            if self.context.params.0.insert(pair[0], pair[1]).is_some() {
-                return Err(invalid!("Duplicate parameter `{}`", shown(pair[0])));
-            }
+            self.context.params.add(pair[0], pair[1])?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ mod parser;
 mod scanner;
 mod tags;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
@@ -14,21 +15,40 @@ pub(crate) use brackets::numeric_range;
 pub(crate) use scanner::Scanner;
 
 use crate::definition::Definition;
-use crate::error::{Result, invalid, shown};
+use crate::error::{Result, at_most, invalid, shown};
 use crate::index::{Region, Space, VectorQuery};
 use crate::pattern::Pattern;
 use crate::text::Language;
 
 /// The values of `PARAMS`. They replace single terms, numbers and vectors, and are never parsed as queries.
 #[derive(Default)]
-pub(crate) struct Params<'a>(pub HashMap<&'a [u8], &'a [u8]>);
+pub(crate) struct Params<'a> {
+    values: HashMap<&'a [u8], &'a [u8]>,
+    given_bytes: usize,
+    /// Each use copies its value, so a short query could otherwise fill the memory.
+    used_bytes: Cell<usize>,
+}
 
 impl<'a> Params<'a> {
+    pub fn add(&mut self, name: &'a [u8], value: &'a [u8]) -> Result<()> {
+        self.given_bytes += value.len();
+        match self.values.insert(name, value) {
+            Some(_) => Err(invalid!("Duplicate parameter `{}`", shown(name))),
+            None => Ok(()),
+        }
+    }
+
     pub fn get(&self, name: &[u8]) -> Result<&'a [u8]> {
-        self.0
-            .get(name)
-            .copied()
-            .ok_or_else(|| invalid!("No such parameter `{}`", shown(name)))
+        let value = self.values.get(name).copied();
+        let value = value.ok_or_else(|| invalid!("No such parameter `{}`", shown(name)))?;
+        self.used_bytes.set(self.used_bytes.get() + value.len());
+        let limit = 4 * self.given_bytes + (1 << 20);
+        at_most(
+            self.used_bytes.get(),
+            limit,
+            "The size of the substituted parameters",
+        )?;
+        Ok(value)
     }
 
     /// Returns the value of `$name`, and any other word as it is.

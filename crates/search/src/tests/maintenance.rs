@@ -53,9 +53,9 @@ fn memory_stays_bounded_under_churn_and_returns_afterwards() {
         store.ask(Search, "`\"common common\" -@n:[3000 inf]` LIMIT 0 0")[0],
         300
     );
-    store.index.remove_partition(0);
+    store.index.remove_partitions(|it| it == 0);
     assert!(store.index.keys().all(|(key, _)| partition(key) != 0));
     assert_eq!(store.ask(Search, "common LIMIT 0 0")[0], store.index.len());
-    (1..3).for_each(|partition| store.index.remove_partition(partition));
+    store.index.remove_partitions(|it| it > 0);
     assert_eq!((store.index.memory(), store.index.garbage()), (empty, 0));
 }

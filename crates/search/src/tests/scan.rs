@@ -166,7 +166,7 @@ fn apply(store: &mut Store, writes: Vec<Write>) -> Vec<(String, Document)> {
                 model.retain(|(other, _)| *other != key.to_string());
             }
             Write::RemovePartition(removed) => {
-                store.index.remove_partition(removed);
+                store.index.remove_partitions(|it| it == removed);
                 model.retain(|(key, _)| partition(key.as_bytes()) != removed);
             }
         }

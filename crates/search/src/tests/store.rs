@@ -139,7 +139,7 @@ impl Store {
                     .then(|| self.values[&*hit.key].content()),
             )?;
         }
-        rows.finish()
+        rows.finish(scope.stop)
     }
 
     pub fn results(&self, command: Command, args: &[Vec<u8>]) -> Result<Results, Error> {

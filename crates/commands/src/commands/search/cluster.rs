@@ -103,7 +103,7 @@ pub fn deadline_in(milliseconds: u64) -> Option<Instant> {
     Instant::now().checked_add(time)
 }
 
-fn time_left(deadline: Option<Instant>) -> Duration {
+pub fn time_left(deadline: Option<Instant>) -> Duration {
     deadline.map_or(Duration::MAX, |it| {
         it.saturating_duration_since(Instant::now())
     })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Definition, Extract, Index, Stamp};
+use coterie_search::{Content, Definition, Extract, Index, Stamp};
 
 use super::document::{has_type, next_lapse, with_content};
 use crate::order::Term;
@@ -12,6 +12,9 @@ use crate::store::{Entry, Partition, Store};
 use crate::wal::LogOffset;
 
 pub type Key = Box<[u8]>;
+
+/// The [weight](Batch::weight) of work that may take long.
+const SLOW: usize = 1 << 20;
 
 /// The term and the end of the last change of a partition that this node leads.
 pub type Logged = (Term, LogOffset);
@@ -25,6 +28,14 @@ pub fn logged(partition: &Partition) -> Option<Logged> {
 pub enum Document {
     /// The key is missing, has another type, or fails the index's filter.
     Absent,
+    /// The hash fails the filter, but may pass it once a field expires at this time.
+    Rejected(u64),
+    /// A JSON document, which shares its memory with the key. Its paths can take long, so they wait until the lock is free.
+    Json {
+        stamp: Stamp,
+        value: coterie_json::Document,
+        weight: usize,
+    },
     Present {
         stamp: Stamp,
         extract: Extract,
@@ -47,7 +58,20 @@ impl Document {
             Some(entry) if entry.is_cold() => {
                 Document::Cold(partition.id(), partition.pin(database, entry))
             }
-            Some(entry) => Document::of_resident(definition, partition.id(), entry, now_ms),
+            Some(entry) => match entry
+                .module()
+                .and_then(|it| it.downcast::<coterie_json::Document>())
+            {
+                Some(value) => Document::Json {
+                    stamp: stamp(partition.id(), entry),
+                    value: value.clone(),
+                    weight: match definition.extracts_directly() {
+                        true => entry.allocated_bytes(),
+                        false => SLOW,
+                    },
+                },
+                None => Document::of_resident(definition, partition.id(), entry, now_ms),
+            },
         }
     }
 
@@ -55,19 +79,32 @@ impl Document {
         let extract = with_content(entry, definition.source(), now_ms, |content| {
             definition.extract(entry.key(), content)
         });
-        extract.flatten().map_or(Document::Absent, |extract| {
-            let stamp = Stamp {
-                partition: id.0,
-                version: entry.version().0,
-                // A key still exists in the millisecond of its expiry.
-                expires_at: entry.expire_at().map(|at| at.saturating_add(1)),
-            };
-            Document::Present {
-                stamp,
+        let lapses_at = next_lapse(entry, now_ms);
+        match extract.flatten() {
+            Some(extract) => Document::Present {
+                stamp: stamp(id, entry),
                 extract,
-                lapses_at: next_lapse(entry, now_ms),
-            }
-        })
+                lapses_at,
+            },
+            None => lapses_at.map_or(Document::Absent, Document::Rejected),
+        }
+    }
+
+    /// Returns the number of bytes that were copied for it.
+    pub fn copied_bytes(&self) -> usize {
+        match self {
+            Document::Present { extract, .. } => extract.bytes(),
+            _ => 0,
+        }
+    }
+}
+
+fn stamp(id: PartitionId, entry: &Entry) -> Stamp {
+    Stamp {
+        partition: id.0,
+        version: entry.version().0,
+        // A key still exists in the millisecond of its expiry.
+        expires_at: entry.expire_at().map(|at| at.saturating_add(1)),
     }
 }
 
@@ -76,7 +113,7 @@ impl Document {
 pub struct Batch {
     /// Whether the index is a snapshot after it: it has each transaction whole or not at all (Q3).
     pub is_snapshot: bool,
-    /// The partitions in which the index starts over, before the documents are applied.
+    /// The partitions in which the index starts over before the documents are applied, in ascending order.
     pub resets: Vec<PartitionId>,
     pub documents: Vec<(Key, Document)>,
     /// How far the partitions had come that it was copied from.
@@ -88,9 +125,9 @@ impl Batch {
     /// Returns the work of applying it, as about the bytes of text that take as long.
     pub fn weight(&self) -> usize {
         const DOCUMENT: usize = 256;
-        const SLOW: usize = 1 << 20;
         let weights = self.documents.iter().map(|(_, document)| match document {
-            Document::Absent => DOCUMENT,
+            Document::Absent | Document::Rejected(_) => DOCUMENT,
+            Document::Json { weight, .. } => DOCUMENT + weight,
             Document::Present { extract, .. } => DOCUMENT + extract.bytes(),
             Document::Cold(..) => SLOW,
         });
@@ -156,7 +193,9 @@ impl Contents {
     /// Applies the next batch. Blocks on the disk if that has cold values.
     pub fn apply(&mut self, store: &Store, batch: Batch) {
         let was_broken = std::mem::replace(&mut self.is_broken, true);
-        batch.resets.iter().for_each(|id| self.reset(store, *id));
+        if !batch.resets.is_empty() {
+            self.reset(store, &batch.resets);
+        }
         let mut cold = PinnedQueue::default();
         for (_, document) in &batch.documents {
             if let Document::Cold(_, pinned) = document {
@@ -184,25 +223,34 @@ impl Contents {
     }
 
     fn put(&mut self, key: &[u8], document: Document) {
-        let Document::Present {
-            stamp,
-            extract,
-            lapses_at,
-        } = document
-        else {
+        let (indexed, lapses_at) = match document {
+            Document::Absent | Document::Cold(..) => (None, None),
+            Document::Rejected(at) => (None, Some(at)),
+            Document::Json { stamp, value, .. } => {
+                let extract = self.index.definition().extract(key, Content::Json(&value));
+                (extract.map(|it| (stamp, it)), None)
+            }
+            Document::Present {
+                stamp,
+                extract,
+                lapses_at,
+            } => (Some((stamp, extract)), lapses_at),
+        };
+        self.lapses.set(key, lapses_at);
+        let Some((stamp, extract)) = indexed else {
             self.index.remove(key);
-            return self.lapses.set(key, None);
+            return;
         };
         if !self.index.touch(key, extract.fingerprint(), stamp) {
             let analyzed = self.index.definition().analyze(extract);
             self.index.put(key, stamp, analyzed);
         }
-        self.lapses.set(key, lapses_at);
     }
 
-    fn reset(&mut self, store: &Store, id: PartitionId) {
-        self.index.remove_partition(id.0);
-        let stays = |key: &Key| store.partition_of(key) != id;
+    fn reset(&mut self, store: &Store, ids: &[PartitionId]) {
+        let is_reset = |id: PartitionId| ids.binary_search(&id).is_ok();
+        self.index.remove_partitions(|it| is_reset(PartitionId(it)));
+        let stays = |key: &Key| !is_reset(store.partition_of(key));
         self.unreadable.retain(|key, _| stays(key));
         self.lapses.by_key.retain(|key, _| stays(key));
         self.lapses.by_time.retain(|(_, key)| stays(key));

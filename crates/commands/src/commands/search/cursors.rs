@@ -1,22 +1,41 @@
 //! `FT.CURSOR`: the rows of aggregations that clients read in pages. A cursor stays on its node, and ends with its index.
 
 use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_u64;
 use coterie_search::{CursorOptions, Results};
 
 use super::access::{Permissions, READ};
-use super::find;
-use crate::executor::{CommandError, CommandResult, Control};
+use super::{Search, find};
+use crate::executor::{CommandError, CommandResult, Control, reply_limit};
 use crate::lock::Mutex;
+use crate::node::Node;
 
 const CURSORS_MAX: usize = 128;
 /// How long a cursor is kept without a read, in milliseconds. `MAXIDLE` can only shorten that.
 const IDLE_MS_MAX: u64 = 300_000;
+/// Cursors may take a tenth of `maxmemory`.
+const MEMORY_PART: u64 = 10;
+
+/// A cursor's part of the memory of all cursors, which is given back when it ends.
+pub struct Room {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Relaxed);
+    }
+}
 
 struct Cursor {
     results: Results,
+    _room: Room,
     page_rows: usize,
     idle_ms: u64,
     read_ms: u64,
@@ -39,20 +58,42 @@ impl Cursors {
         drop(idle);
     }
 
-    /// Fails if no further cursor may be opened.
-    pub fn check_room(&self) -> CommandResult {
-        match self.len() < CURSORS_MAX {
-            true => Ok(()),
-            false => Err(CommandError::err(format_args!(
+    /// Reserves the memory for the rows after the first page. Without a limit, cursors could evict all keys.
+    pub fn reserve(
+        &self,
+        node: &Node,
+        results: &Results,
+        options: CursorOptions,
+    ) -> Result<Room, CommandError> {
+        if self.len() >= CURSORS_MAX {
+            return Err(CommandError::err(format_args!(
                 "INDEX_CURSOR_LIMIT of {CURSORS_MAX} has been reached for an index"
-            ))),
+            )));
         }
+        let config = node.config.load();
+        let limit = match config.maxmemory {
+            0 => reply_limit::of_server(&config),
+            bytes => usize::try_from(bytes / MEMORY_PART).unwrap_or(usize::MAX),
+        };
+        let mut room = Room {
+            total: Search::of(node).cursor_bytes.clone(),
+            bytes: 0,
+        };
+        for bytes in results.sizes().skip(options.count) {
+            room.bytes += bytes;
+            if room.total.fetch_add(bytes, Relaxed) + bytes > limit {
+                return Err(CommandError::err(format_args!(
+                    "The cursors of this node would take more than {limit} bytes. Load fewer fields, or close other cursors"
+                )));
+            }
+        }
+        Ok(room)
     }
 
     /// Writes the first page, and keeps the others.
     pub fn open(
         &self,
-        results: Results,
+        (results, room): (Results, Room),
         options: CursorOptions,
         now_ms: u64,
         reply: &mut ReplyWriter<'_>,
@@ -60,6 +101,7 @@ impl Cursors {
         let asked = options.max_idle.filter(|it| *it > 0);
         let cursor = Cursor {
             results,
+            _room: room,
             page_rows: options.count,
             idle_ms: asked.map_or(IDLE_MS_MAX, |it| it.min(IDLE_MS_MAX)),
             read_ms: now_ms,

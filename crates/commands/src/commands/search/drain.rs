@@ -19,6 +19,8 @@ use crate::store::{Partition, PartitionGuard};
 /// Number of keys that are copied or scanned under one lock, and that a thread with other clients copies.
 const BATCH_KEYS: usize = 256;
 const BRIEF_KEYS: usize = 32;
+/// Number of copied bytes after which a batch ends early.
+const BATCH_BYTES: usize = 4 << 20;
 
 /// The state of an index after a drain.
 pub enum Drained {
@@ -76,8 +78,8 @@ impl LiveIndex {
         let count: usize = marks.sum();
         let allowed = pace.allow(count <= BRIEF_KEYS);
         let limit = if allowed.is_ok() { BATCH_KEYS } else { 0 };
-        self.copy_marked(&mut guards, limit, &mut batch);
-        let left = count.saturating_sub(limit);
+        let put_back = self.copy_marked(&mut guards, (limit, BATCH_BYTES), &mut batch);
+        let left = count.saturating_sub(limit) + put_back;
         batch.is_snapshot = is_built && left == 0;
         let number = self.queue.lock().push(batch);
         for guard in &mut guards {
@@ -102,7 +104,7 @@ impl LiveIndex {
         pace: &Pace,
     ) -> Result<u64, Interrupt> {
         let mut batch = self.subscribe(guards, now_ms);
-        self.copy_marked(guards, usize::MAX, &mut batch);
+        self.copy_marked(guards, (usize::MAX, usize::MAX), &mut batch);
         let mut number = self.queue.lock().push(batch);
         for guard in guards {
             while let Some(scanned) = self.scan(guard, now_ms) {
@@ -142,7 +144,13 @@ impl LiveIndex {
     }
 
     /// Copies the keys of the oldest marks, in the order of their last marks. Ties among results keep that order.
-    fn copy_marked(&self, guards: &mut [PartitionGuard<'_>], limit: usize, batch: &mut Batch) {
+    /// Returns the number of keys that it has marked again because the batch was full.
+    fn copy_marked(
+        &self,
+        guards: &mut [PartitionGuard<'_>],
+        (limit, bytes_max): (usize, usize),
+        batch: &mut Batch,
+    ) -> usize {
         let oldest = |(place, guard): (usize, &mut PartitionGuard<'_>)| {
             Some(Reverse((self.marks(guard)?.oldest()?, place)))
         };
@@ -158,12 +166,20 @@ impl LiveIndex {
         let mut seen = HashSet::new();
         let mut is_last = Vec::from_iter(keys.iter().rev().map(|it| seen.insert(&it.1[..])));
         drop(seen);
+        let (mut bytes, mut put_back) = (0, 0);
         for (place, key) in keys.into_iter().filter(|_| is_last.pop() == Some(true)) {
+            if bytes >= bytes_max {
+                self.mark(&mut guards[place], &key);
+                put_back += 1;
+                continue;
+            }
             let place = (&*guards[place], self.database);
             let entry = place.0.entry(self.database, &key);
             let document = Document::of(&self.definition, place, entry, batch.now_ms);
+            bytes += document.copied_bytes();
             batch.documents.push((key, document));
         }
+        put_back
     }
 
     /// Queues the next keys of the first partition that has yet to be scanned.
@@ -182,17 +198,20 @@ impl LiveIndex {
     /// Returns the number of the batch; `None` if nothing remains to be scanned.
     fn scan(&self, partition: &mut Partition, now_ms: u64) -> Option<u64> {
         let from = self.marks(partition)?.unscanned?;
-        let (id, mut documents, mut visited) = (partition.id(), Vec::new(), 0);
+        let (id, mut documents, mut visited, mut bytes) = (partition.id(), Vec::new(), 0, 0);
         let next = partition.scan_entries(self.database, from, |entry| {
             if self.subscription.covers(entry.key()) {
                 let place = (&*partition, self.database);
                 match Document::of(&self.definition, place, Some(entry), now_ms) {
                     Document::Absent => {}
-                    document => documents.push((entry.key().into(), document)),
+                    document => {
+                        bytes += document.copied_bytes();
+                        documents.push((entry.key().into(), document));
+                    }
                 }
             }
             visited += 1;
-            visited >= BATCH_KEYS
+            visited >= BATCH_KEYS || bytes >= BATCH_BYTES
         });
         self.marks(partition)?.unscanned = next;
         let batch = Batch {

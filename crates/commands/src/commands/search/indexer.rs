@@ -88,7 +88,12 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     let pace = Pace::until(Some(Instant::now() + MOMENT));
     // Marks take less memory than batches, so they stay until those are applied.
     if index.has_batches() {
-        index.work_a_little(node, &pace)?;
+        let worked = index.work_a_little(node, &pace);
+        // A query turns all marks into batches at once, and applies them itself.
+        if (worked.is_ok() || index.is_applying.load(Relaxed)) && index.queued() > MARKS_MAX {
+            return Ok(Progress::Lagging);
+        }
+        worked?;
         if index.has_batches() {
             return Ok(Progress::Working);
         }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Definition, Index};
@@ -35,6 +35,8 @@ pub struct LiveIndex {
     pub subscription: Arc<Subscription>,
     pub queue: Mutex<Queue>,
     contents: RwLock<Contents, { place::TABLE }>,
+    /// Whether some thread is applying a batch.
+    pub is_applying: AtomicBool,
     pub cursors: Cursors,
     /// Number of queries that clients of this node have sent.
     pub uses: AtomicU64,
@@ -101,6 +103,7 @@ impl LiveIndex {
             queue: Mutex::default(),
             contents: RwLock::new(Contents::new(Index::new(definition.clone()))),
             definition,
+            is_applying: AtomicBool::new(false),
             cursors: Cursors::default(),
             uses: AtomicU64::new(0),
             sizes: Sizes::default(),
@@ -150,12 +153,20 @@ impl LiveIndex {
             return Ok(false);
         };
         drop(queue);
+        self.is_applying.store(true, Relaxed);
         contents.apply(node.engine.store(), batch);
+        self.is_applying.store(false, Relaxed);
         self.note_sizes(&contents.index);
         if contents.index.needs_maintenance() {
             self.work.notify_one();
         }
         Ok(true)
+    }
+
+    /// Returns the number of documents in the queue.
+    pub fn queued(&self) -> usize {
+        let queue = self.queue.lock();
+        queue.batches.iter().map(|it| it.0.documents.len()).sum()
     }
 
     pub fn has_batches(&self) -> bool {

@@ -28,6 +28,8 @@ pub struct Loader<'a> {
     pub pace: &'a Pace,
     /// Whether a document that no longer matches is left out. Otherwise the query has to run again.
     pub omits: bool,
+    /// The most memory that the rows may take.
+    pub bytes_max: usize,
 }
 
 /// What has become of a hit under its partition's lock.
@@ -48,7 +50,7 @@ impl<'a> Loader<'a> {
         data: &mut Data<'_, '_>,
         seen: &mut BTreeMap<PartitionId, Logged>,
     ) -> Result<Option<Partial>, Interrupt> {
-        let mut rows = self.query.rows(matches);
+        let mut rows = self.query.rows(matches).within(self.bytes_max);
         let (mut cold, mut cold_hits) = (PinnedQueue::default(), Vec::new());
         let mut next = 0;
         while let Some(hit) = matches.hits.get(next) {
@@ -80,7 +82,7 @@ impl<'a> Loader<'a> {
                 }
             }
         }
-        self.explain(rows.finish()).map(Some)
+        self.explain(rows.finish(&|| self.pace.is_over())).map(Some)
     }
 
     fn visit(

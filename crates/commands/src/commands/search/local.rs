@@ -16,7 +16,7 @@ use super::load::Loader;
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Count, Question};
 use crate::aside::aside;
-use crate::executor::CommandError;
+use crate::executor::{CommandError, reply_limit};
 use crate::lock::ReadGuard;
 use crate::node::Node;
 use crate::store::region::Access;
@@ -86,7 +86,7 @@ impl Task {
             let is_urgent = began.elapsed() >= COUNTED_WITHIN;
             let mut found = self.attempt(node, &Pace::brief(), is_urgent);
             if let Err(Interrupt::TakesLong) = found {
-                let thread = Search::of(node).threads.clone().acquire_owned().await;
+                let thread = Search::of(node).thread(self.deadline).await?;
                 let (task, node) = (self.clone(), node.clone());
                 found = aside(move || {
                     let _thread = thread;
@@ -182,6 +182,7 @@ impl Task {
             now_ms,
             pace,
             omits,
+            bytes_max: reply_limit::of_server(&node.config.load()),
         }
     }
 

@@ -22,18 +22,20 @@ mod settings;
 mod table;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use coterie_protocol::DatabaseId;
 use coterie_search::Definition;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::executor::reply::error;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::indexes::{Catalog, Indexer, StoredIndex};
 use live::LiveIndex;
-use pace::Pace;
+use pace::{Interrupt, Pace};
 
 pub use indexer::keep_indexing;
 pub use info::fields;
@@ -48,6 +50,8 @@ struct Search {
     /// Wakes the indexer.
     work: Arc<Notify>,
     threads: Arc<Semaphore>,
+    /// The memory that the cursors of all indexes take.
+    cursor_bytes: Arc<AtomicUsize>,
 }
 
 /// Gives a node its indexer, which must precede the loading of its catalog.
@@ -62,10 +66,18 @@ impl Search {
                 indexes: ArcSwap::default(),
                 work: Arc::default(),
                 threads: Arc::new(Semaphore::new(THREADS_MAX)),
+                cursor_bytes: Arc::default(),
             })
         });
         let indexer: &dyn std::any::Any = &**indexer;
         indexer.downcast_ref().expect("only this file sets it")
+    }
+
+    /// Waits for the right to use one of the threads.
+    async fn thread(&self, deadline: Option<Instant>) -> Result<OwnedSemaphorePermit, Interrupt> {
+        let left = cluster::time_left(deadline);
+        let permit = tokio::time::timeout(left, self.threads.clone().acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or(Interrupt::Timeout)
     }
 
     fn by_id(&self, id: u64) -> Option<Arc<LiveIndex>> {

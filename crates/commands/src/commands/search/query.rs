@@ -14,7 +14,7 @@ use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, Question, settings};
-use super::{defer, find, info, refusal};
+use super::{Search, defer, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
 use crate::executor::routing::router::SPREAD;
@@ -71,6 +71,10 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
             began,
             deadline: inquiry.deadline,
         };
+        if matches!(&*finish.question, Question::Rows(query) if query.computes()) {
+            let _thread = Search::of(&finish.node).thread(finish.deadline()).await?;
+            return aside(move || finish.reply(answers)).await;
+        }
         // `FT.INFO` reads this node's contents too, which a large batch may hold.
         match answers.are_large || matches!(*finish.question, Question::Count) {
             true => aside(move || finish.reply(answers)).await,
@@ -175,6 +179,15 @@ struct Finish {
 }
 
 impl Finish {
+    fn may_be_partial(&self) -> bool {
+        self.node.config.load().search_on_timeout == OnTimeout::Return
+    }
+
+    /// Returns the deadline for merging rows. Partial results are merged after the timeout.
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline.filter(|_| !self.may_be_partial())
+    }
+
     fn reply(self, answers: Answers) -> Result<Vec<u8>, CommandError> {
         match &*self.question {
             Question::Rows(query) => self.rows(query, answers),
@@ -202,11 +215,10 @@ impl Finish {
 
     fn rows(&self, query: &Query, mut answers: Answers) -> Result<Vec<u8>, CommandError> {
         self.index.uses.fetch_add(1, Relaxed);
-        let may_be_partial = self.node.config.load().search_on_timeout == OnTimeout::Return;
-        if !may_be_partial {
+        if !self.may_be_partial() {
             answers = answers.whole()?;
         }
-        let pace = Pace::until(self.deadline.filter(|_| !may_be_partial));
+        let pace = Pace::until(self.deadline());
         let results = query.finish(answers.partials, &|| pace.is_over());
         let mut results = results.map_err(refusal)?;
         if let Some(failure) = &answers.failure {
@@ -218,9 +230,9 @@ impl Finish {
                 results.write(it)
             }));
         };
-        self.index.cursors.check_room()?;
+        let room = (self.index.cursors).reserve(&self.node, &results, options)?;
         let reply = reply_limit::build(self.resp, self.limit, |reply| {
-            (self.index.cursors).open(results, options, self.node.now_ms(), reply);
+            (self.index.cursors).open((results, room), options, self.node.now_ms(), reply);
         });
         // The indexer drops idle cursors.
         self.index.work.notify_one();
