@@ -202,7 +202,7 @@ fn the_version_is_the_same_everywhere_and_can_be_chosen() {
     );
 }
 
-/// Modules bring commands of their own, and `HELLO` tells that there are none.
+/// The commands of modules have their own tests.
 #[test]
 fn every_command_after_7_0_up_to_the_reported_version_is_there() {
     let (subject, reference) = (

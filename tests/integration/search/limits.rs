@@ -93,11 +93,7 @@ fn large_documents_are_all_indexed_but_not_all_loaded() {
     }
     run(&mut client, &["EXEC", "CONFIG SET max-reply-size 4mb"]);
     assert_eq!(total(&mut client, "*"), 40);
-    refuses(
-        &mut client,
-        "FT.AGGREGATE idx * LOAD * GROUPBY 0 REDUCE COUNT 0",
-        "loaded rows",
-    );
+    refuses(&mut client, "FT.AGGREGATE idx * LOAD *", "loaded rows");
 }
 
 #[test]
