@@ -1,7 +1,7 @@
 //! Target for effects, as logs, checkpoints and peers bring them.
 
 use coterie::engine::effects_of;
-use coterie::store::{AccessClock, Half, Partition, insert_changes};
+use coterie::store::{AccessClock, Entry, Half, Partition, insert_changes};
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 use coterie_store::store::effect::{Effect, Effects, Stamped};
 
@@ -66,6 +66,14 @@ fn run(input: &[u8]) -> bool {
     is_accepted
 }
 
+/// Whether a module value or edit that its type can't read has left the key damaged. It then has no value to compare.
+fn has_damaged(partition: &Partition, database: DatabaseId, effect: &Effect<'_>) -> bool {
+    let entry = effect
+        .key()
+        .and_then(|key| partition.find(database, key, 0));
+    entry.is_some_and(Entry::is_damaged)
+}
+
 /// Applies each change, undoes it and applies it again. Then copies all keys as a leader does for a new replica.
 fn apply(changes: &[Change<'_>]) {
     let (mut partition, access) = (Partition::new(PARTITION, 1), AccessClock::new(NOW_MS, None));
@@ -83,6 +91,9 @@ fn apply(changes: &[Change<'_>]) {
             assert_eq!(read(&partition), before, "{effect:?} is not undone");
         }
         partition.apply(database, effect, version, &access);
+        if has_damaged(&partition, database, effect) {
+            return;
+        }
     }
     let mut copy = Partition::new(PARTITION, 2);
     for (database, entry) in entries(&partition) {
@@ -117,6 +128,9 @@ fn merge(changes: &[Change<'_>]) {
     other.set_replicated(true);
     for (database, effect, stamp) in changes {
         partition.merge(*database, effect, *stamp, &access);
+        if has_damaged(&partition, *database, effect) {
+            return;
+        }
     }
     for (database, entry) in entries(&partition) {
         let state = written(|out| partition.encode_state(database, entry.key(), out));

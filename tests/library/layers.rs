@@ -142,7 +142,7 @@ fn sources() -> Vec<PathBuf> {
 /// Returns whether a crate has the server's layers and size limits. Data types and indexes know of neither.
 fn is_layered(source: &Path) -> bool {
     let manifest = fs::read_to_string(source.with_file_name("Cargo.toml")).expect("a manifest");
-    manifest.contains("coterie-base")
+    manifest.contains("coterie-base.workspace") || manifest.contains("name = \"coterie-base\"")
 }
 
 /// Returns the path and text of each file below a directory.

@@ -228,6 +228,10 @@ impl Partition {
         };
         let lacked_value = state.lacks_value();
         let mut merged = state.merge(effect, stamp, context);
+        if matches!(effect, Effect::ModulePut { .. }) && state.lacks_value() {
+            // Its type could not read the value, which has left a damaged stub.
+            self.expect_stubs();
+        }
         let is_same = state.sums(context) == before && state.lacks_value() == lacked_value;
         if merged == Merged::New && is_same {
             merged = Merged::Known;

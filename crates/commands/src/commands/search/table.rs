@@ -177,7 +177,10 @@ const CURSOR_PARTS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const CONFIG_PARTS: &[CommandSpec] = &[
-    command(("ft.config|get", 3, "Returns settings of search.", &[Argument::new("name", "pattern")]), Handler::Control(settings::get), ADMIN),
+    CommandSpec {
+        secrets: Secrets::None,
+        ..command(("ft.config|get", 3, "Returns settings of search.", &[Argument::new("name", "pattern")]), Handler::Control(settings::get), ADMIN)
+    },
     CommandSpec {
         secrets: Secrets::None,
         ..command(("ft.config|set", 4, "Changes a setting of search.", &[Argument::new("name", "string"), Argument::new("value", "string")]), Handler::Agreed(settings::set), ADMIN)

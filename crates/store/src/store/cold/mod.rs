@@ -150,7 +150,7 @@ impl Partition {
         self.cold.shared.may_have_stubs.load(Ordering::Relaxed)
     }
 
-    fn expect_stubs(&self) {
+    pub(super) fn expect_stubs(&self) {
         // All cores read this cache line.
         if !self.may_have_stubs() {
             self.cold
