@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from typing import Any
 
 import faiss
 import numpy as np
@@ -17,8 +18,11 @@ DIMENSIONS, QUERIES, K = 384, 1000, 10
 # The two take turns after so many vectors, so that other load on the machine slows both alike.
 TURN = 200
 
+# The type checker's environment has neither faiss nor NumPy.
+Array = Any
 
-def clustered(count):
+
+def clustered(count: int) -> Array:
     """Returns unit vectors in overlapping clusters, with most of their variance in 48 dimensions."""
     random = np.random.default_rng(1)
     centers = 0.6 * random.normal(size=(100, 48))
@@ -28,13 +32,13 @@ def clustered(count):
 
 
 class Faiss:
-    def __init__(self, vectors):
+    def __init__(self, vectors: Array) -> None:
         faiss.omp_set_num_threads(1)
         self.vectors = vectors
         self.index = faiss.IndexHNSWFlat(DIMENSIONS, 16, faiss.METRIC_INNER_PRODUCT)
         self.index.hnsw.efConstruction = 200
 
-    def run(self, request, first, end, *options):
+    def run(self, request: str, first: int, end: int, *options: int) -> tuple[int, Array]:
         start, found = time.thread_time_ns(), []
         if request == "add":
             self.index.add(self.vectors[first:end])
@@ -45,28 +49,29 @@ class Faiss:
 
 
 class Coterie:
-    def __init__(self, process):
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
 
-    def run(self, *request):
+    def run(self, *request: str | int) -> tuple[int, Array]:
+        assert self.process.stdout
         print(*request, file=self.process.stdin, flush=True)
         nanoseconds, *found = map(int, self.process.stdout.readline().split())
         return nanoseconds, found
 
 
-def in_turns(peers, request, first, end, *options):
+def in_turns(peers: list[Faiss | Coterie], request: str, first: int, end: int, *options: int) -> list[tuple[float, Array]]:
     """Returns each peer's microseconds for one vector, and its results."""
     turns = [[peer.run(request, at, min(at + TURN, end), *options) for peer in peers] for at in range(first, end, TURN)]
     by_peer = [zip(*runs, strict=True) for runs in zip(*turns, strict=True)]
     return [(sum(times) / 1000 / (end - first), np.concatenate(found)) for times, found in by_peer]
 
 
-def compare(peers, vectors, count):
+def compare(peers: list[Faiss | Coterie], vectors: Array, count: int) -> None:
     print("            faiss           Coterie")
     print("linking   ", *(f"{micros:4.0f} µs        " for micros, _ in in_turns(peers, "add", 0, count)))
     _, exact = faiss.knn(vectors[count:], vectors[:count], K, faiss.METRIC_INNER_PRODUCT)
 
-    def recall(found):
+    def recall(found: Array) -> Array:
         return (found.reshape(-1, K, 1) == exact[:, None, :]).sum() / exact.size
 
     for width in [16, 32, 64, 80, 88, 96, 128]:
@@ -74,7 +79,7 @@ def compare(peers, vectors, count):
         print(f"width {width:<4}", *(f"{micros:4.0f} µs {recall(found):.4f} " for micros, found in results))
 
 
-def main(program, count="10000"):
+def main(program: str, count: str = "10000") -> None:
     vectors = clustered(int(count) + QUERIES)
     with tempfile.NamedTemporaryFile() as file:
         vectors.tofile(file.name)
