@@ -24,7 +24,7 @@ pub fn logged(partition: &Partition) -> Option<Logged> {
     Some((position.term, position.end))
 }
 
-/// What an index has to know of a key, copied under the partition's lock.
+/// The state of a key that an index needs, copied under the partition's lock.
 pub enum Document {
     /// The key is missing, has another type, or fails the index's filter.
     Absent,

@@ -32,7 +32,7 @@ pub struct Loader<'a> {
     pub bytes_max: usize,
 }
 
-/// What has become of a hit under its partition's lock.
+/// The state of a hit under its partition's lock.
 enum Step {
     Done,
     /// Its value is on the disk, and has been pinned.

@@ -25,7 +25,7 @@ const EXISTS: CommandError = CommandError::line("Index already exists");
 const NOT_UPGRADED: CommandError =
     CommandError::line("ERR Indexes can be created once all nodes of the cluster are upgraded");
 
-/// What a command does about a change that has been made already. Redis sends its replicas the forms that ignore that.
+/// A command's response to a change that has been made already. Redis sends its replicas the forms that ignore that.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfDone {
     Fail,

@@ -1,4 +1,4 @@
-//! What a node can be asked about its share of an index, and its answers.
+//! Requests to a node about its share of an index, and its replies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What all layers know of a node's secondary indexes. Their contents belong to the commands.
+//! The state of a node's secondary indexes that all layers share. Their contents belong to the commands.
 
 mod catalog;
 
