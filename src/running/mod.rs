@@ -158,7 +158,7 @@ impl Prepared {
         crate::node::last_backup::load(&node);
         commands::open_functions(&node)?;
         #[cfg(feature = "search")]
-        coterie_commands::commands::search::attach(&node);
+        coterie_indexes::indexes::attach(&node);
         coterie_executor::executor::catalog::open(&node)?;
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
@@ -231,7 +231,7 @@ impl Prepared {
             running.keep("compress-values", compression::compress_values);
         }
         #[cfg(feature = "search")]
-        running.keep("index", coterie_commands::commands::search::keep_indexing);
+        running.keep("index", coterie_indexes::indexes::keep_indexing);
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("region-poll", control::upkeep::poll);
         running.keep("region-resume", control::upkeep::resume);

@@ -17,6 +17,7 @@ const LAYERS: &[&str] = &[
     "tests",
     "import",
     "commands",
+    "indexes",
     "regions",
     "redis_replication",
     "changes",

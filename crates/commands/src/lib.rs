@@ -21,8 +21,6 @@ use coterie_executor::{executor, node};
 use coterie_feeds::{changes, redis_replication, regions};
 use coterie_lua::lua;
 use coterie_replication::replication;
-#[cfg(feature = "search")]
-use coterie_store::order;
 use coterie_store::{rdb, store};
 
 #[cfg(test)]

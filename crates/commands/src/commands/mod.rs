@@ -40,7 +40,7 @@ mod sampling;
 mod scan;
 mod scripts;
 #[cfg(feature = "search")]
-pub mod search;
+mod search;
 mod sentinel;
 mod server;
 mod sets;

@@ -158,7 +158,10 @@ pub(super) fn fields(node: &Node) -> Vec<Field> {
     };
     let lines = modules(node).map(line);
     #[cfg(feature = "search")]
-    let lines = lines.chain(super::search::fields(node));
+    let lines = lines.chain(
+        (coterie_indexes::indexes::info::fields(node).into_iter())
+            .map(|(name, count)| Field::new(name, Value::count(count))),
+    );
     lines.collect()
 }
 

@@ -1,7 +1,8 @@
 //! Table of the search commands.
 
-use super::manage::{self, IfDone};
-use super::{cluster, cursors, info, query, settings};
+use coterie_indexes::indexes::manage::{self, IfDone};
+use coterie_indexes::indexes::{cluster, cursors, info, query, settings};
+
 use crate::commands::help::help;
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,

@@ -4,22 +4,21 @@
 //! the cluster.
 
 mod access;
-mod cluster;
+pub mod cluster;
 mod contents;
-mod cursors;
+pub mod cursors;
 mod document;
 mod drain;
 mod indexer;
-mod info;
+pub mod info;
 mod live;
 mod load;
 mod local;
-mod manage;
+pub mod manage;
 mod pace;
-mod query;
+pub mod query;
 mod question;
-mod settings;
-mod table;
+pub mod settings;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -38,8 +37,6 @@ use live::LiveIndex;
 use pace::{Interrupt, Pace};
 
 pub use indexer::keep_indexing;
-pub use info::fields;
-pub use table::COMMANDS;
 
 /// Number of queries that run on threads of their own at a time.
 const THREADS_MAX: usize = 8;

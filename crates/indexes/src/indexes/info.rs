@@ -10,7 +10,6 @@ use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::pace::Pace;
 use super::question::Count;
-use crate::commands::report::{Field, Value};
 use crate::executor::{CommandError, CommandResult, Control, reply_limit};
 use crate::node::Node;
 
@@ -50,12 +49,9 @@ pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 /// Returns the fields of `INFO` on this node's indexes.
-pub fn fields(node: &Node) -> Vec<Field> {
+pub fn fields(node: &Node) -> Vec<(&'static str, u64)> {
     let indexes = Search::of(node).indexes.load();
-    let sum = |name, of: fn(&LiveIndex) -> u64| {
-        let total: u64 = indexes.iter().map(|it| of(it)).sum();
-        Field::new(name, Value::count(total))
-    };
+    let sum = |name, of: fn(&LiveIndex) -> u64| (name, indexes.iter().map(|it| of(it)).sum());
     vec![
         sum("search_number_of_indexes", |_| 1),
         sum("search_indexing", |it| (it.unscanned() > 0).into()),

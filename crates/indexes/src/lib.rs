@@ -1,0 +1,18 @@
+//! Keeps a node's secondary indexes up to date with its store, and takes their queries through the cluster.
+//!
+//! It must not know of other commands, or of the protocol or port by which a request has come.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+// These comments are read in the source, where private items are at hand.
+#![allow(rustdoc::private_intra_doc_links)]
+
+#[doc(hidden)]
+pub mod indexes;
+
+use coterie_base::{aside, lock};
+use coterie_config::{acl, config};
+use coterie_disk::wal;
+use coterie_executor::{executor, node};
+use coterie_replication::replication;
+use coterie_store::{order, store};
