@@ -34,7 +34,7 @@ pub use content::{Content, HashFields};
 pub use definition::{Definition, InfoValue, Source};
 pub use error::Error;
 pub use extract::Extract;
-pub use index::{Index, Stamp, Status};
+pub use index::{Index, LoadError, Loader, Saved, Saver, Stamp, Status};
 pub use matching::{Hit, Matches, Scope};
 pub use pipeline::{Partial, Results, Rows};
 pub use query::{Command, CursorOptions, Query, Settings};

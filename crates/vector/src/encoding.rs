@@ -1,6 +1,6 @@
 //! The little-endian fields of an encoded index.
 
-/// Encoded data is damaged, or comes from a newer version.
+/// Encoded data is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the vector index is damaged: {0}")]
 pub struct DecodeError(pub(crate) &'static str);
@@ -13,11 +13,11 @@ pub(crate) fn ensure(holds: bool, otherwise: &'static str) -> Result<(), DecodeE
     }
 }
 
-pub(crate) struct Writer<'a>(pub &'a mut dyn FnMut(&[u8]));
+pub(crate) struct Writer<'a>(pub &'a mut Vec<u8>);
 
 impl Writer<'_> {
     pub fn bytes(&mut self, bytes: &[u8]) {
-        (self.0)(bytes);
+        self.0.extend_from_slice(bytes);
     }
 
     pub fn u8(&mut self, number: u8) {

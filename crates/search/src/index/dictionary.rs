@@ -65,6 +65,11 @@ impl Term {
         &self.key[2..]
     }
 
+    /// Returns the arguments for [`Dictionary::intern`].
+    pub fn identity(&self) -> (&[u8], u32) {
+        (&self.key, self.languages)
+    }
+
     pub fn has_dead_entries(&self) -> bool {
         self.dead > 0
     }
@@ -174,21 +179,45 @@ impl Dictionary {
         occurrence: Occurrence,
         language: Language,
     ) -> (u32, u32) {
+        let id = self.intern(key, language.bit());
+        (id, self.push(id, doc, occurrence))
+    }
+
+    /// Returns the identifier of a term, which it lists under its stems in a set of languages. A new one must get a posting.
+    pub fn intern(&mut self, key: &[u8], languages: u32) -> u32 {
         let hash = self.hasher.hash_one(key);
         let id = self
             .find(hash, key)
             .unwrap_or_else(|| self.insert(hash, key));
+        let term = term_mut(&mut self.terms, id);
+        let new = languages & !term.languages;
+        if new != 0 {
+            term.languages |= new;
+            let new = Language::all().filter(|language| new & language.bit() != 0);
+            new.for_each(|language| self.list_under_stem(id, key, language));
+        }
+        id
+    }
+
+    /// Adds an occurrence at the end of a term's list, and returns how often the term occurs in that document.
+    pub fn push(&mut self, id: u32, doc: Doc, occurrence: Occurrence) -> u32 {
         let term = term_mut(&mut self.terms, id);
         let count = term.postings.push(doc, occurrence, &mut self.memory);
         if count == 1 {
             term.live += 1;
             self.live_entries += 1;
         }
-        if term.languages & language.bit() == 0 {
-            term.languages |= language.bit();
-            self.list_under_stem(id, key, language);
-        }
-        (id, count)
+        count
+    }
+
+    pub fn last_number(&self, id: u32) -> u64 {
+        term(&self.terms, id).postings.last_number()
+    }
+
+    /// Returns the terms from an identifier on. A term keeps its identifier while it has documents.
+    pub fn starting_at(&self, first: u32) -> impl Iterator<Item = (u32, &Term)> {
+        let all = (first..).zip(self.terms.iter().skip(first as usize));
+        all.filter_map(|(id, term)| Some((id, term.as_ref()?)))
     }
 
     fn insert(&mut self, hash: u64, key: &[u8]) -> u32 {

@@ -4,9 +4,10 @@ mod dictionary;
 mod info;
 mod points;
 mod postings;
+mod saving;
 mod vectors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ pub(crate) use dictionary::{Space, Term};
 pub use info::Status;
 pub(crate) use points::{Coordinates, Points, Region};
 pub(crate) use postings::{Doc, Occurrence};
+pub use saving::{LoadError, Loader, Saved, Saver};
 pub(crate) use vectors::{Reach, VectorQuery};
 
 use crate::analyze::{Analyzed, Parts};
@@ -41,12 +43,14 @@ pub struct Stamp {
 }
 
 /// The part of a document that decides whether a query may see it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Summary {
     /// The number is `VACANT` in a free slot.
     pub number: u64,
     pub partition: u16,
     pub expires: bool,
+    /// Whether it was put or touched since the index was loaded.
+    is_confirmed: bool,
 }
 
 const SLOT_BYTES: usize = size_of::<Option<Record>>() + size_of::<Summary>() + size_of::<f32>();
@@ -94,14 +98,16 @@ pub struct Index {
     hasher: DefaultHashBuilder,
     slots: HashTable<u32>,
     last_number: u64,
+    /// How often the last document was removed, which renews all tables.
+    emptied: u64,
     pub(crate) dictionary: Dictionary,
     pub(crate) points: BTreeMap<usize, Points>,
     vectors: BTreeMap<usize, coterie_vector::Index>,
     /// The weight of each field, which is 0 unless it is a text.
     pub(crate) weights: Vec<f64>,
     pub(crate) total_length: f64,
-    /// The number of documents with an expiry time.
-    pub(crate) expiring: usize,
+    /// The expiry times of the documents that have one, with their slots.
+    expiries: BTreeSet<(u64, u32)>,
     record_bytes: usize,
     failures: Failures,
 }
@@ -135,12 +141,13 @@ impl Index {
             hasher: DefaultHashBuilder::default(),
             slots: HashTable::new(),
             last_number: VACANT,
+            emptied: 0,
             dictionary: Dictionary::default(),
             points,
             vectors,
             weights,
             total_length: 0.0,
-            expiring: 0,
+            expiries: BTreeSet::new(),
             record_bytes: 0,
             failures: Failures::default(),
         }
@@ -166,6 +173,16 @@ impl Index {
         self.failures.count
     }
 
+    /// Returns the number of vectors that wait to be linked into their graphs.
+    pub fn unlinked(&self) -> usize {
+        self.vectors.values().map(|it| it.unlinked()).sum()
+    }
+
+    /// Returns whether any document has expired by a time.
+    pub fn has_expired(&self, now: u64) -> bool {
+        self.expiries.first().is_some_and(|first| first.0 <= now)
+    }
+
     /// Returns the stamp of an indexed key.
     pub fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         self.slot(key).map(|slot| self.record(slot).stamp)
@@ -188,7 +205,9 @@ impl Index {
     }
 
     fn table_memory(&self) -> usize {
-        self.records.len() * SLOT_BYTES + self.record_bytes
+        self.records.len() * SLOT_BYTES
+            + self.record_bytes
+            + self.expiries.len() * points::ENTRY_BYTES
     }
 
     fn vector_memory(&self) -> usize {
@@ -222,30 +241,55 @@ impl Index {
         let Some(record) = unchanged else {
             return false;
         };
-        record.stamp = stamp;
-        let (summary, expires) = (
-            &mut self.summaries[slot as usize],
-            stamp.expires_at.is_some(),
-        );
-        self.expiring = self.expiring + usize::from(expires) - usize::from(summary.expires);
-        *summary = Summary {
-            partition: stamp.partition,
-            expires,
-            ..*summary
-        };
+        let before = std::mem::replace(&mut record.stamp, stamp);
+        self.summarize(slot, before.expires_at, stamp);
         true
+    }
+
+    /// Changes the expiry of a key, if it is indexed.
+    pub fn set_expiry(&mut self, key: &[u8], expires_at: Option<u64>) {
+        if let Some(slot) = self.slot(key) {
+            let Record {
+                stamp, fingerprint, ..
+            } = *self.record(slot);
+            self.restamp(
+                slot,
+                fingerprint,
+                Stamp {
+                    expires_at,
+                    ..stamp
+                },
+            );
+        }
+    }
+
+    /// Notes a slot's new stamp outside of its record.
+    fn summarize(&mut self, slot: u32, former_expiry: Option<u64>, stamp: Stamp) {
+        self.move_expiry(slot, former_expiry, stamp.expires_at);
+        let summary = &mut self.summaries[slot as usize];
+        (summary.partition, summary.expires) = (stamp.partition, stamp.expires_at.is_some());
+        summary.is_confirmed = true;
+    }
+
+    fn move_expiry(&mut self, slot: u32, from: Option<u64>, to: Option<u64>) {
+        if from != to {
+            from.inspect(|&at| _ = self.expiries.remove(&(at, slot)));
+            self.expiries.extend(to.map(|at| (at, slot)));
+        }
+    }
+
+    /// Removes and counts a document that can't be indexed.
+    pub fn reject(&mut self, key: &[u8], reason: String) {
+        self.remove(key);
+        self.failures.count += 1;
+        self.failures.last = Some((shown(key).into_owned(), reason));
     }
 
     /// Adds or replaces a document. One that can't be indexed is removed and counted.
     pub fn put(&mut self, key: &[u8], stamp: Stamp, document: Analyzed) {
         let parts = match document.outcome {
             Ok(parts) => parts,
-            Err(error) => {
-                self.remove(key);
-                self.failures.count += 1;
-                self.failures.last = Some((shown(key).into_owned(), error.to_string()));
-                return;
-            }
+            Err(error) => return self.reject(key, error.to_string()),
         };
         match self.slot(key) {
             Some(slot) if self.restamp(slot, document.fingerprint, stamp) => {}
@@ -256,21 +300,24 @@ impl Index {
                 self.release(&old.terms);
             }
             None => {
-                let slot = self.free.pop().unwrap_or_else(|| {
-                    self.records.push(None);
-                    self.lengths.push(0.0);
-                    self.summaries.push(Summary {
-                        number: VACANT,
-                        partition: 0,
-                        expires: false,
-                    });
-                    u32::try_from(self.records.len() - 1).expect("memory ends before the slots do")
-                });
+                let slot = self.free.pop().unwrap_or_else(|| self.new_slot());
                 self.occupy(slot, key.into(), stamp, document.fingerprint, parts);
-                let hash = |&slot: &u32| self.hasher.hash_one(&*record(&self.records, slot).key);
-                self.slots.insert_unique(hash(&slot), slot, hash);
+                self.list(slot);
             }
         }
+    }
+
+    fn new_slot(&mut self) -> u32 {
+        self.records.push(None);
+        self.lengths.push(0.0);
+        self.summaries.push(Summary::default());
+        u32::try_from(self.records.len() - 1).expect("memory ends before the slots do")
+    }
+
+    /// Lets a slot be found by its key, which no other slot has.
+    fn list(&mut self, slot: u32) {
+        let hash = |&slot: &u32| self.hasher.hash_one(&*record(&self.records, slot).key);
+        self.slots.insert_unique(hash(&slot), slot, hash);
     }
 
     fn occupy(&mut self, slot: u32, key: Arc<[u8]>, stamp: Stamp, fingerprint: u128, parts: Parts) {
@@ -292,15 +339,6 @@ impl Index {
             }
         }
         self.set_values(slot, parts.points, parts.vectors);
-        let (length, expires) = (parts.length as f32, stamp.expires_at.is_some());
-        self.summaries[slot as usize] = Summary {
-            number: doc.number,
-            partition: stamp.partition,
-            expires,
-        };
-        self.lengths[slot as usize] = length;
-        self.total_length += f64::from(length);
-        self.expiring += usize::from(expires);
         let (terms, sort_keys) = (terms.into(), parts.sort_keys.into());
         let record = Record {
             key,
@@ -311,6 +349,15 @@ impl Index {
             terms,
             sort_keys,
         };
+        self.install(doc, record, parts.length as f32);
+    }
+
+    /// Puts a record into its slot, which is vacant.
+    fn install(&mut self, Doc { number, slot }: Doc, record: Record, length: f32) {
+        self.summaries[slot as usize].number = number;
+        self.summarize(slot, None, record.stamp);
+        self.lengths[slot as usize] = length;
+        self.total_length += f64::from(length);
         self.record_bytes += record.memory();
         self.records[slot as usize] = Some(record);
     }
@@ -345,10 +392,9 @@ impl Index {
         let record = self.records[slot as usize]
             .take()
             .expect("a slot in use has a record");
-        let summary = &mut self.summaries[slot as usize];
-        summary.number = VACANT;
+        self.summaries[slot as usize].number = VACANT;
         self.total_length -= f64::from(self.lengths[slot as usize]);
-        self.expiring -= usize::from(summary.expires);
+        self.move_expiry(slot, record.stamp.expires_at, None);
         self.record_bytes -= record.memory();
         record
     }
@@ -381,6 +427,7 @@ impl Index {
             *self = Index {
                 failures,
                 last_number: self.last_number,
+                emptied: self.emptied + 1,
                 ..Index::new(self.definition.clone())
             };
         }
@@ -389,9 +436,18 @@ impl Index {
 
     /// Removes the documents of some partitions.
     pub fn remove_partitions(&mut self, is_removed: impl Fn(u16) -> bool) {
+        self.remove_where(|summary| is_removed(summary.partition));
+    }
+
+    /// Removes the documents that were loaded, and neither put nor touched since.
+    pub fn remove_unconfirmed(&mut self) {
+        self.remove_where(|summary| !summary.is_confirmed);
+    }
+
+    fn remove_where(&mut self, is_removed: impl Fn(&Summary) -> bool) {
         let keys: Vec<_> = self
             .docs()
-            .filter(|doc| is_removed(self.summaries[doc.slot as usize].partition))
+            .filter(|doc| is_removed(&self.summaries[doc.slot as usize]))
             .map(|doc| self.record(doc.slot).key.clone())
             .collect();
         for key in keys {

@@ -8,7 +8,7 @@ use crate::geo::{Circle, Point};
 use crate::value::ordered_bits;
 
 /// The bytes of an entry in the tree, whose nodes are partly empty.
-const ENTRY_BYTES: usize = 28;
+pub(super) const ENTRY_BYTES: usize = 28;
 
 /// A document's numbers, or its latitudes and longitudes in turn.
 pub(crate) type Coordinates = SmallVec<[f64; 2]>;

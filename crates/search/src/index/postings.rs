@@ -19,7 +19,7 @@ pub(crate) struct Doc {
 }
 
 /// The field and the position of a word, in 31 bits.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Occurrence(u32);
 
 impl Occurrence {
@@ -119,6 +119,18 @@ impl Postings {
 
     pub fn blocks(&self) -> &[Block] {
         &self.blocks
+    }
+
+    /// Returns the number of the last entry, or 0 without one.
+    pub fn last_number(&self) -> u64 {
+        self.blocks.last().map_or(0, |block| block.last)
+    }
+
+    /// Returns the entries with higher numbers than this.
+    pub fn after(&self, number: u64) -> impl Iterator<Item = (Doc, &[Occurrence])> {
+        let first = self.blocks.partition_point(|block| block.last <= number);
+        let entries = self.blocks[first..].iter().flat_map(Block::iter);
+        entries.skip_while(move |(doc, _)| doc.number <= number)
     }
 
     pub fn cursor(&self) -> Cursor<'_> {

@@ -128,11 +128,11 @@ impl VectorQuery {
             {
                 let width = self.ef_runtime.unwrap_or(graph.ef_runtime).max(count);
                 width
-                    .saturating_mul(2 * graph.m)
+                    .saturating_mul(graph.m)
                     .saturating_add(vectors.unlinked())
             }
             _ => usize::MAX,
         };
-        measured.min(vectors.len()) * (30 + vectors.space().blob_size() / 8)
+        measured.min(vectors.len()) * (30 + vectors.space().blob_size() / 16)
     }
 }

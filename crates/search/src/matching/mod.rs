@@ -20,7 +20,8 @@ use score::Scoring;
 use crate::error::{Result, invalid};
 use crate::index::{Index, Space, Stamp};
 use crate::meter::Meter;
-use crate::query::{Branch, Origin, Query, Rank};
+use crate::pipeline::Step;
+use crate::query::{Branch, Origin, Query, Rank, Window};
 use crate::syntax::Node;
 use crate::value::{Value, compare_keys};
 
@@ -49,7 +50,7 @@ impl Scope<'_> {
     }
 
     fn is_whole(&self, index: &Index) -> bool {
-        self.partitions.is_none() && index.expiring == 0
+        self.partitions.is_none() && !index.has_expired(self.now)
     }
 
     pub(crate) fn includes(&self, index: &Index, slot: u32) -> bool {
@@ -88,6 +89,8 @@ pub struct Matches {
     pub hits: Vec<Hit>,
     /// The number of hits before `LIMIT`'s offset that were left out.
     pub(crate) skipped: usize,
+    /// Whether a `LIMIT` may keep only some of the documents that rank alike, so that the order of writing chooses.
+    pub may_cut_ties: bool,
 }
 
 impl Index {
@@ -109,7 +112,10 @@ impl Index {
                 distances: Vec::new(),
             };
             let keep = branch.window.map_or(usize::MAX, |window| window.end());
-            let (total, ranked) = search.run(keep)?;
+            let (total, mut ranked) = search.run(keep.saturating_add(usize::from(keep > 0)))?;
+            let mut cuts = branch.window.into_iter().flat_map(|it| [it.offset, keep]);
+            matches.may_cut_ties |= cuts.any(|at| search.is_tied(&ranked, at));
+            ranked.truncate(keep);
             matches.total += total as u64;
             matches.skipped = branch
                 .window
@@ -129,6 +135,11 @@ impl Index {
                 matches.hits.push(search.hit(query, place, found));
             }
         }
+        let cuts = |it: &Window| it.offset > 0 || (1..matches.hits.len()).contains(&it.end());
+        matches.may_cut_ties |= query
+            .steps
+            .iter()
+            .any(|it| matches!(it, Step::Limit(it) if cuts(it)));
         Ok(matches)
     }
 }
@@ -288,6 +299,12 @@ impl Search<'_> {
             Rank::Distance { vector, .. } => self.distance(vector, found.slot),
             Rank::Stored { field, .. } => self.index.stored(field, found.slot),
         }
+    }
+
+    /// Returns whether the match at a place ranks like the one before it.
+    fn is_tied(&self, ranked: &[Match], at: usize) -> bool {
+        (1..ranked.len()).contains(&at)
+            && self.sort_key(&ranked[at - 1]) == self.sort_key(&ranked[at])
     }
 
     fn rank(&self, mut matches: Vec<Match>, keep: usize) -> Vec<Match> {

@@ -5,6 +5,7 @@ mod definitions;
 mod fuzz;
 mod maintenance;
 mod recorded;
+mod saving;
 mod scan;
 mod searching;
 mod store;

@@ -102,6 +102,20 @@ impl Store {
         self.put(key.as_bytes(), value, None);
     }
 
+    pub fn remove(&mut self, key: &[u8]) {
+        self.values.remove(key);
+        self.index.remove(key);
+    }
+
+    /// Replaces the index by a loaded one, and brings that up to date.
+    pub fn adopt(&mut self, loaded: Index) {
+        self.index = loaded;
+        for (key, value) in std::mem::take(&mut self.values) {
+            self.put(&key, value, None);
+        }
+        self.index.remove_unconfirmed();
+    }
+
     pub fn put(&mut self, key: &[u8], value: Stored, expires_at: Option<u64>) {
         self.version += 1;
         let stamp = Stamp {

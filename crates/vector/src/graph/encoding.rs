@@ -1,47 +1,54 @@
 //! The encoded form of a graph.
 //!
-//! Each node has its state, and unless it is absent, its successor in the ring, its level and its
-//! list for each layer. The entry follows unless all are absent. An unfinished sweep starts over.
+//! A node has its successor in the ring, its level and its list for each layer. The entry follows
+//! all nodes, unless there are none. An unfinished sweep starts over.
 
 use super::{Graph, Links, MAX_LEVEL, Node, State};
 use crate::encoding::{DecodeError, Reader, Writer, ensure};
 
 impl Graph {
-    /// Writes the nodes below `count`, which must include all that are not absent.
-    pub fn encode(&self, count: Node, writer: &mut Writer<'_>) {
-        for node in 0..count {
-            let state = self.state(node);
-            writer.u8(match state {
-                State::Absent => 0,
-                State::Live => 1,
-                State::Removed | State::Condemned => 2,
-            });
-            if state != State::Absent {
-                let links = self.links(node);
-                writer.u32(links.next);
-                writer.u8(links.level() as u8);
-                (0..=links.level()).for_each(|layer| writer.list(links.layer(layer)));
-            }
-        }
-        if let Some(entry) = self.entry {
-            writer.u32(entry);
-        }
+    /// Returns a number above all nodes.
+    pub fn end(&self) -> Node {
+        self.states.len() as Node
     }
 
-    /// Reads `count` nodes into an empty graph.
-    pub fn decode(&mut self, count: Node, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        for _ in 0..count {
-            let state = reader.choice(&[State::Absent, State::Live, State::Removed])?;
-            let links = match state {
-                State::Absent => Links::default(),
-                _ => decode_links(reader)?,
-            };
-            self.live += usize::from(state == State::Live);
-            self.removed += usize::from(state == State::Removed);
-            self.heap_size += links.heap_size();
-            self.states.push(state);
-            self.links.push(links);
-        }
+    pub fn encode_links(&self, node: Node, writer: &mut Writer<'_>) {
+        let links = self.links(node);
+        writer.u32(links.next);
+        writer.u8(links.level() as u8);
+        (0..=links.level()).for_each(|layer| writer.list(links.layer(layer)));
+    }
+
+    pub fn encode_entry(&self, writer: &mut Writer<'_>) {
+        self.entry.into_iter().for_each(|entry| writer.u32(entry));
+    }
+
+    pub fn push_absent(&mut self) {
+        self.states.push(State::Absent);
+        self.links.push(Links::default());
+    }
+
+    /// Adds the next node, which counts as removed until it is revived.
+    pub fn decode_links(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+        let links = decode_links(reader)?;
+        self.removed += 1;
+        self.heap_size += links.heap_size();
+        self.states.push(State::Removed);
+        self.links.push(links);
+        Ok(())
+    }
+
+    pub fn revive(&mut self, node: Node) -> Result<(), DecodeError> {
+        let is_free = self.state(node) == State::Removed;
+        ensure(is_free, "a vector is missing or shared")?;
+        self.states[node as usize] = State::Live;
+        self.live += 1;
+        self.removed -= 1;
+        Ok(())
+    }
+
+    /// Reads the entry, and checks the links of all nodes.
+    pub fn decode_entry(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         ensure(
             self.nodes().all(|node| self.has_valid_links(node)),
             "a link is invalid",

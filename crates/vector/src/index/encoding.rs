@@ -1,148 +1,113 @@
-//! The encoded form of an index, for checkpoints.
+//! The encoded form of an index: its graph in slices, and then its documents one by one.
 //!
-//! It has a version, the space, the algorithm, the number of steps, the vector of each node, the
-//! nodes of each document, and the graph. The caller adds a checksum: decoding only ensures that
-//! the index is consistent.
+//! Documents may change in between, but no step may be applied. A node of the graph that no
+//! encoded document names counts as removed. The caller adds a checksum and a version: decoding
+//! only ensures that the index is consistent. An index is of no use after an error.
 
-use super::storage::{Slot, Storage};
-use super::{Algorithm, Hnsw, Index};
-use crate::element::Element;
+use super::Index;
+use super::storage::Slot;
 use crate::encoding::{DecodeError, Reader, Writer, ensure};
-use crate::graph::State;
-use crate::space::{Metric, Space};
+use crate::graph::{Node, State};
+use crate::space::Vector;
 
-const VERSION: u8 = 1;
+/// The tag before each part of a slice.
+#[derive(Clone, Copy)]
+enum Part {
+    AbsentNode,
+    Node,
+    End,
+}
 
 impl Index {
-    /// Passes the encoded index to `write`, in small pieces.
-    pub fn encode(&self, write: &mut dyn FnMut(&[u8])) {
-        let writer = &mut Writer(write);
-        self.encode_header(writer);
-        writer.u32(self.storage.end());
-        for node in 0..self.storage.end() {
-            let is_used =
-                self.storage.document(node).is_some() || self.graph.state(node) != State::Absent;
-            writer.u8(is_used.into());
-            if is_used {
+    /// Appends the nodes of the graph from one on, until `out` has `bytes_max`. Returns the first
+    /// node of the next slice, or `None` after the last.
+    pub fn encode_graph(&self, from: u32, bytes_max: usize, out: &mut Vec<u8>) -> Option<u32> {
+        let writer = &mut Writer(out);
+        for node in from..self.graph.end() {
+            if self.graph.state(node) == State::Absent {
+                writer.u8(Part::AbsentNode as u8);
+            } else {
+                writer.u8(Part::Node as u8);
                 writer.bytes(self.storage.vector(node).blob());
+                self.graph.encode_links(node, writer);
+            }
+            if writer.0.len() >= bytes_max {
+                return Some(node + 1);
             }
         }
-        writer.u32(self.len() as u32);
-        for (&document, nodes) in &self.documents {
-            writer.u32(document);
-            writer.list(nodes);
-        }
-        if self.algorithm != Algorithm::Flat {
-            self.graph.encode(self.storage.end(), writer);
-        }
-    }
-
-    /// Restores an index from exactly the bytes that [`Index::encode`] wrote.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let reader = &mut Reader(bytes);
-        let mut index = Self::decode_header(reader)?;
-        index.decode_vectors(reader)?;
-        index.decode_documents(reader)?;
-        if index.algorithm != Algorithm::Flat {
-            index.graph.decode(index.storage.end(), reader)?;
-        }
-        ensure(reader.0.is_empty(), "bytes follow its end")?;
-        index.find_unlinked()?;
-        Ok(index)
-    }
-
-    fn encode_header(&self, writer: &mut Writer<'_>) {
-        let space = self.space();
-        writer.bytes(&[VERSION, space.element() as u8, space.metric() as u8]);
-        writer.u32(space.dimensions() as u32);
-        writer.u8((self.algorithm != Algorithm::Flat).into());
-        if let Algorithm::Hnsw(hnsw) = self.algorithm {
-            writer.u32(hnsw.m as u32);
-            writer.u32(hnsw.ef_construction as u32);
-            writer.u64(hnsw.ef_runtime as u64);
-            writer.u64(hnsw.epsilon.to_bits());
-        }
+        writer.u8(Part::End as u8);
         writer.u64(self.steps);
+        self.graph.encode_entry(writer);
+        None
     }
 
-    fn decode_header(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        ensure(reader.u8()? == VERSION, "its version is unknown")?;
-        let (element, metric) = (reader.choice(&Element::ALL)?, reader.choice(&Metric::ALL)?);
-        let space = Space::new(element, reader.u32()? as usize, metric)
-            .map_err(|_| DecodeError("its dimensions are out of range"))?;
-        let algorithm = match reader.choice(&[false, true])? {
-            false => Algorithm::Flat,
-            true => Algorithm::Hnsw(Hnsw {
-                m: reader.u32()? as usize,
-                ef_construction: reader.u32()? as usize,
-                ef_runtime: reader.u64()? as usize,
-                epsilon: f64::from_bits(reader.u64()?),
-            }),
-        };
-        let index =
-            Self::new(space, algorithm).map_err(|_| DecodeError("a parameter is out of range"))?;
-        Ok(Self {
-            steps: reader.u64()?,
-            ..index
-        })
-    }
-
-    fn decode_vectors(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let space = self.space();
-        let mut slots = Vec::new();
-        for _ in 0..reader.u32()? {
-            let mut slot = None;
-            if reader.choice(&[false, true])? {
-                let vector = space.parse_blob(reader.bytes(space.blob_size())?);
-                let vector = vector.map_err(|_| DecodeError("a vector is not finite"))?;
-                slot = Some(Slot {
-                    vector,
-                    document: None,
-                });
-            }
-            slots.push(slot);
-        }
-        self.storage = Storage::new(space, slots);
-        Ok(())
-    }
-
-    fn decode_documents(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        for _ in 0..reader.u32()? {
-            let (document, nodes) = (reader.u32()?, reader.list()?);
-            ensure(!nodes.is_empty(), "a document has no vector")?;
-            for &node in &nodes {
-                let is_free = self
-                    .storage
-                    .get(node)
-                    .is_some_and(|slot| slot.document.is_none());
-                ensure(is_free, "a vector is missing or shared")?;
-                self.storage.set_document(node, Some(document));
-            }
-            self.vectors += nodes.len();
-            ensure(
-                self.documents.insert(document, nodes).is_none(),
-                "a document occurs twice",
-            )?;
-        }
-        Ok(())
-    }
-
-    /// Checks that the graph agrees with the documents, and notes the vectors that it lacks.
-    fn find_unlinked(&mut self) -> Result<(), DecodeError> {
-        for node in 0..self.storage.end() {
-            let slot = self.storage.get(node);
-            match (slot.map(|slot| slot.document), self.graph.state(node)) {
-                (Some(Some(_)), State::Absent) => {
-                    if self.algorithm != Algorithm::Flat {
-                        self.unlinked.insert(node);
-                    }
+    /// Adds the next slice to an index without documents, and returns whether it was the last.
+    pub fn decode_graph(&mut self, bytes: &[u8]) -> Result<bool, DecodeError> {
+        let reader = &mut Reader(bytes);
+        while !reader.0.is_empty() {
+            match reader.choice(&[Part::AbsentNode, Part::Node, Part::End])? {
+                Part::AbsentNode => {
+                    self.storage.push(None);
+                    self.graph.push_absent();
                 }
-                (Some(Some(_)), State::Live)
-                | (Some(None), State::Removed)
-                | (None, State::Absent) => {}
-                _ => return Err(DecodeError("the graph contradicts the documents")),
+                Part::Node => {
+                    let (vector, document) = (self.decode_vector(reader)?, None);
+                    self.storage.push(Some(Slot { vector, document }));
+                    self.graph.decode_links(reader)?;
+                }
+                Part::End => {
+                    self.steps = reader.u64()?;
+                    self.graph.decode_entry(reader)?;
+                    ensure(reader.0.is_empty(), "bytes follow its end")?;
+                    return Ok(true);
+                }
             }
         }
-        Ok(())
+        Ok(false)
+    }
+
+    /// Appends the vectors of a document, or their nodes if they are in the graph.
+    pub fn encode_document(&self, document: u32, out: &mut Vec<u8>) {
+        let (writer, nodes) = (&mut Writer(out), self.nodes(document));
+        writer.u32(nodes.len() as u32);
+        for &node in nodes {
+            let is_linked = self.graph.state(node) != State::Absent;
+            writer.u8(is_linked.into());
+            match is_linked {
+                true => writer.u32(node),
+                false => writer.bytes(self.storage.vector(node).blob()),
+            }
+        }
+    }
+
+    /// Adds a new document after the graph, and returns the bytes that follow it.
+    pub fn decode_document<'b>(
+        &mut self,
+        document: u32,
+        bytes: &'b [u8],
+    ) -> Result<&'b [u8], DecodeError> {
+        let (reader, mut nodes) = (&mut Reader(bytes), Vec::new());
+        for _ in 0..reader.u32()? {
+            nodes.push(match reader.choice(&[false, true])? {
+                true => self.claim_node(document, reader.u32()?)?,
+                false => self.add_node(document, self.decode_vector(reader)?),
+            });
+        }
+        if !nodes.is_empty() {
+            self.documents.insert(document, nodes.into());
+        }
+        Ok(reader.0)
+    }
+
+    fn claim_node(&mut self, document: u32, node: Node) -> Result<Node, DecodeError> {
+        self.graph.revive(node)?;
+        self.storage.set_document(node, Some(document));
+        self.vectors += 1;
+        Ok(node)
+    }
+
+    fn decode_vector(&self, reader: &mut Reader<'_>) -> Result<Vector, DecodeError> {
+        let blob = reader.bytes(self.space().blob_size())?;
+        (self.space().parse_blob(blob)).map_err(|_| DecodeError("a vector is not finite"))
     }
 }

@@ -55,7 +55,7 @@ impl Index {
         };
         Self {
             algorithm,
-            storage: Storage::new(space, Vec::new()),
+            storage: Storage::new(space),
             documents: BTreeMap::new(),
             vectors: 0,
             graph: Graph::new(hnsw.m, hnsw.ef_construction),

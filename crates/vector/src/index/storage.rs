@@ -25,16 +25,18 @@ pub(super) struct Storage {
 }
 
 impl Storage {
-    pub fn new(space: Space, slots: Vec<Option<Slot>>) -> Self {
-        let nodes = (0..slots.len() as Node).rev();
-        let vacant = nodes
-            .filter(|&node| slots[node as usize].is_none())
-            .collect();
+    pub fn new(space: Space) -> Self {
         Self {
             space,
-            slots,
-            vacant,
+            slots: Vec::new(),
+            vacant: Vec::new(),
         }
+    }
+
+    /// Adds a node behind all others, even a vacant one.
+    pub fn push(&mut self, slot: Option<Slot>) {
+        self.vacant.extend(slot.is_none().then_some(self.end()));
+        self.slots.push(slot);
     }
 
     /// Returns the number of vectors, including removed ones.

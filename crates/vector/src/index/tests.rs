@@ -115,10 +115,28 @@ fn knn(index: &Index, query: Query<'_>, k: usize) -> Vec<Neighbor> {
     index.knn(&query, k, &mut || false).unwrap()
 }
 
+/// Returns the length of the graph, the graph, and each document after its number.
 fn encode(index: &Index) -> Vec<u8> {
     let mut bytes = Vec::new();
-    index.encode(&mut |piece| bytes.extend(piece));
+    assert_eq!(index.encode_graph(0, usize::MAX, &mut bytes), None);
+    bytes.splice(..0, (bytes.len() as u32).to_le_bytes());
+    for document in index.documents() {
+        bytes.extend(document.to_le_bytes());
+        index.encode_document(document, &mut bytes);
+    }
     bytes
+}
+
+fn decode(like: &Index, bytes: &[u8]) -> Option<Index> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (graph, mut rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    let mut index = Index::empty(like.space(), like.algorithm());
+    index.decode_graph(graph).ok().filter(|is_last| *is_last)?;
+    while let Some((document, vectors)) = rest.split_first_chunk() {
+        let document = Some(u32::from_le_bytes(*document)).filter(|it| !index.contains(*it))?;
+        rest = index.decode_document(document, vectors).ok()?;
+    }
+    Some(index)
 }
 
 /// Checks that a search of the graph without a bound finds every linked vector.
@@ -351,7 +369,7 @@ fn the_same_calls_build_the_same_graph_which_decoding_restores() {
     let build = || Source::new(Metric::Cosine).linked(1000);
     let (index, bytes) = (build(), encode(&build()));
     assert_eq!(encode(&index), bytes);
-    let restored = Index::decode(&bytes).unwrap();
+    let restored = decode(&index, &bytes).unwrap();
     assert!(!restored.has_work());
     let recall = |index| Source::new(Metric::Cosine).recall(index, None);
     assert_eq!(recall(&restored), recall(&index));
@@ -475,7 +493,7 @@ impl Model {
             }
             Call::Prepare => *step = index.prepare(),
             Call::Apply => step.take().into_iter().for_each(|step| index.apply(step)),
-            Call::Restart => (*index, *step) = (Index::decode(&encode(index)).unwrap(), None),
+            Call::Restart => (*index, *step) = (decode(index, &encode(index)).unwrap(), None),
         }
     }
 
@@ -527,7 +545,7 @@ proptest! {
             model.check(Query { filter: Some(&filter), ..query });
             // Decoding checks the links and the ring.
             let bytes = encode(&model.index);
-            prop_assert_eq!(encode(&Index::decode(&bytes).unwrap()), bytes);
+            prop_assert_eq!(encode(&decode(&model.index, &bytes).unwrap()), bytes);
             if !is_flat {
                 assert_reachable(&model.index, &vector);
             }
@@ -544,9 +562,8 @@ proptest! {
         let intact = encode(&model.index);
         for (position, byte) in damages {
             let (mut bytes, position) = (intact.clone(), position.index(intact.len()));
-            prop_assert!(Index::decode(&bytes[..position]).is_err());
             bytes[position] = byte;
-            let Ok(mut index) = Index::decode(&bytes) else { continue };
+            let Some(mut index) = decode(&model.index, &bytes) else { continue };
             let vector = index.space().parse_blob(&vec![0; index.space().blob_size()]).unwrap();
             let query = Query { ef_runtime: Some(1), ..Query::new(&vector) };
             for document in 0..8 {
@@ -554,7 +571,7 @@ proptest! {
                 settle(&mut index);
                 prop_assert_eq!(knn(&index, query, 1).len(), 1);
             }
-            prop_assert!(Index::decode(&encode(&index)).is_ok());
+            prop_assert!(decode(&index, &encode(&index)).is_some());
         }
     }
 }
