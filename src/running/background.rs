@@ -1,12 +1,13 @@
 //! Background tasks of a node: expiry, eviction, checkpoints, statistics, certificates, and limits of clients.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
 
+use super::overhead::Overhead;
 use crate::aside::aside;
 use crate::clock;
 use crate::config::Config;
@@ -152,24 +153,18 @@ pub async fn renew_certificates(node: Arc<Node>) {
     }
 }
 
-/// Number of recent measurements of the memory that is not data, of which the lowest counts. This ignores short peaks,
-/// such as the copies of a large value while it is written.
-const OVERHEAD_LOOKS: usize = 5;
-
 /// Evicts keys when memory is above a limit that was lowered, even if no client writes.
 pub async fn evict(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_millis(100));
-    let (mut seen, mut polls) = (VecDeque::new(), MemoryPolls::default());
+    let (mut overhead, mut polls) = (Overhead::default(), MemoryPolls::default());
     loop {
         let config = node.config.load_full();
         node.share_eviction(&config);
         if config.maxmemory == 0 {
-            seen.clear();
+            overhead = Overhead::default();
         } else {
             if polls.is_due(&node) {
-                seen.push_front(node.measure_overhead());
-                seen.truncate(OVERHEAD_LOOKS);
-                node.set_overhead(seen.iter().copied().min().unwrap_or(0));
+                overhead.update(&node, &config);
             }
             evict_excess(&node, &config).await;
         }

@@ -3,6 +3,7 @@
 mod background;
 pub(crate) mod cluster;
 mod compression;
+mod overhead;
 mod preflight;
 pub mod restart;
 
@@ -232,6 +233,8 @@ impl Prepared {
         }
         #[cfg(feature = "search")]
         running.keep("index", coterie_indexes::indexes::keep_indexing);
+        #[cfg(feature = "search")]
+        running.keep("save-indexes", coterie_indexes::indexes::keep_saving);
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("region-poll", control::upkeep::poll);
         running.keep("region-resume", control::upkeep::resume);

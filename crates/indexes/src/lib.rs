@@ -10,7 +10,7 @@
 #[doc(hidden)]
 pub mod indexes;
 
-use coterie_base::{aside, lock};
+use coterie_base::{aside, lock, seams};
 use coterie_config::{acl, config};
 use coterie_disk::wal;
 use coterie_executor::{executor, node};

@@ -1,6 +1,6 @@
 //! Indexes in clusters: any node answers for all partitions, in both layouts (Q6, Q8, Q9).
 
-use coterie_harness::{Cluster, Connection, Link, Server, Setup};
+use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
 
 use super::{CREATE, fill, flat, found, indexed, info, options, refuses, run, total};
 
@@ -75,6 +75,12 @@ fn the_single_layout_answers_through_any_node_and_in_transactions() {
         assert_eq!(flat(&client.run("EXEC")), "1 1 doc:t 1");
         let script = "return redis.call('FT.SEARCH', 'idx', 'word3', 'NOCONTENT')";
         assert_eq!(flat(&client.call(&["EVAL", script, "0"])), "1 doc:3");
+        if node > 0 {
+            // A follower leaves its reads to the leader for a moment if the machine is too busy.
+            wait_until("a follower answers", || {
+                total(client, "*") == 100 && client.info("follower_reads") > 0
+            });
+        }
         client.expect_ok("READONLY");
         cluster.eventually(|| match total(client, "*") {
             100 => Ok(()),

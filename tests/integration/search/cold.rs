@@ -6,7 +6,7 @@ use coterie_harness::{Options, Server};
 use super::{CREATE, fill, flat, found, indexed, options, refuses, run, total};
 use crate::disk_tier::{damage, noise, spill};
 
-fn tiered() -> Options {
+pub fn tiered() -> Options {
     (cold::FLAGS.into_iter()).fold(options(), |options, (name, value)| {
         options.flag(name, value)
     })

@@ -109,3 +109,40 @@ fn a_large_parameter_can_be_used_only_a_few_times() {
     run(&mut client, &[&query(10)]);
     refuses(&mut client, &query(100), "substituted parameters");
 }
+
+#[test]
+fn a_long_command_on_other_keys_holds_up_no_query() {
+    let (server, mut client) = indexed(options().flag("partitions", "1"));
+    let fields = Vec::from_iter((0..9000).map(|it| format!("{it} 1"))).join(" ");
+    server.during(
+        &mut server.connect(),
+        &format!("HSET other {fields}"),
+        |round| {
+            run(&mut client, &[&format!("HSET doc:1 n {round}")]);
+            assert_eq!(
+                flat(&client.run("FT.SEARCH idx *")),
+                format!("1 doc:1 n {round}")
+            );
+        },
+    );
+}
+
+#[test]
+fn a_new_index_evicts_only_the_keys_that_it_has_no_room_for() {
+    let server = Server::start(options().flag("maxmemory-policy", "allkeys-random"));
+    let client = &mut server.connect();
+    for number in 0..1000 {
+        let words = Vec::from_iter((0..200).map(|it| format!("w{number}x{it}")));
+        client.call(&["HSET", &format!("doc:{number}"), "text", &words.join(" ")]);
+    }
+    // The whole index would take twice as much, which is many times the size of the keys.
+    let limit = client.info("used_memory") + (30 << 20);
+    run(client, &[&format!("CONFIG SET maxmemory {limit}"), CREATE]);
+    wait_until("it is built and fits", || {
+        client.info("search_indexing") == 0
+            && client.info("evicted_keys") > 0
+            && client.info("search_used_memory_indexes") < 40 << 20
+    });
+    let left = total(client, "*");
+    assert!((100..700).contains(&left), "{left} documents are left");
+}

@@ -6,7 +6,9 @@ mod cluster;
 mod cold;
 mod copies;
 mod failover;
+mod items;
 mod limits;
+mod restart;
 mod transactions;
 mod writes;
 

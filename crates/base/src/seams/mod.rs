@@ -24,7 +24,7 @@ pub use {
 };
 #[cfg(feature = "testing")]
 pub use {
-    simulated::{batch_limit, has_threads, random_range},
+    simulated::{batch_limit, has_threads, preempt, random_range},
     socket::{OwnedReadHalf, OwnedWriteHalf, TcpStream},
     unit_tests::is_unit_test,
 };
@@ -35,6 +35,11 @@ pub use {
 pub const fn has_threads() -> bool {
     true
 }
+
+/// Marks a place where a simulation lets other tasks run.
+#[cfg(not(feature = "testing"))]
+#[inline]
+pub async fn preempt() {}
 
 /// Returns the size at which a batch ends.
 #[cfg(not(feature = "testing"))]

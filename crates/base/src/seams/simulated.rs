@@ -124,6 +124,28 @@ pub enum Flaw {
     AbortsDecided,
     /// A standby passes a barrier before the primary has repeated it.
     PassesBarrierEarly,
+    /// Q1: a query does not wait for the marks that the indexer has left.
+    SkipsMarks,
+    /// Q2: a query does not wait for the commit of what it has seen.
+    FindsUncommitted,
+    /// Q3: a query runs on a batch that has only some of the marks.
+    QueriesBetweenSnapshots,
+    /// Q4: a document that has changed is returned without being matched again.
+    ReturnsChangedDocument,
+    /// Q5: a query in a transaction leaves the marks to the indexer.
+    MissesOwnWrites,
+    /// Q6: a query does not wait for prepared transactions.
+    QueriesPastIntents,
+    /// Q7: a query runs while its index is built.
+    QueriesDuringBackfill,
+    /// Q8: a standby answers queries during its copy.
+    QueriesDuringCopy,
+    /// Q9: a merged change marks nothing.
+    MergesWithoutMarks,
+    /// Q10: a cold value is not indexed.
+    SkipsColdValues,
+    /// A saved index keeps the documents that were deleted since.
+    TrustsSavedIndex,
 }
 
 type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;
@@ -176,6 +198,14 @@ pub fn batch_limit(bytes: usize) -> usize {
             .then(|| it.chance.random_range(1..500))
     });
     lower.flatten().unwrap_or(bytes)
+}
+
+/// Lets other tasks run for a random time, as other threads would outside of a simulation.
+pub async fn preempt() {
+    if !has_threads() && random_range(0..3) == 0 {
+        let pause = std::time::Duration::from_millis(random_range(1..6));
+        tokio::time::sleep(pause).await;
+    }
 }
 
 /// Sets how the node with one client port connects to another client port.

@@ -54,6 +54,9 @@ pub fn start_checkpoint(
             if outcome.is_ok() {
                 for_thread.statistics.changes_saved.store(changes, Relaxed);
             }
+            if let Some(indexer) = for_thread.indexes.indexer.get() {
+                indexer.save(&for_thread);
+            }
             // The receiver may have been dropped.
             let _ = done.send(outcome);
         })

@@ -1,11 +1,12 @@
 //! Takes a question to the nodes that answer for the partitions, and holds each answer back until it is certain (Q2, Q6).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
+use tokio::time::Instant;
 
 use super::live::LiveIndex;
 use super::local::{CHANGED, Found, Task};
@@ -17,11 +18,13 @@ use crate::executor::forward::scatter::everywhere_within;
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::Reply;
 use crate::executor::routing::router::MOVING;
+use crate::executor::routing::whole_replica::WholeReplica;
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, Control, Deferred, Walked, consensus, reply_limit};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::ordered::Leader;
+use crate::seams::plant;
 use crate::store::intents::Phase;
 
 /// The internal command for a node's share: the id of the index, the milliseconds left or 0, and the question's words.
@@ -55,21 +58,10 @@ pub async fn parse(
 impl Inquiry {
     /// Returns an answer for each partition, or the error that stands in for it.
     pub async fn ask(&self, node: &Arc<Node>, origin: &Origin) -> Result<Answers, CommandError> {
-        let mut answers = Answers::default();
-        if node.others().is_none() || leads_group(node, origin).is_some() {
-            match answer_here(node, origin, self.task(None)).await {
-                Ok(Some(found)) => {
-                    answers.are_large = found.took_long;
-                    answers.add(found.answer);
-                    return Ok(answers);
-                }
-                Ok(None) => {}
-                Err(Interrupt::Failed(error)) => return Err(error),
-                Err(timeout) => {
-                    answers.failure = Some(timeout.into());
-                    return Ok(answers);
-                }
-            }
+        if (node.others().is_none() || leads_group(node, origin).is_some())
+            && let Some(found) = answer_here(node, origin, self.task(None)).await.transpose()
+        {
+            return answers_of(found);
         }
         let (request, patience) = (self.share(), time_left(self.deadline));
         let replies = everywhere_within(node, &origin.internal(), None, request, patience).await;
@@ -80,12 +72,42 @@ impl Inquiry {
         }
     }
 
+    /// The same at a follower of a group, which answers from its own index if it can (Q8).
+    pub async fn ask_as_follower(
+        &self,
+        node: &Arc<Node>,
+        origin: &Origin,
+    ) -> Result<Answers, CommandError> {
+        if let Some(replica) = WholeReplica::catch_up(node).await {
+            let horizon_ms = Some(replica.horizon_ms());
+            match Arc::new(Task {
+                horizon_ms,
+                ..self.task(None)
+            })
+            .run(node)
+            .await
+            {
+                Err(Interrupt::Timeout) => return answers_of(Err(Interrupt::Timeout)),
+                Ok(found) if replica.confirm() => {
+                    let walked = Walked::new(node, origin);
+                    walked.note_own_log();
+                    if is_committed(&walked).await {
+                        return answers_of(Ok(found));
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.ask(node, origin).await
+    }
+
     fn task(&self, partitions: Option<Arc<[PartitionId]>>) -> Task {
         Task {
             index: self.index.clone(),
             question: self.question.clone(),
             partitions,
             deadline: self.deadline,
+            horizon_ms: None,
         }
     }
 
@@ -96,6 +118,20 @@ impl Inquiry {
         (self.words.request().iter()).for_each(|word| request.push(word));
         request
     }
+}
+
+/// Returns the answers for a node that has all partitions.
+fn answers_of(found: Result<Found, Interrupt>) -> Result<Answers, CommandError> {
+    let mut answers = Answers::default();
+    match found {
+        Ok(found) => {
+            answers.are_large = found.took_long;
+            answers.add(found.answer);
+        }
+        Err(Interrupt::Failed(error)) => return Err(error),
+        Err(timeout) => answers.failure = Some(timeout.into()),
+    }
+    Ok(answers)
 }
 
 pub fn deadline_in(milliseconds: u64) -> Option<Instant> {
@@ -259,22 +295,26 @@ async fn answer_here(
     if whole.is_none() || terms.contains(&None) {
         walked.note_own_log();
     }
-    for (&id, &(term, end)) in &found.seen {
-        // The changes of earlier terms were committed before this one was ready.
-        if group.or_else(|| terms[witnesses.binary_search(&id).ok()?]) == Some(term) {
-            walked.note_change(id, term, end);
-        }
-    }
-    let mut verdict = CERTAIN.to_vec();
-    walked.settle(&mut verdict).await;
-    Ok((verdict == CERTAIN).then_some(found))
+    // The changes of earlier terms were committed before this one was ready.
+    let term_of = |id| group.or_else(|| terms[witnesses.binary_search(&id).ok()?]);
+    let seen = found.seen.iter().map(|(&id, &(term, end))| (id, term, end));
+    walked.note_changes(seen.filter(|it| term_of(it.0) == Some(it.1)));
+    Ok(is_committed(&walked).await.then_some(found))
 }
 
-/// Stands in for the reply while its commit is awaited, and is replaced by an error if that fails.
-const CERTAIN: &[u8] = b"+OK\r\n";
+/// Waits for the commit of all that a query has seen, and returns whether that has come (Q2).
+async fn is_committed(walked: &Walked) -> bool {
+    /// Stands in for the reply, and is replaced by an error if the commit fails.
+    const CERTAIN: &[u8] = b"+OK\r\n";
+    plant!(FindsUncommitted, return true);
+    let mut verdict = CERTAIN.to_vec();
+    walked.settle(&mut verdict).await;
+    verdict == CERTAIN
+}
 
 /// Waits for the distributed transactions that are prepared now. Their clients may have been answered already (Q6).
 async fn await_prepared(node: &Node, task: &Task) -> Result<(), Interrupt> {
+    plant!(QueriesPastIntents, return Ok(()));
     let (store, index) = (node.engine.store(), &task.index);
     let prepared_in = |id: PartitionId| {
         let mut partition = store.lock_briefly(id)?;

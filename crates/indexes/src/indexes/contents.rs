@@ -1,23 +1,28 @@
 //! The contents of an index, and the batches of changes that are applied to them in order.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Content, Definition, Extract, Index, Stamp};
+use coterie_search::{Content, Definition, Extract, Index, Source, Stamp};
 
-use super::document::{has_type, next_lapse, with_content};
+use super::document::{Key, has_type, index_extract, stamp, with_content};
+use super::expiries::{FieldExpiries, Validity};
+use super::items::{ItemTable, Items};
 use crate::order::Term;
+use crate::seams::plant;
 use crate::store::cold::{Pinned, PinnedQueue, UnreadableKey};
 use crate::store::{Entry, Partition, Store};
 use crate::wal::LogOffset;
 
-pub type Key = Box<[u8]>;
-
-/// The [weight](Batch::weight) of work that may take long.
-const SLOW: usize = 1 << 20;
+/// Size of the documents that are indexed in about a millisecond.
+const BRIEF_BYTES: usize = 32 << 10;
 
 /// The term and the end of the last change of a partition that this node leads.
 pub type Logged = (Term, LogOffset);
+
+/// The latest changes that something may be based on, whose commit its reply has to wait for (Q2).
+pub type Seen = Arc<BTreeMap<PartitionId, Logged>>;
 
 pub fn logged(partition: &Partition) -> Option<Logged> {
     let position = partition.copy().filter(|it| it.leads())?.position();
@@ -26,22 +31,17 @@ pub fn logged(partition: &Partition) -> Option<Logged> {
 
 /// The state of a key that an index needs, copied under the partition's lock.
 pub enum Document {
-    /// The key is missing, has another type, or fails the index's filter.
+    /// The key is missing, or has another type.
     Absent,
-    /// The hash fails the filter, but may pass it once a field expires at this time.
-    Rejected(u64),
     /// A JSON document, which shares its memory with the key. Its paths can take long, so they wait until the lock is free.
     Json {
         stamp: Stamp,
         value: coterie_json::Document,
-        weight: usize,
+        bytes: usize,
     },
-    Present {
-        stamp: Stamp,
-        extract: Extract,
-        /// When the next of its fields expires.
-        lapses_at: Option<u64>,
-    },
+    /// Its indexed values, unless it fails the index's filter.
+    Extracted(Option<(Stamp, Extract)>, Validity),
+    Items(Items),
     /// Its value has yet to be read from the disk.
     Cold(PartitionId, Pinned),
 }
@@ -56,6 +56,7 @@ impl Document {
         match entry.filter(|it| has_type(it, definition.source())) {
             None => Document::Absent,
             Some(entry) if entry.is_cold() => {
+                plant!(SkipsColdValues, return Document::Absent);
                 Document::Cold(partition.id(), partition.pin(database, entry))
             }
             Some(entry) => match entry
@@ -65,10 +66,7 @@ impl Document {
                 Some(value) => Document::Json {
                     stamp: stamp(partition.id(), entry),
                     value: value.clone(),
-                    weight: match definition.extracts_directly() {
-                        true => entry.allocated_bytes(),
-                        false => SLOW,
-                    },
+                    bytes: entry.allocated_bytes(),
                 },
                 None => Document::of_resident(definition, partition.id(), entry, now_ms),
             },
@@ -76,35 +74,29 @@ impl Document {
     }
 
     fn of_resident(definition: &Definition, id: PartitionId, entry: &Entry, now_ms: u64) -> Self {
-        let extract = with_content(entry, definition.source(), now_ms, |content| {
-            definition.extract(entry.key(), content)
+        let (source, stamp) = (definition.source(), stamp(id, entry));
+        if let (Source::Item, Some(hash)) = (source, entry.hash()) {
+            return Document::Items(Items::slice(hash, stamp, None, usize::MAX).0);
+        }
+        let extract = with_content(entry, source, now_ms, |it| {
+            definition.extract(entry.key(), it)
         });
-        let lapses_at = next_lapse(entry, now_ms);
-        match extract.flatten() {
-            Some(extract) => Document::Present {
-                stamp: stamp(id, entry),
-                extract,
-                lapses_at,
-            },
-            None => lapses_at.map_or(Document::Absent, Document::Rejected),
-        }
+        Document::Extracted(
+            extract.flatten().map(|it| (stamp, it)),
+            Validity::of(entry, now_ms),
+        )
     }
 
-    /// Returns the number of bytes that were copied for it.
-    pub fn copied_bytes(&self) -> usize {
-        match self {
-            Document::Present { extract, .. } => extract.bytes(),
-            _ => 0,
-        }
-    }
-}
-
-fn stamp(id: PartitionId, entry: &Entry) -> Stamp {
-    Stamp {
-        partition: id.0,
-        version: entry.version().0,
-        // A key still exists in the millisecond of its expiry.
-        expires_at: entry.expire_at().map(|at| at.saturating_add(1)),
+    /// Returns its size, plus the bytes of text that take as long as any document.
+    pub fn bytes(&self) -> usize {
+        const DOCUMENT: usize = 256;
+        DOCUMENT
+            + match self {
+                Document::Json { bytes, .. } => *bytes,
+                Document::Extracted(Some((_, extract)), _) => extract.bytes(),
+                Document::Items(items) => items.bytes(),
+                _ => 0,
+            }
     }
 }
 
@@ -113,6 +105,8 @@ fn stamp(id: PartitionId, entry: &Entry) -> Stamp {
 pub struct Batch {
     /// Whether the index is a snapshot after it: it has each transaction whole or not at all (Q3).
     pub is_snapshot: bool,
+    /// Whether an index that was loaded from its file has seen all keys after it, for the first time.
+    pub ends_recovery: bool,
     /// The partitions in which the index starts over before the documents are applied, in ascending order.
     pub resets: Vec<PartitionId>,
     pub documents: Vec<(Key, Document)>,
@@ -122,43 +116,25 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Returns the work of applying it, as about the bytes of text that take as long.
-    pub fn weight(&self) -> usize {
-        const DOCUMENT: usize = 256;
-        let weights = self.documents.iter().map(|(_, document)| match document {
-            Document::Absent | Document::Rejected(_) => DOCUMENT,
-            Document::Json { weight, .. } => DOCUMENT + weight,
-            Document::Present { extract, .. } => DOCUMENT + extract.bytes(),
-            Document::Cold(..) => SLOW,
-        });
-        weights.sum::<usize>() + self.resets.len() * SLOW
-    }
-}
-
-/// The hashes with expiring fields. No change marks one at that time, unless this node leads and is quick to remove it.
-#[derive(Default)]
-pub struct Lapses {
-    by_key: HashMap<Key, u64>,
-    by_time: BTreeSet<(u64, Key)>,
-}
-
-impl Lapses {
-    fn set(&mut self, key: &[u8], at: Option<u64>) {
-        if !self.by_key.is_empty()
-            && let Some((key, before)) = self.by_key.remove_entry(key)
-        {
-            self.by_time.remove(&(before, key));
-        }
-        if let Some(at) = at {
-            self.by_key.insert(key.into(), at);
-            self.by_time.insert((at, key.into()));
-        }
+    /// Returns whether it is applied within about a millisecond.
+    pub fn is_brief(&self, definition: &Definition) -> bool {
+        let is_direct = definition.extracts_directly();
+        let is_quick = |document: &Document| match document {
+            Document::Items(items) => items.is_single() && is_direct,
+            Document::Json { .. } => is_direct,
+            // A key can have had any number of items.
+            Document::Absent => definition.source() != Source::Item,
+            Document::Extracted(..) => true,
+            Document::Cold(..) => false,
+        };
+        self.resets.is_empty()
+            && !self.ends_recovery
+            && self.bytes() <= BRIEF_BYTES
+            && self.documents.iter().all(|it| is_quick(&it.1))
     }
 
-    /// Returns the keys that are indexed with a field that has expired by a time.
-    pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &Key> {
-        let due = self.by_time.iter().take_while(move |it| it.0 < now_ms);
-        due.map(|it| &it.1)
+    pub fn bytes(&self) -> usize {
+        self.documents.iter().map(|it| it.1.bytes()).sum()
     }
 }
 
@@ -170,9 +146,9 @@ pub struct Contents {
     pub is_snapshot: bool,
     /// Whether a panic has left a batch half applied.
     pub is_broken: bool,
-    /// The latest changes that it may contain, which a reply has to wait for (Q2).
-    pub logged: BTreeMap<PartitionId, Logged>,
-    pub lapses: Lapses,
+    pub seen: Seen,
+    pub field_expiries: FieldExpiries,
+    items: ItemTable,
     /// The keys whose cold values could not be read. Nobody knows whether they match, so queries fail (Q7).
     pub unreadable: BTreeMap<Key, UnreadableKey>,
 }
@@ -184,8 +160,9 @@ impl Contents {
             applied: 0,
             is_snapshot: false,
             is_broken: false,
-            logged: BTreeMap::new(),
-            lapses: Lapses::default(),
+            seen: Seen::default(),
+            field_expiries: FieldExpiries::default(),
+            items: ItemTable::default(),
             unreadable: BTreeMap::new(),
         }
     }
@@ -203,7 +180,9 @@ impl Contents {
             }
         }
         for (key, mut document) in batch.documents {
-            self.unreadable.remove(&key);
+            if !matches!(&document, Document::Items(items) if !items.begins_key()) {
+                self.unreadable.remove(&key);
+            }
             if let Document::Cold(id, _) = document {
                 document = match cold.read(store) {
                     Ok(read) => read.map_or(Document::Absent, |(_, entry)| {
@@ -217,34 +196,38 @@ impl Contents {
             }
             self.put(&key, document);
         }
-        self.logged.extend(batch.logged);
+        if batch.ends_recovery {
+            self.remove_unconfirmed();
+        }
+        Arc::make_mut(&mut self.seen).extend(batch.logged);
         self.applied += 1;
         (self.is_snapshot, self.is_broken) = (batch.is_snapshot, was_broken);
     }
 
     fn put(&mut self, key: &[u8], document: Document) {
-        let (indexed, lapses_at) = match document {
-            Document::Absent | Document::Cold(..) => (None, None),
-            Document::Rejected(at) => (None, Some(at)),
+        let (values, validity) = match document {
+            Document::Items(items) => return self.items.apply(&mut self.index, key, items),
+            _ if self.index.definition().source() == Source::Item => {
+                return self.items.remove_key(&mut self.index, key);
+            }
+            Document::Absent | Document::Cold(..) => Default::default(),
             Document::Json { stamp, value, .. } => {
                 let extract = self.index.definition().extract(key, Content::Json(&value));
-                (extract.map(|it| (stamp, it)), None)
+                (extract.map(|it| (stamp, it)), Validity::default())
             }
-            Document::Present {
-                stamp,
-                extract,
-                lapses_at,
-            } => (Some((stamp, extract)), lapses_at),
+            Document::Extracted(values, validity) => (values, validity),
         };
-        self.lapses.set(key, lapses_at);
-        let Some((stamp, extract)) = indexed else {
-            self.index.remove(key);
-            return;
-        };
-        if !self.index.touch(key, extract.fingerprint(), stamp) {
-            let analyzed = self.index.definition().analyze(extract);
-            self.index.put(key, stamp, analyzed);
-        }
+        self.field_expiries.set(key, validity);
+        index_extract(&mut self.index, key, values);
+    }
+
+    fn remove_unconfirmed(&mut self) {
+        plant!(TrustsSavedIndex, return);
+        self.index.remove_unconfirmed();
+    }
+
+    pub fn memory(&self) -> usize {
+        self.index.memory() + self.items.memory()
     }
 
     fn reset(&mut self, store: &Store, ids: &[PartitionId]) {
@@ -252,7 +235,7 @@ impl Contents {
         self.index.remove_partitions(|it| is_reset(PartitionId(it)));
         let stays = |key: &Key| !is_reset(store.partition_of(key));
         self.unreadable.retain(|key, _| stays(key));
-        self.lapses.by_key.retain(|key, _| stays(key));
-        self.lapses.by_time.retain(|(_, key)| stays(key));
+        self.field_expiries.retain(stays);
+        self.items.follow(&self.index);
     }
 }

@@ -1,10 +1,13 @@
 //! Shows the value of a key to an index, as it is at a time.
 
-use coterie_search::{Content, HashFields, Source};
+use coterie_protocol::PartitionId;
+use coterie_search::{Content, Extract, HashFields, Index, Source, Stamp};
 
 use crate::executor::{CommandError, cold};
 use crate::store::cold::{ColdError, UnreadableKey};
 use crate::store::{Entry, HashView, Kind};
+
+pub type Key = Box<[u8]>;
 
 /// The fields of a hash that have not expired.
 struct LiveFields<'e> {
@@ -70,15 +73,27 @@ pub fn unreadable(key: &[u8], error: &UnreadableKey) -> CommandError {
     cold::unreadable(key, cause)
 }
 
-/// Returns the earliest expiry of the fields that are live at a time.
-pub fn next_lapse(entry: &Entry, now_ms: u64) -> Option<u64> {
-    let first = entry.next_lapse()?;
-    if first >= now_ms {
-        return Some(first);
+/// Returns the value of a field that has not expired. The entry must not be cold.
+pub fn live_field(entry: &Entry, field: &[u8], now_ms: u64) -> Option<Vec<u8>> {
+    let (hash, mut value) = (entry.hash()?, None);
+    LiveFields { hash, now_ms }.get(field, &mut |it| value = Some(it.to_vec()));
+    value
+}
+
+pub fn stamp(id: PartitionId, entry: &Entry) -> Stamp {
+    Stamp {
+        partition: id.0,
+        version: entry.version().0,
+        // A key still exists in the millisecond of its expiry.
+        expires_at: entry.expire_at().map(|at| at.saturating_add(1)),
     }
-    let mut next = None;
-    entry.for_each_element(|_, _, at| {
-        next = (at.filter(|at| *at >= now_ms).into_iter().chain(next)).min();
-    });
-    next
+}
+
+/// Gives an index the values of a document, or removes one that has none.
+pub fn index_extract(index: &mut Index, name: &[u8], values: Option<(Stamp, Extract)>) {
+    match values {
+        None => _ = index.remove(name),
+        Some((stamp, extract)) if index.touch(name, extract.fingerprint(), stamp) => {}
+        Some((stamp, extract)) => index.put(name, stamp, index.definition().analyze(extract)),
+    }
 }

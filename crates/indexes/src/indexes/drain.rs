@@ -5,28 +5,33 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::PartitionId;
+use coterie_search::Source;
 use hashbrown::HashSet;
 
-use super::contents::{Batch, Document, Key, logged};
+use super::contents::{Batch, Document, logged};
+use super::document::{Key, has_type, stamp};
+use super::items::Items;
 use super::live::LiveIndex;
 use super::pace::{Interrupt, Pace};
 use crate::node::Node;
-use crate::store::marks::Marks;
-use crate::store::{Partition, PartitionGuard};
+use crate::seams::{Limit, plant};
+use crate::store::marks::{Mark, Marks, Part};
+use crate::store::{Partition, PartitionGuard, Store};
 
 /// Number of keys that are copied or scanned under one lock, and that a thread with other clients copies.
-const BATCH_KEYS: usize = 256;
+const BATCH_KEYS: Limit = Limit::new(256).in_unit_tests(2);
 const BRIEF_KEYS: usize = 32;
-/// Number of copied bytes after which a batch ends early.
-const BATCH_BYTES: usize = 4 << 20;
+/// Size of the documents after which a batch ends early.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// The state of an index after a drain.
 pub enum Drained {
     /// The batch with this number ends in a snapshot, with every write that had been made before the drain.
     Snapshot(u64),
-    /// This many marks remain.
+    /// Marks remain, whose documents have about this size.
     Behind(usize),
     /// No mark remains, but a scan does.
     Building,
@@ -37,51 +42,49 @@ pub fn now_ms(node: &Node) -> u64 {
     node.engine.held(node.now_ms())
 }
 
+/// The limit is well above `maxmemory`, because an index that did fit before a restart must be built again even at that.
+pub fn has_memory_for(node: &Node, bytes: u64) -> bool {
+    let limit = node.config.load().maxmemory;
+    let overhead = || {
+        node.measure_overhead()
+            .max(node.indexes.live_bytes.load(Relaxed) as u64)
+    };
+    let used = || node.engine.store().allocated_bytes() as u64 + overhead();
+    limit == 0 || used() + bytes <= limit.saturating_add(limit / 4)
+}
+
 impl LiveIndex {
     /// Queues the oldest marks as one batch.
     pub fn drain(&self, node: &Node, pace: &Pace) -> Result<Drained, Interrupt> {
-        let store = node.engine.store();
-        let mut ids: Vec<PartitionId> = {
-            // Flags are cleared only after their batch is queued.
-            let mut queue = self.queue.lock();
-            let ids = Vec::from_iter(self.subscription.changed());
-            if ids.is_empty() && !queue.unscanned.is_empty() {
-                return Ok(Drained::Building);
-            } else if ids.is_empty() {
-                let last = queue.snapshot();
-                let push = || {
-                    queue.push(Batch {
-                        is_snapshot: true,
-                        ..Batch::default()
-                    })
-                };
-                return Ok(Drained::Snapshot(last.unwrap_or_else(push)));
-            }
-            ids
-        };
-        let mut guards = loop {
-            let guards = pace.lock_all(store, &ids)?;
-            if (self.subscription.changed()).all(|id| ids.binary_search(&id).is_ok()) {
-                break guards;
-            }
-            ids = store.ids().collect();
-        };
-        for guard in &mut guards {
-            guard.show(guard.half_of(self.database));
+        let mut queue = self.queue.lock();
+        // Flags are cleared only after their batch is queued, and a scan sets them before it ends. One that ends after this
+        // may have seen half of a later transaction.
+        let (ids, was_built) = (
+            Vec::from_iter(self.subscription.changed()),
+            queue.unscanned.is_empty(),
+        );
+        if ids.is_empty() {
+            return Ok(match was_built {
+                true => Drained::Snapshot(queue.end_in_snapshot()),
+                false => Drained::Building,
+            });
         }
+        let scans = queue.scans;
+        drop(queue);
+        let mut guards = self.lock_changed(node.engine.store(), ids, pace)?;
         let mut batch = self.subscribe(&mut guards, now_ms(node));
-        // This is asked before any copy: a scan that ends meanwhile may have seen half of a later transaction.
-        let is_built = self.unscanned() == 0;
-        let marks = guards
-            .iter_mut()
-            .filter_map(|it| self.marks(it).map(|it| it.len()));
-        let count: usize = marks.sum();
-        let allowed = pace.allow(count <= BRIEF_KEYS);
-        let limit = if allowed.is_ok() { BATCH_KEYS } else { 0 };
-        let put_back = self.copy_marked(&mut guards, (limit, BATCH_BYTES), &mut batch);
-        let left = count.saturating_sub(limit) + put_back;
+        let is_built = was_built && self.queue.lock().scans == scans;
+        let allowed = pace.allow(self.count_marks(&mut guards) <= BRIEF_KEYS);
+        if allowed.is_ok() {
+            self.copy_marked(&mut guards, pace, &mut batch);
+        }
+        let left = self.count_marks(&mut guards);
+        let average = batch.bytes() / batch.documents.len().max(1);
         batch.is_snapshot = is_built && left == 0;
-        let number = self.queue.lock().push(batch);
+        let number = match batch.is_snapshot {
+            true => self.queue.lock().push_last(batch),
+            false => self.queue.lock().push(batch),
+        };
         for guard in &mut guards {
             if self.marks(guard).is_some_and(|it| it.is_empty()) {
                 self.subscription.settle(guard);
@@ -90,8 +93,36 @@ impl LiveIndex {
         allowed.map(|()| match (left, is_built) {
             (0, true) => Drained::Snapshot(number),
             (0, false) => Drained::Building,
-            _ => Drained::Behind(left),
+            _ => Drained::Behind(left * average),
         })
+    }
+
+    /// Locks at least the partitions that have changed, which were these a moment ago.
+    fn lock_changed<'s>(
+        &self,
+        store: &'s Store,
+        mut ids: Vec<PartitionId>,
+        pace: &Pace,
+    ) -> Result<Vec<PartitionGuard<'s>>, Interrupt> {
+        let has_marked_keys = |rest: &PartitionGuard<'_>| {
+            let marks = rest.marks_of(self.database, &self.subscription);
+            marks.is_some_and(|it| !it.keys().any(|key| rest.lacks(key)))
+        };
+        loop {
+            let mut guards = pace.lock_all(store, &ids, has_marked_keys)?;
+            if (self.subscription.changed()).all(|id| ids.binary_search(&id).is_ok()) {
+                guards
+                    .iter_mut()
+                    .for_each(|it| it.show(it.half_of(self.database)));
+                return Ok(guards);
+            }
+            ids = store.ids().collect();
+        }
+    }
+
+    fn count_marks(&self, guards: &mut [PartitionGuard<'_>]) -> usize {
+        let marks = guards.iter_mut().filter_map(|it| self.marks(it));
+        marks.map(|it| it.len()).sum()
     }
 
     /// Queues all that the index lacks, for a transaction that holds every partition (Q5). Returns the number of the last
@@ -103,17 +134,27 @@ impl LiveIndex {
         now_ms: u64,
         pace: &Pace,
     ) -> Result<u64, Interrupt> {
-        let mut batch = self.subscribe(guards, now_ms);
-        self.copy_marked(guards, (usize::MAX, usize::MAX), &mut batch);
-        let mut number = self.queue.lock().push(batch);
-        for guard in guards {
-            while let Some(scanned) = self.scan(guard, now_ms) {
-                number = scanned;
+        plant!(MissesOwnWrites, return Ok(self.queue.lock().pushed()));
+        let batch = self.subscribe(guards, now_ms);
+        self.queue.lock().push(batch);
+        for guard in &mut *guards {
+            while let Some(number) = self.scan(guard, now_ms) {
                 self.check_memory(node)?;
                 drop(self.contents_from(node, number, pace)?);
             }
         }
-        Ok(number)
+        loop {
+            let mut batch = Batch {
+                now_ms,
+                ..Batch::default()
+            };
+            self.copy_marked(guards, pace, &mut batch);
+            if self.count_marks(guards) == 0 {
+                return Ok(self.queue.lock().push_last(batch));
+            }
+            let number = self.queue.lock().push(batch);
+            drop(self.contents_from(node, number, pace)?);
+        }
     }
 
     fn marks<'p>(&self, partition: &'p mut Partition) -> Option<&'p mut Marks> {
@@ -135,6 +176,7 @@ impl LiveIndex {
             let has_keys = guard.subscribe(self.database, &self.subscription);
             let mut queue = self.queue.lock();
             batch.resets.extend((queue.pushed() > 0).then_some(id));
+            queue.scans += u64::from(has_keys);
             match has_keys {
                 true => queue.unscanned.insert(id),
                 false => queue.unscanned.remove(&id),
@@ -143,43 +185,95 @@ impl LiveIndex {
         batch
     }
 
-    /// Copies the keys of the oldest marks, in the order of their last marks. Ties among results keep that order.
-    /// Returns the number of keys that it has marked again because the batch was full.
-    fn copy_marked(
-        &self,
-        guards: &mut [PartitionGuard<'_>],
-        (limit, bytes_max): (usize, usize),
-        batch: &mut Batch,
-    ) -> usize {
+    /// Takes the oldest marks, each with the place of its partition and its number. Of equal ones, it returns only the last.
+    fn take_oldest(&self, guards: &mut [PartitionGuard<'_>]) -> Vec<(usize, u64, Mark)> {
         let oldest = |(place, guard): (usize, &mut PartitionGuard<'_>)| {
             Some(Reverse((self.marks(guard)?.oldest()?, place)))
         };
         let mut heads = BinaryHeap::from_iter(guards.iter_mut().enumerate().filter_map(oldest));
-        let mut keys: Vec<(usize, Key)> = Vec::new();
-        while keys.len() < limit
-            && let Some(Reverse((_, place))) = heads.pop()
+        let mut taken = Vec::new();
+        while taken.len() < BATCH_KEYS.get()
+            && let Some(Reverse((number, place))) = heads.pop()
         {
-            let key = self.marks(&mut guards[place]).and_then(Marks::take);
-            keys.extend(key.map(|key| (place, key)));
+            let mark = self.marks(&mut guards[place]).and_then(Marks::take);
+            taken.extend(mark.map(|mark| (place, number, mark)));
             heads.extend(oldest((place, &mut guards[place])));
         }
         let mut seen = HashSet::new();
-        let mut is_last = Vec::from_iter(keys.iter().rev().map(|it| seen.insert(&it.1[..])));
+        let mut is_last = Vec::from_iter(taken.iter().rev().map(|it| seen.insert(&it.2)));
         drop(seen);
-        let (mut bytes, mut put_back) = (0, 0);
-        for (place, key) in keys.into_iter().filter(|_| is_last.pop() == Some(true)) {
-            if bytes >= bytes_max {
-                self.mark(&mut guards[place], &key);
-                put_back += 1;
-                continue;
+        taken.retain(|_| is_last.pop() == Some(true));
+        taken
+    }
+
+    /// Copies the keys of the oldest marks, in the order of their last marks. Ties among results keep that order.
+    fn copy_marked(&self, guards: &mut [PartitionGuard<'_>], pace: &Pace, batch: &mut Batch) {
+        let (mut bytes, mut pinned) = (0, HashSet::new());
+        let mut taken = self.take_oldest(guards).into_iter();
+        while bytes < BATCH_BYTES
+            && let Some((place, _, mark)) = taken.next()
+        {
+            let partition = &mut *guards[place];
+            let document = match self.copy_items(partition, &mark, pace) {
+                Some(items) => Document::Items(items),
+                None => {
+                    let entry = partition.entry(self.database, &mark.key);
+                    Document::of(
+                        &self.definition,
+                        (partition, self.database),
+                        entry,
+                        batch.now_ms,
+                    )
+                }
+            };
+            // A cold hash is read whole, for all of its marked items.
+            if !matches!(document, Document::Cold(..)) || pinned.insert(mark.key.clone()) {
+                bytes += document.bytes();
+                batch.documents.push((mark.key, document));
             }
-            let place = (&*guards[place], self.database);
-            let entry = place.0.entry(self.database, &key);
-            let document = Document::of(&self.definition, place, entry, batch.now_ms);
-            bytes += document.copied_bytes();
-            batch.documents.push((key, document));
         }
-        put_back
+        for (place, number, mark) in taken.rev() {
+            if let Some(marks) = self.marks(&mut guards[place]) {
+                marks.put_back(number, mark);
+            }
+        }
+    }
+
+    /// Copies the marked part of a hash; `None` unless that is in memory, and this is an index of items.
+    fn copy_items(
+        &self,
+        partition: &mut Partition,
+        Mark { key, part }: &Mark,
+        pace: &Pace,
+    ) -> Option<Items> {
+        if self.definition.source() != Source::Item {
+            return None;
+        }
+        let cursor = match part {
+            Part::Whole | Part::Rest => self.marks(partition)?.cursors.remove(key),
+            Part::Field(_) | Part::Expiry => None,
+        };
+        let entry = partition
+            .entry(self.database, key)
+            .filter(|it| !it.is_cold())?;
+        let (hash, stamp) = (entry.hash()?, stamp(partition.id(), entry));
+        let (items, next) = match (part, cursor) {
+            (Part::Field(field), _) => (Items::field(hash, stamp, field), None),
+            (Part::Expiry, _) => (Items::expiry(stamp), None),
+            (Part::Rest, None) => (Items::none(stamp), None),
+            (Part::Rest, Some(_)) => Items::slice(hash, stamp, cursor, BATCH_KEYS.get()),
+            // Slices would never reach the end of a hash that keeps being replaced.
+            (Part::Whole, Some(_)) if pace.allow(false).is_ok() => {
+                Items::slice(hash, stamp, None, usize::MAX)
+            }
+            (Part::Whole, _) => Items::slice(hash, stamp, None, BATCH_KEYS.get()),
+        };
+        if let Some(next) = next {
+            let marks = self.marks(partition)?;
+            marks.cursors.insert(key.clone(), next);
+            marks.add(key, Part::Rest);
+        }
+        Some(items)
     }
 
     /// Queues the next keys of the first partition that has yet to be scanned.
@@ -199,20 +293,24 @@ impl LiveIndex {
     fn scan(&self, partition: &mut Partition, now_ms: u64) -> Option<u64> {
         let from = self.marks(partition)?.unscanned?;
         let (id, mut documents, mut visited, mut bytes) = (partition.id(), Vec::new(), 0, 0);
+        let (source, mut hashes) = (self.definition.source(), Vec::new());
         let next = partition.scan_entries(self.database, from, |entry| {
-            if self.subscription.covers(entry.key()) {
+            let is_covered = self.subscription.covers(entry.key()) && has_type(entry, source);
+            if is_covered && source == Source::Item {
+                // Its items may take many slices, which marks see to.
+                hashes.push(Key::from(entry.key()));
+            } else if is_covered {
                 let place = (&*partition, self.database);
-                match Document::of(&self.definition, place, Some(entry), now_ms) {
-                    Document::Absent => {}
-                    document => {
-                        bytes += document.copied_bytes();
-                        documents.push((entry.key().into(), document));
-                    }
-                }
+                let document = Document::of(&self.definition, place, Some(entry), now_ms);
+                bytes += document.bytes();
+                documents.push((entry.key().into(), document));
             }
             visited += 1;
-            visited >= BATCH_KEYS || bytes >= BATCH_BYTES
+            visited >= BATCH_KEYS.get() || bytes >= BATCH_BYTES
         });
+        hashes
+            .iter()
+            .for_each(|key| self.mark(partition, key, Part::Whole));
         self.marks(partition)?.unscanned = next;
         let batch = Batch {
             documents,
@@ -228,17 +326,15 @@ impl LiveIndex {
     }
 
     /// Marks keys that have not changed, so that they are copied again.
-    pub fn mark(&self, partition: &mut Partition, key: &[u8]) {
+    pub fn mark(&self, partition: &mut Partition, key: &[u8], part: Part) {
         if let Some(marks) = self.marks(partition) {
-            marks.add(key);
+            marks.add(key, part);
         }
     }
 
-    /// Stops a scan well above `maxmemory`. An index that did fit before a restart must be built again even at the limit.
+    /// Stops a scan that has taken too much memory.
     pub fn check_memory(&self, node: &Node) -> Result<(), Interrupt> {
-        let limit = node.config.load().maxmemory;
-        let used = node.engine.store().allocated_bytes() as u64 + node.lasting_overhead();
-        if limit == 0 || used <= limit.saturating_add(limit / 4) {
+        if has_memory_for(node, 0) {
             return Ok(());
         }
         Err(Interrupt::Failed(crate::executor::CommandError::quoting(

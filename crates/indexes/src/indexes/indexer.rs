@@ -1,15 +1,19 @@
 //! The background task that keeps indexes up to date, so that queries find little left to do.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::Search;
 use super::drain::Drained;
-use super::live::LiveIndex;
+use super::live::{LiveIndex, Sizes};
 use super::pace::{Interrupt, MOMENT, Pace};
 use crate::aside::aside;
 use crate::node::Node;
+use crate::seams::{has_threads, preempt};
 
 /// Time in which writes gather before they are indexed, and after which a blocked indexer tries again.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -17,8 +21,10 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TURN: Duration = Duration::from_millis(20);
 /// Interval at which idle cursors are dropped.
 const CURSORS_EVERY: Duration = Duration::from_secs(1);
-/// Number of marks beyond which the writers of an index wait. That bounds the time that a query waits for them.
-const MARKS_MAX: usize = 16 * 1024;
+/// Size of the unindexed documents beyond which their writers wait. That bounds the time that a query waits for them.
+const BACKLOG_BYTES: u64 = 4 << 20;
+/// The same as a fraction of `maxmemory`, since their index can take many times as much.
+const BACKLOG_DIVISOR: u64 = 256;
 
 #[derive(Clone, Copy)]
 enum Progress {
@@ -37,6 +43,7 @@ pub async fn keep_indexing(node: Arc<Node>) {
         search.work.notified().await;
     }
     loop {
+        preempt().await;
         let own = node.clone();
         match aside(move || take_turn(&own)).await {
             Progress::Working | Progress::Lagging => continue,
@@ -56,32 +63,54 @@ fn take_turn(node: &Node) -> Progress {
     for index in indexes.iter() {
         index.cursors.drop_idle(node.now_ms());
     }
-    let (mut busy, mut outcome) = (Vec::from_iter(indexes.iter()), Progress::Idle);
+    let pending = indexes
+        .iter()
+        .filter(|it| it.work.is_pending.swap(false, AcqRel));
+    let (mut busy, mut outcome) = (Vec::from_iter(pending), Progress::Idle);
     loop {
         let mut lagging = Vec::new();
         busy.retain(|index| {
             let progress = step(node, index).unwrap_or(Progress::Blocked);
             match progress {
                 Progress::Lagging => lagging.push((index.database, index.subscription.clone())),
-                Progress::Blocked => outcome = progress,
+                Progress::Blocked => {
+                    outcome = progress;
+                    index.work.notify_one();
+                }
                 Progress::Idle | Progress::Working => {}
             }
             matches!(progress, Progress::Working | Progress::Lagging)
         });
         node.indexes.set_lagging(lagging);
-        if busy.is_empty() || began.elapsed() >= TURN {
+        if busy.is_empty() || began.elapsed() >= TURN || !has_threads() {
             break;
         }
     }
-    let garbage = indexes
-        .iter()
-        .map(|it| it.sizes.garbage_bytes.load(Relaxed));
-    node.indexes.garbage_bytes.store(garbage.sum(), Relaxed);
+    busy.iter().for_each(|it| it.work.notify_one());
+    if indexes.iter().any(|it| it.unsaved.lock().is_due()) {
+        Search::of(node).saving_due.notify_one();
+    }
+    let sum = |of: fn(&Sizes) -> &AtomicUsize| {
+        indexes
+            .iter()
+            .map(|it| of(&it.sizes).load(Relaxed))
+            .sum::<usize>()
+    };
+    let (all, garbage) = (sum(|it| &it.bytes), sum(|it| &it.garbage_bytes));
+    node.indexes.garbage_bytes.store(garbage, Relaxed);
+    node.indexes
+        .live_bytes
+        .store(all.saturating_sub(garbage), Relaxed);
     if busy.is_empty() {
         outcome
     } else {
         Progress::Working
     }
+}
+
+fn is_too_much(node: &Node, backlog_bytes: usize) -> bool {
+    let share = Some(node.config.load().maxmemory / BACKLOG_DIVISOR).filter(|it| *it > 0);
+    backlog_bytes as u64 > share.unwrap_or(u64::MAX).min(BACKLOG_BYTES)
 }
 
 fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
@@ -90,7 +119,8 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     if index.has_batches() {
         let worked = index.work_a_little(node, &pace);
         // A query turns all marks into batches at once, and applies them itself.
-        if (worked.is_ok() || index.is_applying.load(Relaxed)) && index.queued() > MARKS_MAX {
+        if (worked.is_ok() || index.is_applying.load(Relaxed)) && is_too_much(node, index.queued())
+        {
             return Ok(Progress::Lagging);
         }
         worked?;
@@ -99,8 +129,10 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
         }
     }
     let drained = index.drain(node, &pace)?;
-    if let Drained::Building = drained {
-        index.scan_next(node, &pace)?;
+    match drained {
+        Drained::Behind(bytes) if is_too_much(node, bytes) => return Ok(Progress::Lagging),
+        Drained::Building => index.scan_next(node, &pace)?,
+        _ => {}
     }
     let mut has_more = index.work_a_little(node, &pace)?;
     if has_more && let Drained::Snapshot(_) = drained {
@@ -108,7 +140,6 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
         has_more = index.work_a_little(node, &pace)?;
     }
     Ok(match drained {
-        Drained::Behind(marks) if marks > MARKS_MAX => Progress::Lagging,
         Drained::Snapshot(_) if !has_more => Progress::Idle,
         _ => Progress::Working,
     })

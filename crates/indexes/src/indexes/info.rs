@@ -64,6 +64,9 @@ pub fn fields(node: &Node) -> Vec<(&'static str, u64)> {
         sum("search_errors_indexing_failures", |it| {
             it.sizes.failures.load(Relaxed)
         }),
+        sum("search_unlinked_vectors", |it| {
+            it.sizes.unlinked_vectors.load(Relaxed) as u64
+        }),
         sum("search_cursors", |it| it.cursors.len() as u64),
     ]
 }

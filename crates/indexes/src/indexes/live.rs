@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::{Duration, Instant};
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Definition, Index};
+use coterie_search::{Definition, Index, Source};
 use tokio::sync::Notify;
 
 use super::contents::{Batch, Contents};
@@ -18,10 +19,8 @@ use super::pace::{Interrupt, MOMENT, Pace};
 use crate::executor::CommandError;
 use crate::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
 use crate::node::Node;
+use crate::store::Partition;
 use crate::store::marks::Subscription;
-
-/// The [weight](Batch::weight) of batches that are applied in about a millisecond.
-const BRIEF_WEIGHT: usize = 32 << 10;
 
 const BROKEN: CommandError = CommandError::line(
     "ERR The index is incomplete after an internal error. Create it again, or restart this node",
@@ -41,13 +40,27 @@ pub struct LiveIndex {
     /// Number of queries that clients of this node have sent.
     pub uses: AtomicU64,
     pub sizes: Sizes,
-    /// Wakes the indexer.
-    pub work: Arc<Notify>,
+    pub unsaved: Mutex<Unsaved>,
+    pub work: Arc<Work>,
+}
+
+/// Tells the indexer that one index has work, so that it need not look at the others.
+pub struct Work {
+    pub is_pending: AtomicBool,
+    indexer: Arc<Notify>,
+}
+
+impl Work {
+    pub fn notify_one(&self) {
+        if !self.is_pending.swap(true, AcqRel) {
+            self.indexer.notify_one();
+        }
+    }
 }
 
 #[derive(Default)]
 pub struct Queue {
-    /// The batches that have yet to be applied, each with its weight.
+    /// The batches that have yet to be applied, each with its size.
     batches: VecDeque<(Batch, usize)>,
     /// Number of batches so far.
     pushed: u64,
@@ -55,21 +68,40 @@ pub struct Queue {
     is_snapshot: bool,
     /// The partitions with keys that are neither marked nor in a batch yet.
     pub unscanned: BTreeSet<PartitionId>,
+    /// Number of times that a partition has become one of those.
+    pub scans: u64,
+    /// Whether the contents come from a file, and may have documents whose keys are gone.
+    is_recovering: bool,
 }
 
 impl Queue {
+    /// Pushes a batch after which no key remains to be scanned or copied.
+    pub fn push_last(&mut self, batch: Batch) -> u64 {
+        let ends_recovery = std::mem::take(&mut self.is_recovering);
+        self.push(Batch {
+            ends_recovery,
+            ..batch
+        })
+    }
+
     /// Returns the number of the batch.
     pub fn push(&mut self, batch: Batch) -> u64 {
         self.is_snapshot = batch.is_snapshot;
-        let weight = batch.weight();
-        self.batches.push_back((batch, weight));
+        let bytes = batch.bytes();
+        self.batches.push_back((batch, bytes));
         self.pushed += 1;
         self.pushed
     }
 
-    /// Returns the number of the last batch, if that ends in a snapshot.
-    pub fn snapshot(&self) -> Option<u64> {
-        self.is_snapshot.then_some(self.pushed)
+    /// Returns the number of the last batch, after making that a snapshot. No mark and no scan may remain.
+    pub fn end_in_snapshot(&mut self) -> u64 {
+        match self.is_snapshot {
+            true => self.pushed,
+            false => self.push_last(Batch {
+                is_snapshot: true,
+                ..Batch::default()
+            }),
+        }
     }
 
     pub fn pushed(&self) -> u64 {
@@ -84,6 +116,40 @@ pub struct Sizes {
     pub bytes: AtomicUsize,
     pub garbage_bytes: AtomicUsize,
     pub failures: AtomicU64,
+    pub unlinked_vectors: AtomicUsize,
+}
+
+/// The work on an index that its file lacks, and that a restart would have to do again.
+#[derive(Default)]
+pub struct Unsaved {
+    pub has_changes: bool,
+    work: Duration,
+    /// The time that the last attempt to save it took.
+    cost: Duration,
+    /// Whether it is being saved, during which its graphs must not change.
+    is_saving: bool,
+}
+
+impl Unsaved {
+    const WORK_MIN: Duration = Duration::from_secs(2);
+    /// Saving adds at most the inverse of this to the work of indexing.
+    const WORK_PER_COST: u32 = 16;
+
+    pub fn is_due(&self) -> bool {
+        !self.is_saving && self.work >= Self::WORK_MIN.max(self.cost * Self::WORK_PER_COST)
+    }
+
+    pub fn begin(&mut self) {
+        *self = Unsaved {
+            is_saving: true,
+            ..Unsaved::default()
+        };
+    }
+
+    pub fn end(&mut self, cost: Duration, is_saved: bool) {
+        (self.cost, self.is_saving) = (cost, false);
+        self.has_changes |= !is_saved;
+    }
 }
 
 impl LiveIndex {
@@ -91,22 +157,37 @@ impl LiveIndex {
         node: &Node,
         id: u64,
         database: DatabaseId,
-        definition: Definition,
-        work: Arc<Notify>,
+        index: Index,
+        indexer: Arc<Notify>,
     ) -> LiveIndex {
-        let (definition, waker) = (Arc::new(definition), work.clone());
+        let work = Arc::new(Work {
+            is_pending: true.into(),
+            indexer,
+        });
+        let (definition, waker) = (index.definition().clone(), work.clone());
         let (prefixes, layout) = (definition.prefixes().to_vec(), node.engine.store().layout());
+        let is_for_items = definition.source() == Source::Item;
+        let queue = Queue {
+            is_recovering: !index.is_empty(),
+            ..Queue::default()
+        };
         LiveIndex {
             id,
             database,
-            subscription: Subscription::new(prefixes, layout, Box::new(move || waker.notify_one())),
-            queue: Mutex::default(),
-            contents: RwLock::new(Contents::new(Index::new(definition.clone()))),
+            subscription: Subscription::new(
+                prefixes,
+                is_for_items,
+                layout,
+                Box::new(move || waker.notify_one()),
+            ),
+            queue: Mutex::new(queue),
+            contents: RwLock::new(Contents::new(index)),
             definition,
             is_applying: AtomicBool::new(false),
             cursors: Cursors::default(),
             uses: AtomicU64::new(0),
             sizes: Sizes::default(),
+            unsaved: Mutex::default(),
             work,
         }
     }
@@ -114,6 +195,16 @@ impl LiveIndex {
     /// Returns the number of partitions that have yet to be scanned.
     pub fn unscanned(&self) -> usize {
         self.queue.lock().unscanned.len()
+    }
+
+    /// Returns `true` only if no covered key of a locked partition has changed since the batch with this number was copied.
+    pub fn is_unchanged_since(&self, number: u64, partition: &Partition) -> bool {
+        self.subscription.is_settled(partition) && self.queue.lock().pushed == number
+    }
+
+    /// Returns the contents as they are. Blocks.
+    pub fn contents(&self) -> ReadGuard<'_, Contents> {
+        self.contents.read()
     }
 
     /// Returns the contents once they have the batch with this number. They are a snapshot if that batch ends in one, unless
@@ -148,25 +239,26 @@ impl LiveIndex {
         pace: &Pace,
     ) -> Result<bool, Interrupt> {
         let mut queue = self.queue.lock();
-        pace.allow((queue.batches.front()).is_none_or(|it| it.1 <= BRIEF_WEIGHT))?;
+        pace.allow((queue.batches.front()).is_none_or(|it| it.0.is_brief(&self.definition)))?;
         let Some((batch, _)) = queue.batches.pop_front() else {
             return Ok(false);
         };
         drop(queue);
+        let began = Instant::now();
         self.is_applying.store(true, Relaxed);
         contents.apply(node.engine.store(), batch);
         self.is_applying.store(false, Relaxed);
-        self.note_sizes(&contents.index);
+        self.note_work(contents, began);
         if contents.index.needs_maintenance() {
             self.work.notify_one();
         }
         Ok(true)
     }
 
-    /// Returns the number of documents in the queue.
+    /// Returns the size of the documents in the queue.
     pub fn queued(&self) -> usize {
         let queue = self.queue.lock();
-        queue.batches.iter().map(|it| it.0.documents.len()).sum()
+        queue.batches.iter().map(|it| it.1).sum()
     }
 
     pub fn has_batches(&self) -> bool {
@@ -176,22 +268,31 @@ impl LiveIndex {
     /// Applies a batch, or else links some vectors and compacts a little. Returns whether more of that remains.
     pub fn work_a_little(&self, node: &Node, pace: &Pace) -> Result<bool, Interrupt> {
         let read = || pace.wait(|time| self.contents.read_within(time));
-        if !self.has_batches() && !read()?.index.needs_maintenance() {
+        if !self.has_batches() && !self.may_maintain(&*read()?) {
             return Ok(false);
         }
         // A writer that waits keeps other queries out, so it gives way to a long one at once.
         let contents = self.contents.write_within(MOMENT / 4);
         let mut contents = contents.ok_or(Interrupt::Timeout)?;
-        if !self.apply_next(node, &mut contents, pace)? {
+        if !self.apply_next(node, &mut contents, pace)? && self.may_maintain(&contents) {
+            let began = Instant::now();
             contents.index.maintain();
-            self.note_sizes(&contents.index);
+            self.note_work(&contents, began);
         }
-        Ok(self.has_batches() || contents.index.needs_maintenance())
+        Ok(self.has_batches() || self.may_maintain(&contents))
     }
 
-    fn note_sizes(&self, index: &Index) {
+    fn may_maintain(&self, contents: &Contents) -> bool {
+        contents.index.needs_maintenance() && !self.unsaved.lock().is_saving
+    }
+
+    fn note_work(&self, contents: &Contents, began: Instant) {
+        let (index, mut unsaved) = (&contents.index, self.unsaved.lock());
+        unsaved.has_changes = true;
+        unsaved.work += began.elapsed();
+        self.sizes.unlinked_vectors.store(index.unlinked(), Relaxed);
         self.sizes.documents.store(index.len(), Relaxed);
-        self.sizes.bytes.store(index.memory(), Relaxed);
+        self.sizes.bytes.store(contents.memory(), Relaxed);
         self.sizes.garbage_bytes.store(index.garbage(), Relaxed);
         self.sizes.failures.store(index.failures(), Relaxed);
     }

@@ -1,17 +1,20 @@
 //! Reads the documents that a query has found, one partition lock at a time (Q4, Q10).
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use coterie_protocol::PartitionId;
-use coterie_search::{Hit, Matches, Partial, Query, Rows};
+use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Source};
 
-use super::contents::{Logged, logged};
-use super::document::{has_type, unreadable, with_content};
+use super::contents::{Seen, logged};
+use super::document::{Key, has_type, live_field, unreadable, with_content};
+use super::items;
 use super::live::LiveIndex;
 use super::local::Data;
 use super::pace::{Interrupt, Pace};
+use crate::seams::plant;
 use crate::store::cold::PinnedQueue;
-use crate::store::{Entry, Store};
+use crate::store::{Entry, Partition, Store};
 
 /// Number of cold values that are read together.
 const COLD_KEYS: usize = 64;
@@ -20,97 +23,201 @@ const CLOCK_EVERY: usize = 16;
 /// Size of a document that takes about a millisecond to copy.
 const BRIEF_BYTES: usize = 256 << 10;
 
+/// The outcome of matching, with the snapshot that it comes from.
+pub struct Matched {
+    pub matches: Matches,
+    /// The number of the snapshot's last batch.
+    pub batch: u64,
+    pub now_ms: u64,
+    pub seen: Seen,
+}
+
 pub struct Loader<'a> {
     pub store: &'a Store,
     pub index: &'a LiveIndex,
     pub query: &'a Query,
-    pub now_ms: u64,
+    pub matched: &'a Matched,
     pub pace: &'a Pace,
     /// Whether a document that no longer matches is left out. Otherwise the query has to run again.
     pub omits: bool,
     /// The most memory that the rows may take.
     pub bytes_max: usize,
+    /// The changes that the rows may be based on.
+    pub seen: Seen,
 }
 
 /// The state of a hit under its partition's lock.
 enum Step {
     Done,
     /// Its value is on the disk, and has been pinned.
-    Cold,
+    Cold {
+        is_same: bool,
+    },
     /// The cold values before it have to be read first.
     Later,
     Stale,
 }
 
-impl<'a> Loader<'a> {
-    /// Returns `None` if the query has to run again. Notes in `seen` the changes that are later than the index.
-    pub fn load(
-        &self,
-        matches: &Matches,
+/// The value of an item, if it is live, and whether that is known to be the indexed one.
+type ReadItem = (Option<Vec<u8>>, bool);
+
+impl Loader<'_> {
+    /// Returns `None` if the query has to run again.
+    pub fn load(&mut self, data: &mut Data<'_, '_>) -> Result<Option<Partial>, Interrupt> {
+        let mut rows = self
+            .query
+            .rows(&self.matched.matches)
+            .within(self.bytes_max);
+        let is_done = match self.index.definition.source() {
+            Source::Item if self.query.needs_contents() => self.load_items(data, &mut rows)?,
+            _ => self.load_keys(data, &mut rows)?,
+        };
+        let finish = || self.explain(rows.finish(&|| self.pace.is_over()));
+        is_done.then(finish).transpose()
+    }
+
+    fn load_keys(
+        &mut self,
         data: &mut Data<'_, '_>,
-        seen: &mut BTreeMap<PartitionId, Logged>,
-    ) -> Result<Option<Partial>, Interrupt> {
-        let mut rows = self.query.rows(matches).within(self.bytes_max);
+        rows: &mut Rows<'_>,
+    ) -> Result<bool, Interrupt> {
         let (mut cold, mut cold_hits) = (PinnedQueue::default(), Vec::new());
-        let mut next = 0;
-        while let Some(hit) = matches.hits.get(next) {
-            if next % CLOCK_EVERY == 0 {
-                self.pace.check()?;
-            }
+        let (hits, mut next) = (&self.matched.matches.hits, 0);
+        while let Some(hit) = hits.get(next) {
+            self.check_time(next)?;
             let step = match self.query.needs_contents() {
-                true => self.visit(hit, data, (&mut rows, &mut cold), seen)?,
+                true => self.visit(hit, data, rows, &mut cold)?,
                 false => self.explain(rows.add(hit, None)).map(|()| Step::Done)?,
             };
             match step {
-                Step::Stale => return Ok(None),
+                Step::Stale => return Ok(false),
                 Step::Later => {}
                 Step::Done => next += 1,
-                Step::Cold => {
-                    cold_hits.push(hit);
+                Step::Cold { is_same } => {
+                    cold_hits.push((hit, is_same));
                     next += 1;
                 }
             }
-            let is_last = next == matches.hits.len();
-            if matches!(step, Step::Later) || cold_hits.len() == COLD_KEYS || is_last {
-                for hit in cold_hits.drain(..) {
-                    let read = cold
-                        .read(self.store)
-                        .map_err(|error| unreadable(&hit.key, &error))?;
-                    if !self.add(&mut rows, hit, read.as_ref().map(|it| &it.1))? {
-                        return Ok(None);
+            if matches!(step, Step::Later) || cold_hits.len() == COLD_KEYS || next == hits.len() {
+                for (hit, is_same) in cold_hits.drain(..) {
+                    let entry = self.read_cold(&mut cold, &hit.key)?;
+                    if !self.add_entry(rows, hit, entry.as_ref(), is_same)? {
+                        return Ok(false);
                     }
                 }
             }
         }
-        self.explain(rows.finish(&|| self.pace.is_over())).map(Some)
+        Ok(true)
     }
 
     fn visit(
-        &self,
+        &mut self,
         hit: &Hit,
         data: &mut Data<'_, '_>,
-        (rows, cold): (&mut Rows<'_>, &mut PinnedQueue),
-        seen: &mut BTreeMap<PartitionId, Logged>,
+        rows: &mut Rows<'_>,
+        cold: &mut PinnedQueue,
     ) -> Result<Step, Interrupt> {
         let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
-        data.with(id, database, self.pace, |partition| {
-            let entry = partition.entry(database, &hit.key);
-            let entry = entry.filter(|it| has_type(it, self.index.definition.source()));
-            if entry.is_none_or(|it| it.version().0 != hit.stamp.version) {
-                seen.extend(logged(partition).map(|it| (id, it)));
-            }
+        data.with((id, Some(&hit.key)), database, self.pace, |partition| {
+            let (entry, is_same) = self.look_up(partition, &hit.key);
             let is_brief = |it: &Entry| !it.is_cold() && it.allocated_bytes() <= BRIEF_BYTES;
             self.pace.allow(entry.is_none_or(is_brief))?;
             Ok(match entry {
                 Some(entry) if entry.is_cold() => {
                     cold.push(partition.pin(database, entry));
-                    Step::Cold
+                    Step::Cold { is_same }
                 }
                 _ if !cold.is_empty() => Step::Later,
-                _ if self.add(rows, hit, entry)? => Step::Done,
+                _ if self.add_entry(rows, hit, entry, is_same)? => Step::Done,
                 _ => Step::Stale,
             })
         })?
+    }
+
+    /// Returns a live entry of the indexed type, and whether it is known to be as in the snapshot. Its version can't tell
+    /// that, since a merge or the expiry of a field leaves it alone.
+    fn look_up<'p>(&mut self, partition: &'p Partition, key: &[u8]) -> (Option<&'p Entry>, bool) {
+        let is_same = self.index.is_unchanged_since(self.matched.batch, partition);
+        if !is_same && let Some(logged) = logged(partition) {
+            Arc::make_mut(&mut self.seen).insert(partition.id(), logged);
+        }
+        let (source, now_ms) = (self.index.definition.source(), self.matched.now_ms);
+        let entry = partition.entry(self.index.database, key);
+        (
+            entry.filter(|it| has_type(it, source) && !it.is_expired(now_ms)),
+            is_same,
+        )
+    }
+
+    fn read_cold(&self, cold: &mut PinnedQueue, key: &[u8]) -> Result<Option<Entry>, Interrupt> {
+        let read = cold.read(self.store);
+        Ok(read
+            .map_err(|error| unreadable(key, &error))?
+            .map(|it| it.1))
+    }
+
+    fn load_items(
+        &mut self,
+        data: &mut Data<'_, '_>,
+        rows: &mut Rows<'_>,
+    ) -> Result<bool, Interrupt> {
+        let mut cold = ColdHashes::default();
+        for (count, hit) in self.matched.matches.hits.iter().enumerate() {
+            self.check_time(count)?;
+            let (value, is_same) = self.read_item(hit, data, &mut cold)?;
+            self.pace
+                .allow(value.as_ref().is_none_or(|it| it.len() <= BRIEF_BYTES / 4))?;
+            let document = value.and_then(|it| coterie_json::Document::parse(&it).ok());
+            if !self.add(rows, hit, document.as_ref().map(Content::Json), is_same)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_item(
+        &mut self,
+        hit: &Hit,
+        data: &mut Data<'_, '_>,
+        cold: &mut ColdHashes,
+    ) -> Result<ReadItem, Interrupt> {
+        let ([key, field], now_ms) = (items::split(&hit.key), self.matched.now_ms);
+        let value_in = |entry: &Entry| live_field(entry, &field, now_ms);
+        if let Some((entry, is_same)) = cold.by_key.get(&*key) {
+            return Ok((value_in(entry), *is_same));
+        }
+        let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
+        let mut pinned = PinnedQueue::default();
+        let (mut value, is_same) =
+            data.with((id, Some(&key)), database, self.pace, |partition| {
+                let (mut entry, is_same) = self.look_up(partition, &key);
+                if let Some(entry) = entry.take_if(|it| it.is_cold()) {
+                    pinned.push(partition.pin(database, entry));
+                }
+                (entry.and_then(value_in), is_same)
+            })?;
+        self.pace.allow(pinned.is_empty())?;
+        if let Some(entry) = self.read_cold(&mut pinned, &key)? {
+            value = value_in(&entry);
+            cold.keep(entry, is_same);
+        }
+        Ok((value, is_same))
+    }
+
+    fn add_entry(
+        &self,
+        rows: &mut Rows<'_>,
+        hit: &Hit,
+        entry: Option<&Entry>,
+        is_same: bool,
+    ) -> Result<bool, Interrupt> {
+        let (source, now_ms) = (self.index.definition.source(), self.matched.now_ms);
+        let added = entry.and_then(|entry| {
+            with_content(entry, source, now_ms, |it| {
+                self.add(rows, hit, Some(it), is_same)
+            })
+        });
+        added.unwrap_or_else(|| self.add(rows, hit, None, is_same))
     }
 
     /// Adds or omits a hit. Returns `false` if the query has to run again.
@@ -118,32 +225,49 @@ impl<'a> Loader<'a> {
         &self,
         rows: &mut Rows<'_>,
         hit: &Hit,
-        entry: Option<&Entry>,
+        content: Option<Content<'_>>,
+        is_same: bool,
     ) -> Result<bool, Interrupt> {
-        let added = entry
-            .filter(|it| !it.is_expired(self.now_ms))
-            .and_then(|entry| {
-                let is_same = entry.version().0 == hit.stamp.version;
-                with_content(
-                    entry,
-                    self.index.definition.source(),
-                    self.now_ms,
-                    |content| {
-                        let matches = is_same || self.query.still_matches(hit, content);
-                        matches.then(|| rows.add(hit, Some(content)))
-                    },
-                )?
-            });
-        match added {
-            Some(added) => self.explain(added).map(|()| true),
+        let matches = |content: &Content<'_>| {
+            plant!(ReturnsChangedDocument, return true);
+            is_same || self.query.still_matches(hit, *content)
+        };
+        match content.filter(matches) {
             None => {
                 rows.omit();
                 Ok(self.omits)
             }
+            content => self.explain(rows.add(hit, content)).map(|()| true),
+        }
+    }
+
+    fn check_time(&self, loaded: usize) -> Result<(), Interrupt> {
+        match loaded % CLOCK_EVERY == CLOCK_EVERY - 1 {
+            true => self.pace.check(),
+            false => Ok(()),
         }
     }
 
     fn explain<T>(&self, result: Result<T, coterie_search::Error>) -> Result<T, Interrupt> {
         result.map_err(|error| self.pace.explain(error))
+    }
+}
+
+/// The hashes that a query has read from the disk, which may have more of its items.
+#[derive(Default)]
+struct ColdHashes {
+    by_key: HashMap<Key, (Entry, bool)>,
+    bytes: usize,
+}
+
+impl ColdHashes {
+    const BYTES_MAX: usize = 32 << 20;
+
+    fn keep(&mut self, entry: Entry, is_same: bool) {
+        if self.bytes > Self::BYTES_MAX {
+            *self = ColdHashes::default();
+        }
+        self.bytes += entry.allocated_bytes();
+        self.by_key.insert(entry.key().into(), (entry, is_same));
     }
 }

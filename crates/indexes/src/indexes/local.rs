@@ -1,24 +1,26 @@
 //! Answers a question from this node's own index: takes a snapshot, matches, and loads the documents.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Query, Scope};
+use coterie_search::Scope;
+use tokio::time::Instant;
 
 use super::Search;
-use super::contents::{Contents, Key, Logged};
-use super::document;
+use super::contents::{Contents, Seen};
+use super::document::{self, Key};
 use super::drain::{Drained, now_ms};
 use super::live::LiveIndex;
-use super::load::Loader;
+use super::load::{Loader, Matched};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Count, Question};
 use crate::aside::aside;
 use crate::executor::{CommandError, reply_limit};
 use crate::lock::ReadGuard;
 use crate::node::Node;
+use crate::seams::{plant, preempt};
+use crate::store::marks::Part;
 use crate::store::region::Access;
 use crate::store::{PartitionGuard, Store};
 
@@ -42,9 +44,17 @@ pub enum Data<'a, 't> {
 }
 
 impl Data<'_, '_> {
+    fn now_ms(&self, node: &Node) -> u64 {
+        match self {
+            Data::Shared(_) => now_ms(node),
+            Data::Locked(_, now_ms) => *now_ms,
+        }
+    }
+
+    /// Visits a partition, of which a long command may hold other keys than this one.
     pub fn with<R>(
         &mut self,
-        id: PartitionId,
+        (id, key): (PartitionId, Option<&[u8]>),
         database: DatabaseId,
         pace: &Pace,
         visit: impl FnOnce(&mut PartitionGuard<'_>) -> R,
@@ -52,7 +62,8 @@ impl Data<'_, '_> {
         match self {
             Data::Locked(guards, _) => Ok(visit(&mut guards[id.index()])),
             Data::Shared(store) => {
-                let mut guard = pace.wait(|time| store.lock_within(id, time))?;
+                let mut guard =
+                    pace.lock(store, id, |rest| key.is_some_and(|it| !rest.lacks(it)))?;
                 let half = guard.half_of(database);
                 guard.show(half);
                 Ok(visit(&mut guard))
@@ -68,85 +79,151 @@ pub struct Task {
     /// The partitions that it concerns, in ascending order; `None` for all.
     pub partitions: Option<Arc<[PartitionId]>>,
     pub deadline: Option<Instant>,
+    /// For a follower's linearizable read, the time by which its leader may have found keys expired.
+    pub horizon_ms: Option<u64>,
+}
+
+/// The outcome of a look at the index.
+enum Examined {
+    Answered(Found),
+    Matched(Matched),
 }
 
 pub struct Found {
     pub answer: Answer,
-    /// The changes that it may be based on, which need not be committed yet (Q2).
-    pub seen: BTreeMap<PartitionId, Logged>,
+    pub seen: Seen,
     /// Whether it was found on a thread of its own.
     pub took_long: bool,
 }
 
 impl Task {
-    /// Answers on this thread if that is quick, or else on another. Waits without a thread while the index is built (Q7).
+    /// Answers on this thread as far as that is quick. Waits without a thread while the index is built (Q7).
     pub async fn run(self: Arc<Self>, node: &Arc<Node>) -> Result<Found, Interrupt> {
-        let began = tokio::time::Instant::now();
+        let (mut took_long, mut runs) = (false, 0);
         loop {
-            let is_urgent = began.elapsed() >= COUNTED_WITHIN;
-            let mut found = self.attempt(node, &Pace::brief(), is_urgent);
-            if let Err(Interrupt::TakesLong) = found {
-                let thread = Search::of(node).thread(self.deadline).await?;
-                let (task, node) = (self.clone(), node.clone());
-                found = aside(move || {
-                    let _thread = thread;
-                    let found = task.attempt(&node, &Pace::until(task.deadline), is_urgent);
-                    found.map(|it| Found {
-                        took_long: true,
-                        ..it
-                    })
-                })
-                .await;
+            runs += 1;
+            let found = match self.match_when_built(node, &mut took_long).await? {
+                Examined::Answered(found) => Some(found),
+                Examined::Matched(matched) => {
+                    let load = move |task: &Task, node: &Node, pace: &Pace| {
+                        let data = &mut Data::Shared(node.engine.store());
+                        task.load(node, data, &matched, pace, runs == RUNS)
+                    };
+                    self.perform(node, &mut took_long, load).await?
+                }
+            };
+            if let Some(found) = found {
+                return Ok(Found { took_long, ..found });
             }
-            if !matches!(found, Err(Interrupt::Building)) || Pace::until(self.deadline).is_over() {
-                return found;
-            }
-            if !matches!(*self.question, Question::Count) {
-                self.index.check_memory(node)?;
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    fn attempt(&self, node: &Node, pace: &Pace, is_urgent: bool) -> Result<Found, Interrupt> {
-        let found = self.answer(node, &mut Data::Shared(node.engine.store()), pace);
-        match (found, &*self.question) {
-            (Err(Interrupt::Building), Question::Count) if is_urgent => {
-                let contents = self.index.contents_from(node, 0, pace)?;
-                self.describe(&contents, now_ms(node), pace)
-            }
-            (found, _) => found,
-        }
-    }
-
+    /// Answers under the locks of a transaction (Q5).
     pub fn answer(
         &self,
         node: &Node,
         data: &mut Data<'_, '_>,
         pace: &Pace,
     ) -> Result<Found, Interrupt> {
-        let mut run = 0;
-        loop {
-            run += 1;
-            let now_ms = match data {
-                Data::Shared(_) => now_ms(node),
-                Data::Locked(_, now_ms) => *now_ms,
-            };
-            self.check_copied(node, data, pace)?;
-            let contents = self.snapshot(node, data, now_ms, pace)?;
-            let Question::Rows(query) = &*self.question else {
-                return self.describe(&contents, now_ms, pace);
-            };
-            pace.allow(contents.index.estimate(query) <= BRIEF_NS)?;
-            let matches = self.in_scope(now_ms, pace, |scope| contents.index.find(query, scope))?;
-            let mut seen = contents.logged.clone();
-            drop(contents);
-            self.check_copied(node, data, pace)?;
-            let loader = self.loader(node, query, (now_ms, pace), run == RUNS);
-            if let Some(partial) = loader.load(&matches, data, &mut seen)? {
-                return Ok(Found::new(Answer::Rows(partial), seen));
+        match self.examine(node, data, pace)? {
+            Examined::Answered(found) => Ok(found),
+            Examined::Matched(matched) => {
+                let found = self.load(node, data, &matched, pace, true)?;
+                Ok(found.expect("a run that omits documents is the last"))
             }
         }
+    }
+
+    /// Does a part of the work, on another thread once any part takes long.
+    async fn perform<R: Send + 'static>(
+        self: &Arc<Self>,
+        node: &Arc<Node>,
+        takes_long: &mut bool,
+        work: impl Fn(&Task, &Node, &Pace) -> Result<R, Interrupt> + Send + 'static,
+    ) -> Result<R, Interrupt> {
+        preempt().await;
+        if !*takes_long {
+            match work(self, node, &Pace::brief()) {
+                Err(Interrupt::TakesLong) => *takes_long = true,
+                done => return done,
+            }
+        }
+        let thread = Search::of(node).thread(self.deadline).await?;
+        let (task, node) = (self.clone(), node.clone());
+        aside(move || {
+            let _thread = thread;
+            work(&task, &node, &Pace::until(task.deadline))
+        })
+        .await
+    }
+
+    async fn match_when_built(
+        self: &Arc<Self>,
+        node: &Arc<Node>,
+        takes_long: &mut bool,
+    ) -> Result<Examined, Interrupt> {
+        let (is_count, mut waited) = (matches!(*self.question, Question::Count), Duration::ZERO);
+        loop {
+            let examine = move |task: &Task, node: &Node, pace: &Pace| match task.examine(
+                node,
+                &mut Data::Shared(node.engine.store()),
+                pace,
+            ) {
+                Err(Interrupt::Building) if is_count && waited >= COUNTED_WITHIN => {
+                    let contents = task.index.contents_from(node, 0, pace)?;
+                    task.describe(&contents, now_ms(node), pace)
+                }
+                examined => examined,
+            };
+            match self.perform(node, takes_long, examine).await {
+                // A follower leaves the query to its leader instead.
+                Err(Interrupt::Building)
+                    if self.horizon_ms.is_none() && !Pace::until(self.deadline).is_over() => {}
+                examined => return examined,
+            }
+            if !is_count {
+                self.index.check_memory(node)?;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+            waited += LOOK_EVERY;
+        }
+    }
+
+    /// Takes a snapshot, and finds all that it tells without the documents.
+    fn examine(
+        &self,
+        node: &Node,
+        data: &mut Data<'_, '_>,
+        pace: &Pace,
+    ) -> Result<Examined, Interrupt> {
+        self.check_copied(node, data, pace)?;
+        let (contents, now_ms) = match self.horizon_ms {
+            Some(horizon_ms) => (
+                self.unexpired_snapshot(node, data, horizon_ms, pace)?,
+                horizon_ms,
+            ),
+            None => self.snapshot(node, data, pace)?,
+        };
+        let examined = match &*self.question {
+            Question::Rows(query) => {
+                pace.allow(contents.index.estimate(query) <= BRIEF_NS)?;
+                let matches = self.in_scope(now_ms, pace, |it| contents.index.find(query, it))?;
+                // Ties can have another order on each node, and all pages of a result must have the same.
+                if self.horizon_ms.is_some() && matches.may_cut_ties {
+                    return Err(CommandError::NotLed.into());
+                }
+                let (batch, seen) = (contents.applied, contents.seen.clone());
+                Examined::Matched(Matched {
+                    matches,
+                    batch,
+                    now_ms,
+                    seen,
+                })
+            }
+            _ => self.describe(&contents, now_ms, pace)?,
+        };
+        drop(contents);
+        self.check_copied(node, data, pace).map(|()| examined)
     }
 
     /// Fails while a standby copies one of the partitions from its primary (Q8). A copy may begin at any time.
@@ -156,11 +233,14 @@ impl Task {
         data: &mut Data<'_, '_>,
         pace: &Pace,
     ) -> Result<(), Interrupt> {
+        plant!(QueriesDuringCopy, return Ok(()));
         if !node.region.is_standby() {
             return Ok(());
         }
         for id in node.engine.store().ids().filter(|id| self.includes(*id)) {
-            let access = data.with(id, self.index.database, pace, |it| it.region().access())?;
+            let access = data.with((id, None), self.index.database, pace, |it| {
+                it.region().access()
+            })?;
             if access == Access::Loading {
                 return Err(LOADING.into());
             }
@@ -168,61 +248,91 @@ impl Task {
         Ok(())
     }
 
-    fn loader<'a>(
-        &'a self,
-        node: &'a Node,
-        query: &'a Query,
-        (now_ms, pace): (u64, &'a Pace),
+    /// Returns `None` if a document no longer matches, unless it `omits` those (Q4).
+    fn load(
+        &self,
+        node: &Node,
+        data: &mut Data<'_, '_>,
+        matched: &Matched,
+        pace: &Pace,
         omits: bool,
-    ) -> Loader<'a> {
-        Loader {
+    ) -> Result<Option<Found>, Interrupt> {
+        let Question::Rows(query) = &*self.question else {
+            unreachable!("only a query has matches");
+        };
+        let mut loader = Loader {
             store: node.engine.store(),
             index: &self.index,
             query,
-            now_ms,
+            matched,
             pace,
             omits,
             bytes_max: reply_limit::of_server(&node.config.load()),
+            seen: matched.seen.clone(),
+        };
+        let partial = loader.load(data)?;
+        if omits {
+            self.check_copied(node, data, pace)?;
         }
+        Ok(partial.map(|it| Found::new(Answer::Rows(it), loader.seen)))
     }
 
-    /// Returns the contents with every write that was made before the call, and no field that has expired (Q1, Q3).
+    /// Returns the contents with every write that was made before the call, and a time by which they have no field that has
+    /// expired (Q1, Q3).
     fn snapshot(
         &self,
         node: &Node,
         data: &mut Data<'_, '_>,
-        now_ms: u64,
         pace: &Pace,
-    ) -> Result<ReadGuard<'_, Contents>, Interrupt> {
+    ) -> Result<(ReadGuard<'_, Contents>, u64), Interrupt> {
         let (index, store) = (&*self.index, node.engine.store());
         let is_asked = |key: &&Key| self.includes(store.partition_of(key));
-        let mut has_read_again = false;
+        let (mut began_ms, mut has_read_again) = (u64::MAX, false);
         loop {
             let contents = self.catch_up(node, data, pace)?;
+            let now_ms = data.now_ms(node);
+            // Fields that keep expiring must not keep the query from starting.
+            began_ms = began_ms.min(now_ms);
             let mut unreadable = contents.unreadable.iter().filter(|it| is_asked(&it.0));
             if has_read_again && let Some((key, error)) = unreadable.next() {
                 return Err(document::unreadable(key, error).into());
             }
-            let stale = unreadable.map(|it| it.0);
-            let stale = stale.chain(contents.lapses.due(now_ms).filter(is_asked));
+            let expiries = &contents.field_expiries;
+            let mistimed = expiries.overdue(began_ms).chain(expiries.premature(now_ms));
+            let stale = unreadable.map(|it| it.0).chain(mistimed.filter(is_asked));
             let stale = Vec::from_iter(stale.cloned());
             if stale.is_empty() {
-                return Ok(contents);
+                return Ok((contents, began_ms));
             }
             drop(contents);
             for key in stale {
                 pace.check()?;
-                data.with(
-                    store.partition_of(&key),
-                    index.database,
-                    pace,
-                    |partition| {
-                        index.mark(partition, &key);
-                    },
-                )?;
+                let id = store.partition_of(&key);
+                data.with((id, Some(&key)), index.database, pace, |it| {
+                    index.mark(it, &key, Part::Whole)
+                })?;
             }
             has_read_again = true;
         }
+    }
+
+    /// The same for a follower, which fails if the leader has to decide about an expiry (F3) or read a value.
+    fn unexpired_snapshot(
+        &self,
+        node: &Node,
+        data: &mut Data<'_, '_>,
+        horizon_ms: u64,
+        pace: &Pace,
+    ) -> Result<ReadGuard<'_, Contents>, Interrupt> {
+        let contents = self.catch_up(node, data, pace)?;
+        let expiries = &contents.field_expiries;
+        let is_certain = expiries.overdue(horizon_ms).next().is_none()
+            && expiries.premature(0).next().is_none()
+            && !contents.index.has_expired(horizon_ms)
+            && contents.unreadable.is_empty();
+        is_certain
+            .then_some(contents)
+            .ok_or(CommandError::NotLed.into())
     }
 
     fn catch_up(
@@ -243,9 +353,26 @@ impl Task {
                 let number = index.drain_in_transaction(node, guards, *now_ms, pace)?;
                 return index.contents_from(node, number, pace);
             }
+            plant!(
+                SkipsMarks,
+                if index.unscanned() == 0 {
+                    return index.contents_from(node, 0, pace);
+                }
+            );
             match index.drain(node, pace)? {
-                Drained::Building => return Err(Interrupt::Building),
-                Drained::Behind(_) => {}
+                Drained::Building => {
+                    plant!(
+                        QueriesDuringBackfill,
+                        return index.contents_from(node, 0, pace)
+                    );
+                    return Err(Interrupt::Building);
+                }
+                Drained::Behind(_) => {
+                    plant!(
+                        QueriesBetweenSnapshots,
+                        return index.contents_from(node, u64::MAX, pace)
+                    );
+                }
                 Drained::Snapshot(number) => {
                     check_live()?;
                     let contents = index.contents_from(node, number, pace)?;
@@ -259,7 +386,12 @@ impl Task {
     }
 
     /// Answers the questions that need no documents.
-    fn describe(&self, contents: &Contents, now_ms: u64, pace: &Pace) -> Result<Found, Interrupt> {
+    fn describe(
+        &self,
+        contents: &Contents,
+        now_ms: u64,
+        pace: &Pace,
+    ) -> Result<Examined, Interrupt> {
         let index = &contents.index;
         pace.allow(index.len() <= BRIEF_DOCUMENTS)?;
         let answer = self.in_scope(now_ms, pace, |scope| {
@@ -286,7 +418,10 @@ impl Task {
                 }
             })
         })?;
-        Ok(Found::new(answer, contents.logged.clone()))
+        Ok(Examined::Answered(Found::new(
+            answer,
+            contents.seen.clone(),
+        )))
     }
 
     pub fn includes(&self, id: PartitionId) -> bool {
@@ -317,7 +452,7 @@ pub const CHANGED: CommandError =
     CommandError::line("ERR The index was altered or dropped during the query");
 
 impl Found {
-    fn new(answer: Answer, seen: BTreeMap<PartitionId, Logged>) -> Found {
+    fn new(answer: Answer, seen: Seen) -> Found {
         Found {
             answer,
             seen,

@@ -7,7 +7,7 @@ use coterie_search::{Definition, InfoValue, Source};
 
 use super::access::{Permissions, READ};
 use super::query::{find_latest, prepare};
-use super::{defer, no_such_index, parse_stored, refusal};
+use super::{defer, items, no_such_index, parse_stored, refusal};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
@@ -164,9 +164,6 @@ fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
     if !draft.node.engine.peers_read_modules() {
         return Err(NOT_UPGRADED);
     }
-    if definition.source() == Source::Item {
-        return Err(CommandError::line("ERR ON ITEM is not supported"));
-    }
     (draft.change.permissions).admit(draft.node, definition, READ)?;
     let (database, name) = (draft.change.database, definition.name());
     if draft.catalog.find(database, name).is_some() {
@@ -248,13 +245,19 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
         Err(error) => return change.if_done.refuse(error),
     };
     (change.permissions).admit(node, &index.definition, Access::FULL)?;
+    let source = index.definition.source();
+    let deletion = |name: &Vec<u8>| match source {
+        Source::Item => {
+            let [key, field] = items::split(name);
+            OwnedRequest::new(&[&b"HDEL"[..], &key, &field])
+        }
+        _ => OwnedRequest::new(&[&b"DEL"[..], name]),
+    };
     let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
     let keys = inquiry.ask(node, &origin).await?.whole()?.names;
     let mut session = Session::of(origin.internal());
     for keys in keys.chunks(DELETED_TOGETHER) {
-        let requests = keys
-            .iter()
-            .map(|key| OwnedRequest::new(&[&b"DEL"[..], key]));
+        let requests = keys.iter().map(deletion);
         let replies = execute(node, &mut session, Pipeline::new(Vec::from_iter(requests))).await;
         if let Some(line) = replies.iter().find_map(|it| it.error().map(<[u8]>::to_vec)) {
             // Any other code would say that nothing was done (I3).

@@ -4,13 +4,16 @@
 //! the cluster.
 
 mod access;
+mod checkpoint;
 pub mod cluster;
 mod contents;
 pub mod cursors;
 mod document;
 mod drain;
+mod expiries;
 mod indexer;
 pub mod info;
+mod items;
 mod live;
 mod load;
 mod local;
@@ -22,20 +25,22 @@ pub mod settings;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use coterie_protocol::DatabaseId;
-use coterie_search::Definition;
+use coterie_search::{Definition, Index};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::executor::reply::error;
 use crate::executor::{CommandError, Control, Deferred};
+use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::indexes::{Catalog, Indexer, StoredIndex};
 use live::LiveIndex;
 use pace::{Interrupt, Pace};
 
+pub use checkpoint::keep_saving;
 pub use indexer::keep_indexing;
 
 /// Number of queries that run on threads of their own at a time.
@@ -46,6 +51,9 @@ struct Search {
     indexes: ArcSwap<Vec<Arc<LiveIndex>>>,
     /// Wakes the indexer.
     work: Arc<Notify>,
+    /// Is held while an index is saved.
+    saving: Mutex<(), { place::TURN }>,
+    saving_due: Notify,
     threads: Arc<Semaphore>,
     /// The memory that the cursors of all indexes take.
     cursor_bytes: Arc<AtomicUsize>,
@@ -62,6 +70,8 @@ impl Search {
             Arc::new(Search {
                 indexes: ArcSwap::default(),
                 work: Arc::default(),
+                saving: Mutex::default(),
+                saving_due: Notify::new(),
                 threads: Arc::new(Semaphore::new(THREADS_MAX)),
                 cursor_bytes: Arc::default(),
             })
@@ -85,8 +95,10 @@ impl Search {
         let definition = parse_stored(stored).inspect_err(|error| {
             tracing::error!(%error, "this version can't read the definition of an index");
         });
-        let (id, work) = (stored.id, self.work.clone());
-        let index = LiveIndex::new(node, id, database, definition.ok()?, work);
+        let (id, definition) = (stored.id, Arc::new(definition.ok()?));
+        let contents =
+            checkpoint::load(node, id, &definition).unwrap_or_else(|| Index::new(definition));
+        let index = LiveIndex::new(node, id, database, contents, self.work.clone());
         // Documents that are written from now on keep their order. If a partition is busy, the indexer subscribes later.
         let _busy = index.drain(node, &Pace::brief());
         Some(index)
@@ -109,6 +121,10 @@ impl Indexer for Search {
             }
         }
         self.work.notify_one();
+    }
+
+    fn save(&self, node: &Node) {
+        checkpoint::save_all(node);
     }
 }
 

@@ -1,8 +1,9 @@
 //! Limits how long work on an index may take and wait, by the thread that it runs on and by its timeout.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::PartitionId;
+use tokio::time::Instant;
 
 use crate::executor::CommandError;
 use crate::store::{PartitionGuard, Store};
@@ -113,21 +114,48 @@ impl Pace {
         }
     }
 
-    /// Locks partitions, which are in ascending order. It never waits long for one while it holds others.
+    /// Locks partitions, which are in ascending order. It never waits long for one while it holds others. Of those whose locks
+    /// a long command has narrowed, it takes the rest if that `suffices`, and returns these last.
     pub fn lock_all<'s>(
         &self,
         store: &'s Store,
         ids: &[PartitionId],
+        suffices: impl Fn(&PartitionGuard<'_>) -> bool,
     ) -> Result<Vec<PartitionGuard<'s>>, Interrupt> {
+        let attempt = || {
+            let (mut guards, mut narrowed) = (Vec::with_capacity(ids.len()), Vec::new());
+            for &id in ids {
+                if store.lock_rest(id).is_some() {
+                    narrowed.push(id);
+                } else {
+                    guards.push(store.lock_within(id, MOMENT).ok_or(id)?);
+                }
+            }
+            for id in narrowed {
+                guards.push(store.lock_rest(id).filter(&suffices).ok_or(id)?);
+            }
+            Ok(guards)
+        };
         loop {
-            let lock = |id: &PartitionId| store.lock_within(*id, MOMENT).ok_or(*id);
-            match ids.iter().map(lock).collect() {
+            match attempt() {
                 Ok(guards) => return Ok(guards),
                 Err(busy) => {
                     self.check()?;
-                    self.wait(|time| store.lock_within(busy, time))?;
+                    self.lock(store, busy, &suffices)?;
                 }
             }
         }
+    }
+
+    /// The same for one partition.
+    pub fn lock<'s>(
+        &self,
+        store: &'s Store,
+        id: PartitionId,
+        suffices: impl Fn(&PartitionGuard<'_>) -> bool,
+    ) -> Result<PartitionGuard<'s>, Interrupt> {
+        self.wait(|time| {
+            (store.lock_rest(id).filter(&suffices)).or_else(|| store.lock_within(id, time))
+        })
     }
 }

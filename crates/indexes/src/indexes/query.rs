@@ -3,10 +3,10 @@
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_search::{Command, Query};
+use tokio::time::Instant;
 
 use super::access::{Permissions, READ};
 use super::cluster::{self, Inquiry, deadline_in};
@@ -18,6 +18,7 @@ use super::{Search, defer, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
 use crate::executor::routing::router::SPREAD;
+use crate::executor::routing::whole_replica::WholeReplica;
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
 use crate::node::Node;
@@ -56,12 +57,16 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     }
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
+    let suits_follower = WholeReplica::suits(call.node, call.session);
     Ok(defer(call, async move {
         let began = Instant::now();
         let index = find_latest(&node, &origin, &name).await?;
         permissions.admit(&node, &index.definition, READ)?;
         let inquiry = prepare(&node, index, words).await?;
-        let answers = inquiry.ask(&node, &origin).await?;
+        let answers = match suits_follower {
+            true => inquiry.ask_as_follower(&node, &origin).await?,
+            false => inquiry.ask(&node, &origin).await?,
+        };
         let finish = Finish {
             limit: reply_limit::of_clients(&node.config.load()),
             node,
@@ -146,6 +151,7 @@ fn in_transaction(
         index: index.clone(),
         question: question.clone(),
         partitions: None,
+        horizon_ms: None,
         deadline: deadline_of(&question, &config),
     };
     let now_ms = transaction.now_ms();

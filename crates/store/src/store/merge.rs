@@ -182,6 +182,12 @@ impl Partition {
         access: &AccessClock,
     ) -> Merged {
         debug_assert!(self.is_replicated());
+        if let Some((key, field)) = effect.item()
+            && self.marks_items(database, key)
+        {
+            let merge = |it: &mut Self| it.merge_effect(database, effect, stamp, access);
+            return self.changing_items((database, key), field.as_slice(), merge);
+        }
         let latest = self.clock.last();
         self.clock.observe(stamp.version);
         let key = match *effect {
@@ -242,6 +248,10 @@ impl Partition {
             state.note_use(access);
         }
         self.put_back(database, key, hash, state, before);
+        crate::seams::plant!(
+            MergesWithoutMarks,
+            self.change(database, |it, _| it.subscribers.forget(key))
+        );
         merged
     }
 

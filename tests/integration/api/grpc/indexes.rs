@@ -49,3 +49,30 @@ async fn an_index_is_created_searched_and_deleted() {
         "no such index",
     );
 }
+
+#[tokio::test]
+async fn items_are_searched() {
+    let (server, api) = api::server(&[]);
+    let mut client = Client::new(channel(&api));
+    let field = message!(pb::IndexField {
+        name: "n".into(),
+        path: Some("$.n".into()),
+        r#type: "numeric".into()
+    });
+    let index = message!(pb::CreateIndexRequest {
+        name: "idx".into(),
+        items: true,
+        fields: vec![field]
+    });
+    ok(client.create_index(index).await);
+    server.connect().run(r#"HSET cart a '{"n":1}' b '{"n":2}'"#);
+    let request = message!(pb::SearchRequest {
+        index: "idx".into(),
+        query: "@n>1".into()
+    });
+    let found = ok(client.search(request).await);
+    assert_eq!(
+        (found.total, &found.documents[0].key[..]),
+        (1, &b"cart/b"[..])
+    );
+}

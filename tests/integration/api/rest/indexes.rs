@@ -46,3 +46,30 @@ pub fn search(api: &Api, redis: &mut Connection) {
     search(json!({"query": "*"})).expect_error(404, "no such index");
     assert_eq!(redis.run("EXISTS shoe:a").integer(), Some(1));
 }
+
+pub fn search_items(api: &Api) {
+    let definition = json!({"items": true, "prefixes": ["basket"], "fields": [{"name": "price", "path": "$.price", "type": "numeric"}]});
+    api.put("/indexes/lines", definition.to_string()).ok();
+    for (line, price) in [("a", 1), ("b%2F%20c", 2)] {
+        api.put(
+            &format!("/items/basket/{line}"),
+            json!({"price": price}).to_string(),
+        )
+        .ok();
+    }
+    let found = api
+        .post(
+            "/indexes/lines/search",
+            json!({"query": "@price>1"}).to_string(),
+        )
+        .ok();
+    assert_eq!(found["total"], 1);
+    let item = api
+        .get(&format!(
+            "/items/{}",
+            found["documents"][0]["key"].as_str().unwrap()
+        ))
+        .ok();
+    assert_eq!(item["success"][0]["range_key"], "b/ c");
+    api.delete("/indexes/lines").ok();
+}

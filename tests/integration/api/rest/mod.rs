@@ -29,6 +29,7 @@ fn all_routes(api: &Api, redis: &mut Connection) {
     functions::read(api, redis);
     functions::write(api, redis);
     indexes::search(api, redis);
+    indexes::search_items(api);
     refusals::wrong_types(api, redis);
     refusals::permissions(api, redis);
 }

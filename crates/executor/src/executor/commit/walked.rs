@@ -34,17 +34,20 @@ impl Walked {
     pub fn note(&self, partition: &Partition) {
         let led = partition.copy().filter(|it| it.leads());
         if let Some(position) = led.map(|copy| copy.position()) {
-            self.note_change(partition.id(), position.term, position.end);
+            self.note_changes([(partition.id(), position.term, position.end)]);
         }
     }
 
-    /// Notes that the reply may be based on a change of a partition, which this node has logged as its leader.
-    pub fn note_change(&self, id: PartitionId, term: Term, end: LogOffset) {
+    /// Notes that the reply may be based on changes of partitions, which this node has logged as their leader.
+    pub fn note_changes(&self, changes: impl IntoIterator<Item = (PartitionId, Term, LogOffset)>) {
         let Some(replication) = self.node.replication() else {
             return;
         };
         let synced = replication.is_synced(self.origin.database);
-        if synced || !replication.ordered.leaders.was_committed(id, end) {
+        for (id, term, end) in changes {
+            if !synced && replication.ordered.leaders.was_committed(id, end) {
+                continue;
+            }
             let levels = Levels {
                 term: Some(term),
                 ..Levels::default()

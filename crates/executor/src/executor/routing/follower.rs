@@ -6,7 +6,7 @@ use coterie_protocol::{PartitionId, Request};
 
 use super::Routed;
 use super::router::Levels;
-use crate::config::Redirect;
+use crate::config::{Config, Redirect};
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
@@ -16,8 +16,8 @@ use crate::node::Node;
 use crate::order::Term;
 use crate::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
 use crate::replication::{Replication, Routes};
-use crate::store::Half;
 use crate::store::events::EventClasses;
+use crate::store::{Half, Partition};
 use crate::topology::Quorum;
 
 /// Number of arguments from which a read would hold up the leader's changes at a follower.
@@ -95,8 +95,8 @@ fn inspects_entry(spec: &CommandSpec) -> bool {
 
 /// Returns whether nothing about a client or this node needs its linearizable reads to be executed by the leader.
 #[inline]
-pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, batch: &Batch) -> bool {
-    let (origin, config) = (&session.origin, &batch.config);
+pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, config: &Config) -> bool {
+    let origin = &session.origin;
     let needs_leader = origin.forwarded
         || origin.internal
         || origin.is_link
@@ -141,7 +141,7 @@ pub(super) fn route(
     let is_wanted = term != Term::ZERO
         && Some(term.leader()) != replication.actor()
         && request.len() <= ARGUMENTS_MAX
-        && suits(node, routes, session, batch)
+        && suits(node, routes, session, &batch.config)
         && !accepts_stale(routes, session)
         && routes.route(partition).is_local(&routes.policy(database))
         && (!store.is_merging() || replication.half_of(partition, database) == Half::Ordered)
@@ -216,12 +216,16 @@ fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transa
     crate::seams::plant!(ReadsPastIntents, return true);
     let is_complete = replication.is_group_complete();
     !transaction.is_replicated()
-        && transaction.partitions().all(|partition| {
-            let both = index.permit(partition.id()).zip(partition.copy());
-            both.is_some_and(|(it, copy)| it.is_current(copy) && it.is_committed(copy, is_complete))
-                && !partition.has_key_locks()
-                && partition.has_room_for_uses()
-        })
+        && (transaction.partitions())
+            .all(|it| is_permitted(index, it, is_complete) && it.has_room_for_uses())
+}
+
+/// The same for one partition, given whether this node's replica of the group is complete.
+#[inline]
+pub(super) fn is_permitted(index: &ReadIndex, partition: &Partition, is_complete: bool) -> bool {
+    let both = index.permit(partition.id()).zip(partition.copy());
+    both.is_some_and(|(it, copy)| it.is_current(copy) && it.is_committed(copy, is_complete))
+        && !partition.has_key_locks()
 }
 
 /// Returns whether the leader has to decide if a key has expired, and remember that (F3).

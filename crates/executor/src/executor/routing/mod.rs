@@ -5,6 +5,7 @@ pub(crate) mod leader;
 mod messages;
 pub mod router;
 mod scripts;
+pub mod whole_replica;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -18,6 +18,9 @@ pub use catalog::{Catalog, IndexName, StoredIndex};
 pub trait Indexer: Any + Send + Sync {
     /// Creates and drops indexes until they are those of the catalog. Calls never overlap, and may block.
     fn adopt(&self, node: &Node, catalog: &Catalog);
+
+    /// Saves the indexes that have changed, as part of a checkpoint. Blocks, and logs its own errors.
+    fn save(&self, node: &Node);
 }
 
 #[derive(Default)]
@@ -29,6 +32,8 @@ pub struct Indexes {
     is_any_lagging: AtomicBool,
     /// The memory that compaction will free, in bytes.
     pub garbage_bytes: AtomicUsize,
+    /// The rest of their memory, in bytes.
+    pub live_bytes: AtomicUsize,
 }
 
 impl Indexes {
@@ -58,7 +63,8 @@ impl Indexes {
 
 impl Node {
     /// Puts a catalog in force. This may block.
-    pub(crate) fn put_catalog(&self, catalog: Catalog) {
+    #[doc(hidden)]
+    pub fn put_catalog(&self, catalog: Catalog) {
         if let Some(indexer) = self.indexes.indexer.get() {
             indexer.adopt(self, &catalog);
         }

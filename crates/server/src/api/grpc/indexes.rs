@@ -14,6 +14,7 @@ pub fn definition(request: pb::CreateIndexRequest) -> NewIndex {
     };
     NewIndex {
         is_json: request.json,
+        is_for_items: request.items,
         prefixes: request.prefixes,
         fields: request.fields.into_iter().map(field).collect(),
     }

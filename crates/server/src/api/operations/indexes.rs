@@ -10,6 +10,8 @@ use crate::api::{ApiError, Caller, ErrorKind};
 pub struct NewIndex {
     /// Whether it covers JSON documents, and not hashes.
     pub is_json: bool,
+    /// Whether it covers items, which are JSON in any case.
+    pub is_for_items: bool,
     pub prefixes: Vec<Bytes>,
     pub fields: Vec<IndexField>,
 }
@@ -87,7 +89,11 @@ fn push_list<'w>(command: &mut OwnedRequest, name: &str, words: impl Iterator<It
 }
 
 pub async fn create_index(caller: &Caller, name: &[u8], index: NewIndex) -> Result<(), ApiError> {
-    let source: &[u8] = if index.is_json { b"JSON" } else { b"HASH" };
+    let source: &[u8] = match (index.is_for_items, index.is_json) {
+        (true, _) => b"ITEM",
+        (_, true) => b"JSON",
+        _ => b"HASH",
+    };
     let mut command = OwnedRequest::new(&[b"FT.CREATE", name, b"ON", source]);
     push_list(
         &mut command,

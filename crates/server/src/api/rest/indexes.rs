@@ -24,6 +24,8 @@ struct Definition<'b> {
     #[serde(default)]
     json: bool,
     #[serde(default)]
+    items: bool,
+    #[serde(default)]
     prefixes: Bounded<String>,
     #[serde(borrow)]
     fields: Bounded<&'b RawValue>,
@@ -79,6 +81,7 @@ pub fn parse_definition(json: &[u8]) -> Result<NewIndex, ApiError> {
     };
     Ok(NewIndex {
         is_json: definition.json,
+        is_for_items: definition.items,
         prefixes: definition.prefixes.0.into_iter().map(Bytes::from).collect(),
         fields: input::each("fields", definition.fields, field)?,
     })

@@ -3,7 +3,9 @@
 //! An index has one [`Subscription`], and [`Marks`] in the keyspace of each partition. A keyspace loses them when it leaves
 //! its place, as in a flush, a swap or a full resynchronization. The index then starts over in that partition.
 
-use std::collections::VecDeque;
+mod items;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -17,6 +19,8 @@ const DEDUPLICATED_FROM: usize = 4096;
 /// The interest of one index in the keys with some prefixes.
 pub struct Subscription {
     prefixes: Vec<Vec<u8>>,
+    /// Whether its documents are the fields of hashes, and not keys.
+    is_for_items: bool,
     /// For each partition, whether it has marks to take or has lost them. A flag is set and cleared only under the
     /// partition's lock, so a transaction has set all of its flags before it releases any lock.
     changed: Box<[AtomicBool]>,
@@ -34,11 +38,13 @@ impl Subscription {
     /// Every partition counts as changed at first. `wake` is called under a partition's lock when that changes again.
     pub fn new(
         prefixes: Vec<Vec<u8>>,
+        is_for_items: bool,
         partitions: Partitions,
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
         Arc::new(Subscription {
             prefixes,
+            is_for_items,
             changed: partitions.iter().map(|_| AtomicBool::new(true)).collect(),
             is_cancelled: AtomicBool::new(false),
             wake,
@@ -62,6 +68,11 @@ impl Subscription {
         self.changed[partition.id().index()].store(false, Ordering::Release);
     }
 
+    /// Returns whether each change of a locked partition was marked, and its mark taken.
+    pub fn is_settled(&self, partition: &Partition) -> bool {
+        !self.changed[partition.id().index()].load(Ordering::Acquire) && !self.is_cancelled()
+    }
+
     /// Ends it. Keyspaces drop its marks when they next meet them.
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::Relaxed);
@@ -81,21 +92,34 @@ impl Subscription {
 }
 
 /// A key that has changed, or has been removed.
-struct Mark {
-    /// Its place among the marks of all partitions.
-    number: u64,
-    key: Box<[u8]>,
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Mark {
+    pub key: Box<[u8]>,
+    pub part: Part,
+}
+
+/// The part of a key that an index has to copy. It is the whole, except for an index of items.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Part {
+    Whole,
+    Field(Box<[u8]>),
+    Expiry,
+    /// The fields from the key's entry in [`Marks::cursors`] on.
+    Rest,
 }
 
 /// The marks of one subscription in one keyspace, oldest first. A key may have several.
 pub struct Marks {
     subscription: Arc<Subscription>,
     partition: PartitionId,
-    queue: VecDeque<Mark>,
+    /// Each has its place among the marks of all partitions.
+    queue: VecDeque<(u64, Mark)>,
     /// The length of the queue when its duplicates were last removed.
     distinct: usize,
     /// The position from which the index has yet to scan the keys that were there before it.
     pub unscanned: Option<u64>,
+    /// The same within the large hashes whose items it copies in slices.
+    pub cursors: BTreeMap<Box<[u8]>, u64>,
 }
 
 impl Marks {
@@ -109,42 +133,51 @@ impl Marks {
 
     /// Returns the number of the oldest mark, which orders it among the marks of all partitions.
     pub fn oldest(&self) -> Option<u64> {
-        self.queue.front().map(|mark| mark.number)
+        self.queue.front().map(|it| it.0)
     }
 
-    /// Removes the oldest mark, and returns its key.
-    pub fn take(&mut self) -> Option<Box<[u8]>> {
-        let mark = self.queue.pop_front()?;
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.queue.iter().map(|it| &*it.1.key)
+    }
+
+    /// Removes the oldest mark.
+    pub fn take(&mut self) -> Option<Mark> {
+        let (_, mark) = self.queue.pop_front()?;
         if self.queue.is_empty() {
             self.distinct = 0;
             self.queue.shrink_to(16);
         }
-        Some(mark.key)
+        Some(mark)
+    }
+
+    /// Undoes the last [`take`](Self::take).
+    pub fn put_back(&mut self, number: u64, mark: Mark) {
+        self.queue.push_front((number, mark));
     }
 
     /// Marks a key of its keyspace.
-    pub fn add(&mut self, key: &[u8]) {
+    pub fn add(&mut self, key: &[u8], part: Part) {
         self.subscription.note_change(self.partition);
         let number = self.subscription.issued.0.fetch_add(1, Ordering::Relaxed);
         match self.queue.back_mut() {
-            Some(last) if *last.key == *key => last.number = number,
-            _ => self.queue.push_back(Mark {
-                number,
-                key: key.into(),
-            }),
+            Some((place, last)) if *last.key == *key && last.part == part => *place = number,
+            _ => {
+                let key = key.into();
+                self.queue.push_back((number, Mark { key, part }));
+            }
         }
         if self.queue.len() >= DEDUPLICATED_FROM.max(2 * self.distinct) {
             self.deduplicate();
         }
     }
 
-    /// Keeps the last mark of each key, so that an index that lags needs no more marks than twice its keys.
+    /// Keeps the last of equal marks, so that an index that lags needs no more marks than twice its documents.
     #[cold]
     fn deduplicate(&mut self) {
         let mut all = Vec::from(std::mem::take(&mut self.queue));
-        all.sort_unstable_by(|a, b| a.key.cmp(&b.key).then(b.number.cmp(&a.number)));
-        all.dedup_by(|a, b| a.key == b.key);
-        all.sort_unstable_by_key(|mark| mark.number);
+        all.sort_unstable_by(|a, b| a.1.cmp(&b.1).then(b.0.cmp(&a.0)));
+        all.dedup_by(|a, b| a.1 == b.1);
+        all.sort_unstable_by_key(|it| it.0);
         self.distinct = all.len();
         self.queue = all.into();
     }
@@ -156,15 +189,53 @@ impl Drop for Marks {
     }
 }
 
+/// The bits in which the first eight bytes of some prefixes agree. They reject most other keys without a cache miss.
+#[derive(Clone, Copy)]
+struct Heads {
+    bits: u64,
+    mask: u64,
+}
+
+#[inline(always)]
+fn head(key: &[u8]) -> u64 {
+    match key.first_chunk() {
+        Some(first) => u64::from_le_bytes(*first),
+        None => key.iter().rfold(0, |head, &it| head << 8 | u64::from(it)),
+    }
+}
+
+impl Heads {
+    fn of(prefix: &[u8]) -> Heads {
+        let (bits, mask) = (head(prefix), head(&[u8::MAX; 8][..prefix.len().min(8)]));
+        Heads { bits, mask }
+    }
+
+    fn or(self, other: Heads) -> Heads {
+        let mask = self.mask & other.mask & !(self.bits ^ other.bits);
+        Heads { mask, ..self }
+    }
+
+    #[inline(always)]
+    fn fit(self, key: &[u8]) -> bool {
+        (head(key) ^ self.bits) & self.mask == 0
+    }
+}
+
 /// The marks of all subscriptions in a keyspace.
 #[derive(Default)]
-pub(super) struct Subscribers(Vec<Marks>);
+pub(super) struct Subscribers {
+    all: Vec<Marks>,
+    /// Those of all their prefixes; `None` without a subscription.
+    heads: Option<Heads>,
+    /// Whether there are subscriptions for items that need to hear of the present change.
+    marks_items: bool,
+}
 
 impl Subscribers {
     /// Returns whether any index may care about a change from or to this entry.
     #[inline(always)]
     pub fn may_want(&self, entry: &Entry) -> bool {
-        !self.0.is_empty() && is_document(entry)
+        self.heads.is_some_and(|it| it.fit(entry.key())) && is_document(entry)
     }
 
     /// Marks the key of an entry that is added, changed or removed.
@@ -177,18 +248,44 @@ impl Subscribers {
 
     #[inline(never)]
     pub fn mark(&mut self, key: &[u8]) {
-        self.0.retain_mut(|marks| {
-            let is_live = !marks.subscription.is_cancelled();
-            if is_live && marks.subscription.covers(key) {
-                marks.add(key);
+        let marks_items = self.marks_items;
+        for marks in self.covering(key) {
+            if marks_items || !marks.subscription.is_for_items {
+                marks.add(key, Part::Whole);
             }
-            is_live
-        });
+        }
+    }
+
+    fn covering(&mut self, key: &[u8]) -> impl Iterator<Item = &mut Marks> {
+        if self.all.iter().any(|it| it.subscription.is_cancelled()) {
+            self.review();
+        }
+        self.all.iter_mut().filter(|it| it.subscription.covers(key))
+    }
+
+    fn add(&mut self, marks: Marks) {
+        self.all.push(marks);
+        self.review();
+    }
+
+    /// Drops the cancelled subscriptions, and sums up the others.
+    #[cold]
+    fn review(&mut self) {
+        self.all.retain(|it| !it.subscription.is_cancelled());
+        let prefixes = self.all.iter().flat_map(|it| &it.subscription.prefixes);
+        self.heads = prefixes.map(|it| Heads::of(it)).reduce(Heads::or);
+        self.marks_items = self.all.iter().any(|it| it.subscription.is_for_items);
+    }
+
+    /// Drops the marks of a key, as an injected bug.
+    #[allow(dead_code, reason = "only builds for tests have injected bugs")]
+    pub fn forget(&mut self, key: &[u8]) {
+        (self.all.iter_mut()).for_each(|it| it.queue.retain(|it| *it.1.key != *key));
     }
 
     /// Ends all subscriptions here, because the keyspace leaves its place.
     pub fn clear(&mut self) {
-        self.0.clear();
+        *self = Subscribers::default();
     }
 }
 
@@ -206,7 +303,17 @@ impl Partition {
         subscription: &Arc<Subscription>,
     ) -> Option<&mut Marks> {
         let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
-        let mut all = keyspace.subscribers.0.iter_mut();
+        let mut all = keyspace.subscribers.all.iter_mut();
+        all.find(|marks| Arc::ptr_eq(&marks.subscription, subscription))
+    }
+
+    /// The same for reading.
+    pub fn marks_of(
+        &self,
+        database: DatabaseId,
+        subscription: &Arc<Subscription>,
+    ) -> Option<&Marks> {
+        let mut all = self.keyspace(database)?.subscribers.all.iter();
         all.find(|marks| Arc::ptr_eq(&marks.subscription, subscription))
     }
 
@@ -216,14 +323,13 @@ impl Partition {
         self.make_keyspace(database);
         let has_keys = self.change(database, |keyspace, _| {
             let has_keys = !keyspace.is_empty();
-            let all = &mut keyspace.subscribers.0;
-            all.retain(|marks| !marks.subscription.is_cancelled());
-            all.push(Marks {
+            keyspace.subscribers.add(Marks {
                 subscription: subscription.clone(),
                 partition,
                 queue: VecDeque::new(),
                 distinct: 0,
                 unscanned: has_keys.then_some(0),
+                cursors: BTreeMap::new(),
             });
             has_keys
         });
@@ -248,9 +354,13 @@ mod tests {
     const ID: PartitionId = PartitionId(0);
 
     fn subscribed() -> (Store, Arc<Subscription>) {
+        subscribed_to(false)
+    }
+
+    fn subscribed_to(items: bool) -> (Store, Arc<Subscription>) {
         let store = Store::new(Partitions::new(1).unwrap(), 2, 7);
         let prefixes = vec![b"a".to_vec()];
-        let subscription = Subscription::new(prefixes, store.layout(), Box::new(|| ()));
+        let subscription = Subscription::new(prefixes, items, store.layout(), Box::new(|| ()));
         assert!(!store.lock(ID).subscribe(DATABASE, &subscription));
         subscription.settle(&store.lock(ID));
         (store, subscription)
@@ -273,10 +383,17 @@ mod tests {
     }
 
     fn take(store: &Store, subscription: &Arc<Subscription>) -> Vec<Vec<u8>> {
+        Vec::from_iter(
+            take_marks(store, subscription)
+                .into_iter()
+                .map(|it| it.key.into()),
+        )
+    }
+
+    fn take_marks(store: &Store, subscription: &Arc<Subscription>) -> Vec<Mark> {
         let mut partition = store.lock(ID);
         let marks = partition.marks(DATABASE, subscription).unwrap();
-        let all = std::iter::from_fn(|| marks.take());
-        all.map(Vec::from).collect()
+        std::iter::from_fn(|| marks.take()).collect()
     }
 
     #[test]
@@ -294,6 +411,32 @@ mod tests {
         apply(&mut store.lock(ID), &removal);
         apply(&mut store.lock(ID), &Effect::Delete { key: b"a1" });
         assert_eq!(take(&store, &subscription), [b"a2", b"a1"]);
+    }
+
+    #[test]
+    fn the_marks_of_items_name_only_the_part_that_has_changed() {
+        let (store, subscription) = subscribed_to(true);
+        let (key, at) = (&b"a"[..], Some(9000));
+        set(&mut store.lock(ID), key, b"f");
+        set(&mut store.lock(ID), b"b", b"f");
+        set(&mut store.lock(ID), key, b"g");
+        apply(&mut store.lock(ID), &Effect::ExpireAt { key, at });
+        apply(&mut store.lock(ID), &Effect::Delete { key });
+        let parts = take_marks(&store, &subscription)
+            .into_iter()
+            .map(|it| it.part);
+        let [f, g] = [b"f", b"g"].map(|it| Part::Field(it[..].into()));
+        assert_eq!(Vec::from_iter(parts), [f, g, Part::Expiry, Part::Whole]);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn heads_reject_no_key_with_a_prefix(prefixes in proptest::collection::vec("[a-c]{0,10}", 1..4), rest in ".{0,9}") {
+            let heads = prefixes.iter().map(|it| Heads::of(it.as_bytes())).reduce(Heads::or).unwrap();
+            for prefix in prefixes {
+                assert!(heads.fit((prefix + &rest).as_bytes()));
+            }
+        }
     }
 
     #[test]

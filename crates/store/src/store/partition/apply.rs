@@ -37,6 +37,14 @@ impl Partition {
         access: &AccessClock,
     ) {
         debug_assert!(!self.is_replicated());
+        if let Some((key, field)) = effect.item()
+            && self.marks_items(database, key)
+        {
+            // Fields that have expired get marks of their own.
+            field.inspect(|_| self.remove_expired(database, key, version));
+            let apply = |it: &mut Self| it.apply_effect(database, effect, version, access);
+            return self.changing_items((database, key), field.as_slice(), apply);
+        }
         if self.is_tapped() {
             self.tell_in_time(database, effect, version);
         }
@@ -161,6 +169,11 @@ impl Partition {
         };
         let (seed, added) = (self.seed, Cell::new(0));
         self.remove_expired(database, key, last);
+        if kind == Kind::Hash && self.marks_items(database, key) {
+            let fields = Vec::from_iter(effects.iter().filter_map(|it| it.item()?.1));
+            let set = |it: &mut Self| it.set_elements(database, effects, last, access);
+            return self.changing_items((database, key), &fields, set);
+        }
         if self.is_tapped() {
             return self.set_one_by_one((database, key, kind), effects, (last, access));
         }

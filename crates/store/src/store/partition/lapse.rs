@@ -43,6 +43,12 @@ impl Partition {
         if !is_due {
             return 0;
         }
+        if let Some(entry) = found.filter(|_| self.marks_items(database, key)) {
+            let due = entry.lapsed_fields(now_ms, max);
+            let fields = Vec::from_iter(due.iter().map(Vec::as_slice));
+            let lapse = |it: &mut Self| it.lapse(database, key, hash, now_ms, max);
+            return self.changing_items((database, key), &fields, lapse);
+        }
         let due = found.filter(|_| self.is_tapped() || self.unlogged.is_wanted());
         let due = due.map(|entry| (entry.lapsed_fields(now_ms, max), entry.version()));
         let count = if self.is_replicated() {

@@ -27,6 +27,8 @@ impl Partition {
         let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
         for database in self.databases() {
             let taken = self.change(database, |keyspace, _| {
+                // An index must wait for these keys, even for those that have yet to be created.
+                keys.iter().for_each(|key| keyspace.subscribers.mark(key));
                 let entries = hashed.iter().map(|(key, hash)| keyspace.remove(key, *hash));
                 entries.flatten().collect::<Vec<_>>()
             });

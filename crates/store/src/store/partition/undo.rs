@@ -256,6 +256,14 @@ impl Partition {
 
     /// Undoes the changes of a key, given the state that [`Partition::set_aside`] has saved.
     pub fn undo(&mut self, database: DatabaseId, key: &[u8], before: Aside) {
+        if let Before::Elements(elements) = &before.0
+            && self.marks_items(database, key)
+        {
+            let names = Vec::from_iter(elements.registers.iter().map(|it| it.0.clone()));
+            let fields = Vec::from_iter(names.iter().map(Vec::as_slice));
+            let undo = |it: &mut Self| it.undo(database, key, before);
+            return self.changing_items((database, key), &fields, undo);
+        }
         let hash = self.hash(key);
         let is_replicated = self.is_replicated();
         match before.0 {

@@ -249,7 +249,7 @@ impl<'a> Follower<'a> {
             return None;
         };
         let routes = routes_of(batch);
-        let suits = follower::suits(node, routes, session, batch)
+        let suits = follower::suits(node, routes, session, &batch.config)
             && !follower::accepts_stale(routes, session);
         suits.then_some(Follower {
             replication,
