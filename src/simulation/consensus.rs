@@ -9,7 +9,7 @@ use super::{Ms, one_in, one_of};
 use crate::config::Layout;
 use crate::node::cluster_view::made_up;
 use crate::seams::random_range;
-use crate::topology::{Change, Mover, Topology};
+use crate::topology::{Change, Mover, Quorum, Topology};
 
 const STEP_EVERY: Ms = 8;
 
@@ -82,6 +82,12 @@ impl Consensus {
         let mut policy = self.topology.default_policy;
         policy.hinted_handoff = false;
         let database = DatabaseId(1);
+        self.agree(&Change::SetPolicy { database, policy });
+    }
+
+    pub fn make_eventually_consistent(&mut self, database: DatabaseId) {
+        let mut policy = self.topology.default_policy;
+        (policy.write_quorum, policy.read_quorum) = (Quorum::Count(1), Quorum::Count(1));
         self.agree(&Change::SetPolicy { database, policy });
     }
 

@@ -25,6 +25,8 @@ pub const BEGINNING: Ms = 1_800_000_000_000;
 /// A process to which nothing comes runs this seldom, so its timers are late. That saves most of the work.
 const IDLE: Ms = 4;
 
+type Hook = Box<dyn Fn(&Process)>;
+
 pub struct Machine {
     pub process: Option<Process>,
     /// Clients that wait for replies.
@@ -39,6 +41,8 @@ pub struct Machine {
     number: usize,
     /// Settings of the next process.
     pub config: Config,
+    /// They run in each new process, to start the tasks that only some runs need.
+    pub on_start: Vec<Hook>,
     /// It tells the histories of clusters apart.
     pub hash_seed: u64,
     view: ClusterView,
@@ -61,10 +65,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(number: usize, config: Config, mut view: ClusterView) -> Machine {
+    pub fn new(number: usize, mut config: Config, mut view: ClusterView) -> Machine {
         view.own = made_up::id(number + 1);
         // Real syncs take no time in memory.
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        let directory = directory.expect("a temporary directory");
+        config.dir = directory.path().to_owned();
         Machine {
             process: None,
             clients: JoinSet::new(),
@@ -75,9 +81,10 @@ impl Machine {
             next_topology: None,
             number,
             config,
+            on_start: Vec::new(),
             hash_seed: 0,
             view,
-            directory: directory.expect("a temporary directory"),
+            directory,
             values: None,
             wall: Arc::default(),
             wall_ahead: random_range(0..200),
@@ -191,13 +198,15 @@ impl Machine {
         let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
         let is_back = std::mem::replace(&mut self.has_run, true);
         let settings = (&self.config, &self.view);
-        self.process = Some(Process::start(
+        let process = self.process.insert(Process::start(
             engine,
             settings,
             devices,
             is_back,
             (now, self.life_ms),
         ));
+        let _inside = process.runtime.enter();
+        self.on_start.iter().for_each(|hook| hook(process));
     }
 
     /// Has the process hand its partitions over, sync its log and end.
@@ -251,6 +260,10 @@ impl Machine {
             engine
                 .checkpoint_with(claim, &mut sync)
                 .expect("a checkpoint");
+            let _inside = process.runtime.enter();
+            if let Some(indexer) = process.node.indexes.indexer.get() {
+                indexer.save(&process.node);
+            }
         }
     }
 }

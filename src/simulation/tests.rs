@@ -7,6 +7,8 @@ mod group;
 mod idle;
 mod regions;
 mod resync;
+#[cfg(feature = "search")]
+mod search;
 mod series;
 mod stretch;
 mod subscriptions;

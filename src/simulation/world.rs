@@ -8,6 +8,8 @@ mod idle;
 pub mod layouts;
 pub mod regions;
 pub mod resync;
+#[cfg(feature = "search")]
+mod search;
 mod series;
 mod stretch;
 mod subscriptions;

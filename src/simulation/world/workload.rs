@@ -126,7 +126,7 @@ pub async fn run(node: &Arc<Node>, commands: &str) -> Result<Vec<String>, String
     strings(reply)
 }
 
-fn strings(reply: OwnedFrame) -> Result<Vec<String>, String> {
+pub fn strings(reply: OwnedFrame) -> Result<Vec<String>, String> {
     Ok(match reply {
         OwnedFrame::Error(line) => return Err(line),
         OwnedFrame::Null => Vec::new(),

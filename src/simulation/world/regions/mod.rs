@@ -2,6 +2,8 @@
 
 mod ledgers;
 mod prefix;
+#[cfg(feature = "search")]
+mod search;
 mod side;
 mod wan;
 

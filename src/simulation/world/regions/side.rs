@@ -66,6 +66,12 @@ impl Side {
             .filter(|it| self.is_known_to(it))
     }
 
+    /// Returns whether all nodes that run know the role.
+    pub fn is_role_known(&self) -> bool {
+        let mut processes = self.world.machines.iter().flat_map(|it| &it.process);
+        processes.all(|it| self.is_known_to(it))
+    }
+
     fn is_known_to(&self, process: &Process) -> bool {
         process
             .node

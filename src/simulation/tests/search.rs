@@ -1,0 +1,98 @@
+//! A scan of the model explains every query, and each of the rules Q1 to Q10 is needed.
+
+use super::{
+    DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
+    three_nodes,
+};
+use crate::simulation::world::regions::Regions;
+use crate::simulation::world::workload::Workload;
+
+/// Every third seed has all values on disk.
+fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || {
+        let (layouts, tiered) = (Layouts::choose(), if seed % 3 == 2 { 5 } else { 0 });
+        (World::with_layouts(layouts, DEFAULT_TIMEOUT).with_tier(tiered)).run_search(layouts)
+    })
+}
+
+fn standby(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let [primary, standby] = [(); 2].map(|()| Workload::steady(Layouts::choose()));
+        Regions::new(primary, standby, DEFAULT_TIMEOUT).run_search()
+    })
+}
+
+fn eventual(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        World::new(DEFAULT_TIMEOUT).run_eventual_search()
+    })
+}
+
+fn group() -> World {
+    three_nodes(DEFAULT_TIMEOUT).in_single_layout()
+}
+
+#[test]
+fn queries_agree_with_a_scan() {
+    sweep(random_faults, seeds(24));
+}
+
+#[test]
+fn a_standby_answers_from_a_prefix_of_the_history() {
+    sweep(standby, seeds(4));
+}
+
+#[test]
+fn an_eventually_consistent_index_agrees_with_its_keys() {
+    sweep(eventual, seeds(4));
+}
+
+#[test]
+fn followers_answer_unless_a_limit_cuts_ties() {
+    sweep(
+        |seed, flaw| simulate(seed, flaw, || group().run_search_at_followers()),
+        0..2,
+    );
+}
+
+#[test]
+fn documents_and_fields_expire_by_the_time_of_the_leader() {
+    let run: Run = |seed, flaw| {
+        let expiry = ["PEXPIRE doc 200", "HPEXPIRE doc 200 FIELDS 1 n"][seed as usize];
+        simulate(seed, flaw, || group().run_search_with_wrong_clocks(expiry))
+    };
+    sweep(run, 0..2);
+}
+
+#[test]
+fn a_seed_gives_the_same_history_twice() {
+    for run in [random_faults, eventual] {
+        assert_eq!(run(1, None).unwrap(), run(1, None).unwrap());
+    }
+}
+
+#[test]
+fn injected_bugs_are_found() {
+    let bugs: [(Run, Flaw, u64, &str); _] = [
+        (random_faults, Flaw::SkipsMarks, 0, "stale"),
+        (random_faults, Flaw::FindsUncommitted, 0, "diverged"),
+        (random_faults, Flaw::QueriesBetweenSnapshots, 0, "torn"),
+        (
+            random_faults,
+            Flaw::ReturnsChangedDocument,
+            0,
+            "contradictory",
+        ),
+        (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
+        (random_faults, Flaw::QueriesPastIntents, 0, "stale"),
+        (random_faults, Flaw::QueriesDuringBackfill, 0, "stale"),
+        (random_faults, Flaw::ReusesReadIndex, 0, "stale: Query"),
+        (standby, Flaw::QueriesDuringCopy, 0, "stale"),
+        (eventual, Flaw::MergesWithoutMarks, 0, "unequal"),
+        (random_faults, Flaw::SkipsColdValues, 0, "diverged"),
+        (random_faults, Flaw::TrustsSavedIndex, 0, "diverged"),
+    ];
+    for (run, flaw, seed, verdict) in bugs {
+        is_found_by(run, flaw, seed, &[verdict]);
+    }
+}

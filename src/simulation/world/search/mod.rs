@@ -1,0 +1,183 @@
+//! Runs with a secondary index, whose queries are compared with a scan of a model (Q1 to Q10).
+
+pub mod clients;
+mod model;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+
+use coterie_indexes::indexes;
+
+use super::layouts::Layouts;
+use super::workload::Workload;
+use super::{Call, World};
+use crate::node::Node;
+use crate::replication::{ordered, sync_rounds};
+use crate::seams::random_range;
+use crate::simulation::{one_in, one_of};
+use clients::{Clients, DATABASE, Source};
+
+type Verdict = Result<Vec<Call>, String>;
+
+impl World {
+    /// Gives an index to a cluster that has not run yet.
+    pub(super) fn create_index(&mut self, source: Source, is_single: bool) -> Clients {
+        tracing::info!(?source);
+        crate::commands::module_values::register_types();
+        for machine in &mut self.machines {
+            machine.config.databases = u32::from(DATABASE.0) + 1;
+            machine.on_start.push(Box::new(move |process| {
+                indexes::attach(&process.node);
+                process.node.put_catalog(source.catalog());
+                tokio::spawn(indexes::keep_indexing(process.node.clone()));
+            }));
+        }
+        let model = Arc::default();
+        Clients {
+            source,
+            is_single,
+            model,
+        }
+    }
+
+    /// Clients write and query during random faults. Afterwards, the index of each replica must have everything.
+    pub fn run_search(mut self, layouts: Layouts) -> Verdict {
+        let clients = self.create_index(Source::choose(), layouts == Layouts::Single);
+        let (workload, pause) = (Workload::choose(layouts), one_of(&[2, 4, 8]));
+        while self.now < 1500 {
+            self.disturb(workload);
+            if one_in(pause) {
+                self.send_client(self.any_machine(), |it| clients.clone().visit(it.node));
+            }
+            self.work(32)?;
+        }
+        self.faults.over_at = self.faults.over_at.max(self.now);
+        self.heal()?;
+        let logs = self.perform(0, clients::read_logs)?;
+        self.heal()?;
+        for machine in 0..self.machines.len() {
+            let clients = clients.clone();
+            let queried = self.perform(machine, |node| async move {
+                clients.query(&node, "READWRITE").await?;
+                clients.query(&node, "READONLY").await
+            });
+            queried.map_err(|error| format!("stuck: a query is answered {error}"))?;
+        }
+        clients.model.lock().judge(&logs)?;
+        self.finish()
+    }
+
+    /// In an eventually consistent database, replies fit their queries during faults, and the keys afterwards (Q9).
+    pub fn run_eventual_search(mut self) -> Verdict {
+        let clients = self.create_index(Source::choose(), false);
+        for machine in &mut self.machines {
+            machine.on_start.push(Box::new(|process| {
+                tokio::spawn(ordered::run_modes(process.replication.clone()));
+                tokio::spawn(sync_rounds(process.replication.clone()));
+            }));
+        }
+        self.heal()?;
+        self.consensus.make_eventually_consistent(DATABASE);
+        self.heal()?;
+        self.pass(1000)?;
+        assert!(self.running(0).node.engine.store().is_merging());
+        for _ in 0..1000 {
+            self.disturb(Workload::steady(Layouts::Sharded));
+            let (clients, machine) = (clients.clone(), self.any_machine());
+            match random_range(0..8) {
+                0 => self.send_client(machine, |it| clients.write(it.node)),
+                1 => self.send_client(machine, |it| async move {
+                    let _excused = clients.query(&it.node, "READWRITE").await;
+                }),
+                _ => {}
+            }
+            self.step()?;
+        }
+        self.faults.over_at = self.faults.over_at.max(self.now);
+        self.heal()?;
+        self.pass(1000)?;
+        for machine in 0..self.machines.len() {
+            self.perform(machine, |node| clients.clone().compare_with_keys(node))?;
+        }
+        clients.model.lock().wrong.take().map_or(Ok(()), Err)?;
+        self.finish()
+    }
+
+    /// Followers answer by themselves, except where a limit cuts through ties (Q8).
+    pub fn run_search_at_followers(mut self) -> Verdict {
+        self.create_index(Source::Hash, true);
+        let [leader, follower, _] = self.roles()?;
+        self.expect(leader, "HSET doc{a} n 1;HSET doc{b} n 2", "1")?;
+        for (query, expected, is_local) in [
+            ("FT.SEARCH idx * NOCONTENT", "2 doc{a} doc{b}", true),
+            ("FT.SEARCH idx * LIMIT 0 0", "2", true),
+            (
+                "FT.SEARCH idx * NOCONTENT SORTBY n LIMIT 1 1",
+                "2 doc{b}",
+                true,
+            ),
+            ("FT.SEARCH idx * NOCONTENT LIMIT 0 1", "2 doc{a}", false),
+            ("FT.SEARCH idx * NOCONTENT LIMIT 1 1", "2 doc{b}", false),
+            ("FT.AGGREGATE idx * LOAD 1 n LIMIT 0 1", "2 n 1", false),
+        ] {
+            self.expect(follower, query, expected)?;
+            let reads = &self.running(follower).node.statistics.follower_reads;
+            assert_eq!(reads.swap(0, Relaxed), u64::from(is_local), "{query}");
+        }
+        self.finish()
+    }
+
+    /// One follower's clock is ahead of the leader's until it is corrected, and the other's is behind (Q3, F3).
+    pub fn run_search_with_wrong_clocks(mut self, expiry: &str) -> Verdict {
+        const COUNT: &str = "FT.SEARCH idx @n>0 LIMIT 0 0 DIALECT 2";
+        self.create_index(Source::Hash, true);
+        let [leader, fast, slow] = self.roles()?;
+        for (machine, ahead) in [(leader, 500), (fast, 900), (slow, 200)] {
+            self.machines[machine].wall_ahead = ahead;
+        }
+        self.pass(10)?;
+        self.expect(leader, &format!("HSET doc n 1 color red;{expiry}"), "1")?;
+        self.expect(fast, COUNT, "1")?;
+        self.machines[fast].wall_ahead = 500;
+        self.expect(fast, &format!("READONLY;{COUNT}"), "1")?;
+        self.pass(200)?;
+        self.expect(slow, COUNT, "0")?;
+        self.finish()
+    }
+
+    fn expect(&mut self, machine: usize, commands: &str, expected: &str) -> Result<(), String> {
+        let sent = commands.to_owned();
+        let words = self.perform(
+            machine,
+            |node| async move { clients::ask(&node, &sent).await },
+        )?;
+        match words.join(" ") == expected {
+            true => Ok(()),
+            false => Err(format!("diverged: {commands} is answered {words:?}")),
+        }
+    }
+
+    pub(super) fn any_machine(&self) -> usize {
+        random_range(0..self.machines.len())
+    }
+
+    /// Waits for the work of one client.
+    fn perform<T, F>(
+        &mut self,
+        machine: usize,
+        work: impl FnOnce(Arc<Node>) -> F,
+    ) -> Result<T, String>
+    where
+        T: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<T, String>> + Send + 'static,
+    {
+        let (result, work) = (
+            Arc::new(OnceLock::new()),
+            work(self.running(machine).node.clone()),
+        );
+        let place = result.clone();
+        self.send_client(machine, |_| async move { _ = place.set(work.await) });
+        self.pass_until(|| result.get().is_some())?;
+        result.get().cloned().expect("it has ended")
+    }
+}
