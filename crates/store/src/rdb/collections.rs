@@ -8,7 +8,7 @@ use coterie_protocol::text::parse_f64;
 use super::listpack::{Item, Listpack};
 use super::older::{intset, ziplist, zipmap};
 use super::reader::{DecodeError, Read, Reader};
-use super::{Dialect, FIELD_EXPIRY_MAX, Pairs, Value, kinds, stream};
+use super::{Dialect, FIELD_EXPIRY_MAX, Pairs, Value, kinds, stream, template};
 use crate::store::Score;
 use crate::store::effect::Kind;
 
@@ -56,6 +56,7 @@ pub fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<Va
         kinds::HASH_LISTPACK_UNTIL_EARLY | kinds::HASH_LISTPACK_UNTIL => {
             packed_hash_until(reader, kind)
         }
+        kinds::HASH_TEMPLATE | kinds::HASH_TEMPLATE_LISTPACK => template_hash(reader, kind),
         kinds::STREAM_LISTPACKS => stream::decode(reader, 1),
         kinds::STREAM_LISTPACKS_2 => stream::decode(reader, 2),
         kinds::STREAM_LISTPACKS_3 => stream::decode(reader, 3),
@@ -246,6 +247,33 @@ fn hash(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
         })?,
         kinds::HASH_ZIPLIST => ziplist(&bytes, add)?,
         _ => listpack(&bytes, add)?,
+    }
+    elements.finish(Kind::Hash)
+}
+
+/// Decodes a hash that has all its field names before their values.
+fn template_hash(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
+    let (names, mut elements) = (template::names(reader)?, Elements::default());
+    let mut add = |reader: &mut Reader<'_>, name, value: Cow<'_, [u8]>| {
+        reader.charge(value.len())?;
+        elements.all.push((name, value.into_owned(), None));
+        Ok(())
+    };
+    if kind == kinds::HASH_TEMPLATE {
+        for name in names {
+            let value = reader.string()?;
+            add(reader, name, value)?;
+        }
+    } else {
+        let bytes = reader.string()?;
+        let mut values = Listpack::new(&bytes)?;
+        values.number()?; // The template's ID.
+        for name in names {
+            add(reader, name, values.item()?.text())?;
+        }
+        if values.next()?.is_some() {
+            return Err(DecodeError::Malformed);
+        }
     }
     elements.finish(Kind::Hash)
 }

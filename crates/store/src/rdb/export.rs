@@ -18,7 +18,7 @@ const DATABASE: u8 = 254;
 const END: u8 = 255;
 
 /// Name of the note that has the [`Tally`]. Servers skip notes that they don't know.
-const TALLY: &str = "coterie-tally";
+pub(super) const TALLY: &str = "coterie-tally";
 /// Name of the note for [`has_ambiguous_streams`].
 const AMBIGUOUS: &str = "coterie-ambiguous-streams";
 

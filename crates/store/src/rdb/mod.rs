@@ -21,6 +21,7 @@ mod older;
 mod reader;
 mod stream;
 pub mod tap;
+mod template;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -32,7 +33,7 @@ use crate::store::effect::Kind;
 pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use long::Payloads;
-pub use module::{AnyValue, decode_any};
+pub use module::{AnyValue, decode_any, module_type};
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};
 pub use write::{encode, encode_exact, put_number};
@@ -77,6 +78,11 @@ mod kinds {
     pub const HASH_LISTPACK_UNTIL: u8 = 25;
     pub const STREAM_LISTPACKS_4: u8 = 26;
     pub const STREAM_LISTPACKS_5: u8 = 27;
+    /// Hashes of Redis 8.10 that have their template before their values, or only its ID.
+    pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
+    pub const HASH_TEMPLATE: u8 = 31;
+    pub const HASH_TEMPLATE_ID: u8 = 32;
     /// Hashes with expiring fields in Valkey.
     pub const VALKEY_HASH_UNTIL: u8 = 22;
     /// Values of modules, and metadata of a key that modules put before its value.
@@ -128,8 +134,9 @@ pub fn verified(payload: &[u8]) -> Result<(&[u8], Dialect), DecodeError> {
     let (value, footer) = payload.split_at(length.ok_or(DecodeError::Footer)?);
     let (version, checksum) = footer.split_at(2);
     let version = u16::from_le_bytes([version[0], version[1]]);
-    let expected = CHECKSUM.checksum(&payload[..value.len() + 2]);
-    if checksum != expected.to_le_bytes() {
+    let expected = || CHECKSUM.checksum(&payload[..value.len() + 2]);
+    // Redis replicates `HIMPORT` as a `RESTORE` with the checksum 0, which stands for none.
+    if checksum != [0; 8] && checksum != expected().to_le_bytes() {
         return Err(DecodeError::Footer);
     }
     let dialect = match version {

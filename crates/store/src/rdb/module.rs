@@ -34,7 +34,14 @@ pub fn decode_any((value, dialect): (&[u8], Dialect)) -> Read<AnyValue> {
     decode_as(&mut reader, kind, dialect)
 }
 
-/// The same for a value whose RDB type has been read.
+/// Returns the name of the module type that a payload has; `None` for any other payload.
+#[doc(hidden)]
+pub fn module_type(payload: &[u8]) -> Option<String> {
+    let mut value = Reader::new(payload.strip_prefix(&[kinds::MODULE])?, 0);
+    Some(module_name(value.number().ok()?, 9))
+}
+
+/// Like [`decode_any`] for a value whose RDB type has been read.
 pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<AnyValue> {
     if kind != kinds::MODULE {
         return collections::decode_as(reader, kind, dialect).map(AnyValue::Core);

@@ -27,7 +27,7 @@ pub enum Problem {
     NotRdb,
     /// A later server has written the file.
     #[error(
-        "RDB version {0} is newer than those known here (up to {REDIS_VERSION_MAX} of Redis 8.8, and {VALKEY_VERSION_MAX} of Valkey 9)"
+        "RDB version {0} is newer than those known here (up to {REDIS_VERSION_MAX} of Redis 8.10, and {VALKEY_VERSION_MAX} of Valkey 9.2)"
     )]
     Version(u16),
     /// The bytes end before the file does.

@@ -1,6 +1,7 @@
 //! The items of an RDB file.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use super::error::{FileError, Problem};
 use crate::rdb::reader::Reader;
@@ -23,13 +24,13 @@ pub enum Item<'a> {
         /// Its value; numbers are text.
         value: Cow<'a, [u8]>,
     },
-    /// A key of a type that does not exist here: a module's, or an array of Redis 8.8.
+    /// A key of a type that does not exist here: a module's, an array of Redis 8.8, or a path hash of Valkey 9.2.
     Foreign {
         /// Number of the key's database.
         database: u64,
         /// Name of the key.
         name: Cow<'a, [u8]>,
-        /// The nine characters that name a module's type, such as `ReJSON-RL`, or `array`.
+        /// The nine characters that name a module's type, such as `ReJSON-RL`, or `array` or `pathhash`.
         kind: String,
     },
     /// Data of the named module that is no value: its own state, or what it attaches to the next key.
@@ -59,6 +60,8 @@ pub struct Key<'a> {
     pub preceding: Option<u64>,
     pub(super) kind: u8,
     pub(super) dialect: Dialect,
+    /// The field names of a hash whose record has only the values.
+    pub(super) template: Option<Arc<[u8]>>,
     pub(super) encoded: Cow<'a, [u8]>,
 }
 
@@ -74,7 +77,8 @@ impl<'a> Key<'a> {
     /// # Errors
     /// The value is malformed or too large.
     pub fn value(&self) -> Result<Value, FileError> {
-        let mut reader = Reader::new(&self.encoded, BYTES_MAX);
+        let encoded = self.with_template();
+        let mut reader = Reader::new(&encoded, BYTES_MAX);
         let value = collections::decode_as(&mut reader, self.kind, self.dialect);
         value.map_err(|error| self.error(error.into()))
     }
@@ -84,7 +88,8 @@ impl<'a> Key<'a> {
     /// # Errors
     /// The value is malformed or too large.
     pub fn any_value(&self) -> Result<AnyValue, FileError> {
-        let mut reader = Reader::new(&self.encoded, BYTES_MAX);
+        let encoded = self.with_template();
+        let mut reader = Reader::new(&encoded, BYTES_MAX);
         let value = module::decode_as(&mut reader, self.kind, self.dialect);
         value.map_err(|error| self.error(error.into()))
     }
@@ -104,13 +109,22 @@ impl<'a> Key<'a> {
             Dialect::Redis => VERSION,
             Dialect::Valkey => VALKEY_VERSION,
         };
-        let mut payload = Vec::with_capacity(1 + self.encoded.len() + FOOTER_BYTES);
+        let encoded = self.with_template();
+        let mut payload = Vec::with_capacity(1 + encoded.len() + FOOTER_BYTES);
         payload.push(self.kind);
-        payload.extend_from_slice(&self.encoded);
+        payload.extend_from_slice(&encoded);
         payload.extend_from_slice(&version.to_le_bytes());
         let checksum = CHECKSUM.checksum(&payload);
         payload.extend_from_slice(&checksum.to_le_bytes());
         payload
+    }
+
+    /// Returns the encoded value in a form that needs nothing else of the file.
+    pub(super) fn with_template(&self) -> Cow<'_, [u8]> {
+        match &self.template {
+            Some(names) => [&names[..], &self.encoded[..]].concat().into(),
+            None => Cow::Borrowed(&self.encoded),
+        }
     }
 
     pub(super) fn error(&self, problem: Problem) -> FileError {

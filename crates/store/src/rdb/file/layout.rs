@@ -4,6 +4,7 @@ use crate::rdb::{Dialect, kinds};
 
 /// Records that are not keys.
 pub mod opcodes {
+    pub const HASH_TEMPLATE: u8 = 242;
     /// Redis: data that modules attach to the next key. Valkey: slots that the server was taking over.
     pub const METADATA_OR_IMPORT: u8 = 243;
     pub const SLOT_INFO: u8 = 244;
@@ -21,6 +22,8 @@ pub mod opcodes {
 
 /// The type of the sparse arrays of Redis 8.8.
 pub const ARRAY: u8 = 28;
+/// The type of the path hashes of Valkey 9.2.
+pub const PATH_HASH: u8 = 23;
 
 /// A part of a record.
 #[derive(Clone, Copy, Debug)]
@@ -38,9 +41,13 @@ pub enum Part {
     Array,
     /// An element of an array, behind its tag.
     Element,
+    /// The field names of a hash, and then this many strings for each.
+    Template(u8),
+    /// The ID of a template, and a string for each of its fields.
+    TemplateId,
 }
 
-use Part::{Array, Bytes, Element, Many, Number, Score, Tagged, Text};
+use Part::{Array, Bytes, Element, Many, Number, Score, Tagged, Template, TemplateId, Text};
 
 /// The parts of each element of an array: its index and its value.
 pub const ELEMENT: &[Part] = &[Number, Element];
@@ -68,6 +75,7 @@ pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'st
     Some(match (first, dialect) {
         (opcodes::METADATA_OR_IMPORT, Dialect::Redis) => &[Many(&[Bytes(4), Tagged])],
         (opcodes::METADATA_OR_IMPORT, Dialect::Valkey) => &[Text, Many(&[Number, Number])],
+        (opcodes::HASH_TEMPLATE, Dialect::Redis) => &[Number, Many(&[Text])],
         (opcodes::SLOT_INFO, _) => &[Number, Number, Number],
         (opcodes::LIBRARY, _) => &[Text],
         (opcodes::MODULE_AUX, _) => &[Number, Tagged],
@@ -80,7 +88,8 @@ pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'st
         (opcodes::END, _) if has_checksum => &[Bytes(8)],
         (opcodes::END, _) => &[],
         (kinds::VALKEY_HASH_UNTIL, Dialect::Valkey) => &[Text, Many(&[Text, Text, Bytes(8)])],
-        (kinds::HASH_LISTPACK_UNTIL_EARLY.., Dialect::Valkey) => return None,
+        (PATH_HASH, Dialect::Valkey) => &[Text, Many(&[Text, Many(&[Text, Text])])],
+        (kinds::HASH_UNTIL.., Dialect::Valkey) => return None,
         _ => return of_key(first),
     })
 }
@@ -93,6 +102,7 @@ fn of_key(kind: u8) -> Option<&'static [Part]> {
         | kinds::HASH_LISTPACK
         | kinds::SORTED_SET_LISTPACK
         | kinds::SET_LISTPACK
+        | kinds::HASH_TEMPLATE_LISTPACK_ID
         | kinds::HASH_LISTPACK_UNTIL_EARLY => &[Text, Text],
         kinds::LIST | kinds::SET | kinds::LIST_QUICKLIST => &[Text, Many(&[Text])],
         kinds::SORTED_SET => &[Text, Many(&[Text, Score])],
@@ -102,6 +112,9 @@ fn of_key(kind: u8) -> Option<&'static [Part]> {
         kinds::HASH_UNTIL_EARLY => &[Text, Many(&[Number, Text, Text])],
         kinds::HASH_UNTIL => &[Text, Bytes(8), Many(&[Number, Text, Text])],
         kinds::HASH_LISTPACK_UNTIL => &[Text, Bytes(8), Text],
+        kinds::HASH_TEMPLATE_LISTPACK => &[Text, Template(0), Text],
+        kinds::HASH_TEMPLATE => &[Text, Template(1)],
+        kinds::HASH_TEMPLATE_ID => &[Text, TemplateId],
         kinds::STREAM_LISTPACKS => &[Text, NODES, Number, Number, Number, GROUPS_1],
         kinds::STREAM_LISTPACKS_2 => stream![GROUPS_2],
         kinds::STREAM_LISTPACKS_3 => stream![GROUPS_3],

@@ -59,6 +59,7 @@ impl Long {
                 preceding: Some(0),
                 kind: key.kind,
                 dialect: key.dialect,
+                template: None,
                 encoded: Cow::Borrowed(&[]),
             },
             nodes_left: nodes,

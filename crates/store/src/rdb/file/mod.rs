@@ -4,6 +4,7 @@
 //! borrow from them, and bytes behind the file's end stay the caller's. Each byte is looked at a fixed number of times.
 
 mod error;
+mod filter;
 mod item;
 mod layout;
 mod long;
@@ -16,18 +17,21 @@ use crc::{Digest, Table};
 
 use super::module::{module_name, type_of};
 use super::reader::{Read, Reader};
+use super::template::Templates;
 use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
 use layout::opcodes;
 use long::Long;
 use walk::{Stop, Walk};
 
 pub use error::{FileError, Problem};
+#[doc(hidden)]
+pub use filter::ModuleFilter;
 pub use item::{Item, Key};
 pub use piece::Piece;
 
 const HEADER_BYTES: usize = 9;
-const REDIS_VERSION_MAX: u16 = 14;
-const VALKEY_VERSION_MAX: u16 = 80;
+const REDIS_VERSION_MAX: u16 = 15;
+const VALKEY_VERSION_MAX: u16 = 81;
 /// First version whose files end with a checksum.
 const CHECKSUM_VERSION: u16 = 5;
 
@@ -55,6 +59,7 @@ pub struct FileReader {
     /// Number of keys that the file announces for that database.
     announced: u64,
     hints: Hints,
+    templates: Templates,
     walk: Walk,
     is_in_parts: bool,
     long: Option<Long>,
@@ -71,6 +76,7 @@ impl Default for FileReader {
             database: 0,
             announced: 0,
             hints: Hints::default(),
+            templates: Templates::default(),
             walk: Walk::default(),
             is_in_parts: false,
             long: None,
@@ -145,7 +151,10 @@ impl FileReader {
             return long.key.error(problem);
         }
         let mut reader = Reader::new(record, BYTES_MAX);
-        let is_key = self.version > 0 && reader.byte().is_ok_and(|first| first <= layout::ARRAY);
+        let is_key = self.version > 0
+            && reader
+                .byte()
+                .is_ok_and(|first| first <= kinds::HASH_TEMPLATE_ID);
         let name = is_key.then(|| reader.string().ok()).flatten();
         FileError {
             offset: self.offset,
@@ -168,7 +177,8 @@ impl FileReader {
             self.walk
                 .begin(parts.ok_or(Problem::UnknownType(first))?, nodes_max);
         }
-        let (length, nodes_left) = self.walk.finish(bytes).map_err(|stop| match stop {
+        let walked = self.walk.finish(bytes, &self.templates);
+        let (length, nodes_left) = walked.map_err(|stop| match stop {
             Stop::Short => Problem::Truncated,
             Stop::Malformed => Problem::Malformed,
             Stop::TooLarge => Problem::TooLarge,
@@ -231,6 +241,7 @@ impl FileReader {
                 let seconds = i32::from_le_bytes(body.array()?);
                 self.hints.expires_at_ms = expiry(i64::from(seconds) * 1000);
             }
+            opcodes::HASH_TEMPLATE => self.templates.add(body)?,
             opcodes::LIBRARY => return Ok(Some(Item::Library(body.string()?))),
             opcodes::AUX => {
                 let (name, value) = (body.string()?, body.string()?);
@@ -259,6 +270,7 @@ impl FileReader {
                 type_of(id).is_none().then(|| module_name(id, 9))
             }
             layout::ARRAY => Some("array".to_owned()),
+            layout::PATH_HASH if self.dialect == Dialect::Valkey => Some("pathhash".to_owned()),
             _ => None,
         };
         if let Some(kind) = foreign {
@@ -267,6 +279,13 @@ impl FileReader {
                 name,
                 kind,
             }));
+        }
+        if let kinds::HASH_TEMPLATE_ID | kinds::HASH_TEMPLATE_LISTPACK_ID = kind {
+            let (kind, template, values) = self.templates.resolve(kind, body.rest())?;
+            return Ok(Some(Item::Key(Key {
+                template: Some(template.encoded.clone()),
+                ..self.key_of(hints, kind, name, values)
+            })));
         }
         // Old servers could save collections without elements, which Redis passes over, too.
         if kind != kinds::STRING && is_empty(kind, self.dialect, body.rest()) {
@@ -293,6 +312,7 @@ impl FileReader {
             kind,
             dialect: self.dialect,
             preceding: None,
+            template: None,
             encoded: Cow::Borrowed(encoded),
         }
     }

@@ -17,7 +17,8 @@ pub struct Piece {
 impl Piece {
     /// Returns whether a key should be added, and not begin another piece.
     pub fn has_room_for(&self, key: &Key<'_>) -> bool {
-        self.bytes.is_empty() || self.bytes.len() + key.name.len() + key.encoded.len() <= BYTES_MAX
+        let value = key.template.as_ref().map_or(0, |it| it.len()) + key.encoded.len();
+        self.bytes.is_empty() || self.bytes.len() + key.name.len() + value <= BYTES_MAX
     }
 
     /// Adds a key, with its expiry and its hints for eviction.
@@ -39,7 +40,7 @@ impl Piece {
         }
         self.put(key.kind, &[key.name.len() as u64]);
         self.bytes.extend_from_slice(&key.name);
-        self.bytes.extend_from_slice(&key.encoded);
+        self.bytes.extend_from_slice(&key.with_template());
     }
 
     /// Returns the whole file. It has no checksum, as with `rdbchecksum no`.

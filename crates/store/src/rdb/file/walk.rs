@@ -1,7 +1,8 @@
 //! Finds the end of a record without decoding it, and goes on where it was when more bytes arrive.
 
 use super::layout::{ELEMENT, Part};
-use crate::rdb::BYTES_MAX;
+use crate::rdb::template::{self, PACKED_NAMES, PLAIN_NAMES, Templates};
+use crate::rdb::{BYTES_MAX, Reader};
 
 /// A walk that may pause does so at the latest after this many bytes.
 const PAUSE_BYTES: usize = 256 << 10;
@@ -58,7 +59,7 @@ impl Walk {
 
     /// Returns the length of the record that `bytes` begin with, and 0. At a pause, it returns the length so far and the
     /// number of nodes that are left; the next call gets the bytes from there on.
-    pub fn finish(&mut self, bytes: &[u8]) -> Result<(usize, u64), Stop> {
+    pub fn finish(&mut self, bytes: &[u8], templates: &Templates) -> Result<(usize, u64), Stop> {
         while let Some(level) = self.levels.last_mut() {
             let Some(&part) = level.parts.get(level.next) else {
                 let left = level.rounds;
@@ -76,7 +77,7 @@ impl Walk {
             };
             let at = self.passed;
             let mut cursor = Cursor { bytes, at };
-            let then = cursor.pass(part)?;
+            let then = cursor.pass(part, templates)?;
             self.passed = cursor.at;
             level.next += usize::from(!matches!(then, Then::Again));
             if let Then::Enter(parts, times) = then {
@@ -107,7 +108,7 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    fn pass(&mut self, part: Part) -> Result<Then, Stop> {
+    fn pass(&mut self, part: Part, templates: &Templates) -> Result<Then, Stop> {
         match part {
             Part::Number => drop(self.number()?),
             Part::Text => self.text()?,
@@ -118,6 +119,11 @@ impl<'a> Cursor<'a> {
             },
             Part::Many(parts) => return Ok(Then::Enter(parts, self.number()?)),
             Part::Tagged => return self.tagged(),
+            Part::Template(values) => return self.template(values.into()),
+            Part::TemplateId => {
+                let template = templates.get(self.number()?).map_err(|_| Stop::Malformed)?;
+                return Ok(Then::Enter(&[Part::Text], template.fields));
+            }
             Part::Array => {
                 let count = self.number()?;
                 if self.number()? != 0 {
@@ -132,6 +138,21 @@ impl<'a> Cursor<'a> {
             },
         }
         Ok(Then::Next)
+    }
+
+    /// Passes the beginning of a template, whose fields are followed by `values` strings each.
+    fn template(&mut self, values: u64) -> Result<Then, Stop> {
+        let start = self.at;
+        let strings = match self.number()? {
+            PLAIN_NAMES => self.number()?.saturating_mul(1 + values),
+            PACKED_NAMES => {
+                self.text()?;
+                let names = template::names(&mut Reader::new(&self.bytes[start..], BYTES_MAX));
+                names.map_err(|_| Stop::Malformed)?.len() as u64 * values
+            }
+            _ => return Err(Stop::Malformed),
+        };
+        Ok(Then::Enter(&[Part::Text], strings))
     }
 
     /// Passes one of a module's integers, floats, doubles or strings.
