@@ -88,12 +88,15 @@ impl Field {
                 shown(name)
             ));
         }
-        if field.has(Flag::Sortable)
-            && (field.has(Flag::CaseSensitive) || matches!(field.kind, Kind::Numeric))
-        {
+        if field.implies_unnormalized() {
             field.flags |= 1 << Flag::Unnormalized as u8;
         }
         Ok(field)
+    }
+
+    fn implies_unnormalized(&self) -> bool {
+        self.has(Flag::Sortable)
+            && (self.has(Flag::CaseSensitive) || matches!(self.kind, Kind::Numeric))
     }
 
     /// Takes one option, and returns whether there was one.
@@ -177,6 +180,8 @@ impl Field {
             Kind::Vector(options) => options.push_args(args),
             _ => {}
         }
-        args.extend(self.flag_names().map(Vec::from));
+        // Valkey refuses `UNF`.
+        let is_needed = |name: &&str| *name != "UNF" || !self.implies_unnormalized();
+        args.extend(self.flag_names().filter(is_needed).map(Vec::from));
     }
 }
