@@ -137,7 +137,7 @@ pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     })
 }
 
-/// Creates an index that a replication source has described.
+/// Creates an index that a replication source has described, in place of a different one with its name.
 pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
     change(call, IfDone::Ignore, |draft| {
         let mut open = vec![Vec::new()];
@@ -156,7 +156,11 @@ pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
             .first()
             .and_then(|it| it.first())
             .ok_or(CommandError::Syntax)?;
-        add(draft, &Definition::from_info(info).map_err(refusal)?)
+        let definition = Definition::from_info(info).map_err(refusal)?;
+        let name = (draft.change.database, definition.name().to_vec());
+        (draft.catalog.indexes)
+            .retain(|other, it| *other != name || it.arguments == definition.to_args());
+        add(draft, &definition)
     })
 }
 
