@@ -52,9 +52,11 @@ pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
 pub fn fields(node: &Node) -> Vec<(&'static str, u64)> {
     let indexes = Search::of(node).indexes.load();
     let sum = |name, of: fn(&LiveIndex) -> u64| (name, indexes.iter().map(|it| of(it)).sum());
+    let paused = (indexes.iter()).filter(|it| it.unscanned() > 0 && it.check_memory(node).is_err());
     vec![
         sum("search_number_of_indexes", |_| 1),
         sum("search_indexing", |it| (it.unscanned() > 0).into()),
+        ("search_indexing_paused", paused.count() as u64),
         sum("search_total_num_docs_in_indexes", |it| {
             it.sizes.documents.load(Relaxed) as u64
         }),
