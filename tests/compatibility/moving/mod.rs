@@ -10,6 +10,7 @@ mod follow;
 mod guide;
 mod import;
 mod migrate;
+mod modules;
 mod pieces;
 mod replicas;
 mod specimen;

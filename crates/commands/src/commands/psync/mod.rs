@@ -40,8 +40,7 @@ fn replconf(call: &mut Control<'_, '_>) -> CommandResult {
         if let Some((replica, offset)) =
             (handshake.replica.as_ref()).zip(offset.filter(|_| is_acknowledgement))
         {
-            *replica.acknowledged.lock() = Some((offset, call.now_ms));
-            call.node.feeds.acknowledged.send_replace(());
+            call.node.feeds.acknowledge(replica, offset, call.now_ms);
         }
         if call.transaction.is_none() {
             return Ok(());

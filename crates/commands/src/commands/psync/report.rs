@@ -6,7 +6,7 @@ use coterie_protocol::ReplyWriter;
 
 use crate::commands::report::{Field, Value};
 use crate::node::Node;
-use crate::node::feed::Replica;
+use crate::node::feed::{Module, Replica};
 
 /// Writes the reply of `ROLE` on a master.
 pub fn role(node: &Node, reply: &mut ReplyWriter<'_>) {
@@ -35,10 +35,11 @@ pub fn replication(node: &Node) -> Vec<Field> {
     let id = (feed.as_ref()).map_or_else(|| node.feeds.next_id(node), |it| it.id.clone());
     let mut fields = vec![Field::new("connected_slaves", Value::count(replicas.len()))];
     for (index, replica) in replicas.iter().enumerate() {
+        let missing = feed.as_ref().map(|it| it.missing_modules(replica));
         fields.push(Field::of(
             "slave",
             index.to_string(),
-            describe(replica, node.now_ms()),
+            describe(replica, &missing.unwrap_or_default(), node.now_ms()),
         ));
     }
     let size = node.config.load().repl_backlog_size;
@@ -59,13 +60,13 @@ pub fn replication(node: &Node) -> Vec<Field> {
     fields
 }
 
-fn describe(replica: &Replica, now_ms: u64) -> Value {
+fn describe(replica: &Replica, missing: &[Module], now_ms: u64) -> Value {
     let (offset, heard_ms) = replica.acknowledged.lock().unwrap_or((0, now_ms));
     let state = match replica.is_online.load(Relaxed) {
         true => "online",
         false => "send_bulk",
     };
-    Value::Record(vec![
+    let mut fields = vec![
         ("ip".into(), Value::text(&replica.host)),
         ("port".into(), Value::count(replica.port)),
         ("state".into(), Value::text(state)),
@@ -74,7 +75,12 @@ fn describe(replica: &Replica, now_ms: u64) -> Value {
             "lag".into(),
             Value::count(now_ms.saturating_sub(heard_ms) / 1000),
         ),
-    ])
+    ];
+    if !missing.is_empty() {
+        let names = Vec::from_iter(missing.iter().map(|it| it.name()));
+        fields.push(("missing_modules".into(), Value::text(names.join("+"))));
+    }
+    Value::Record(fields)
 }
 
 /// Returns the counters of `INFO stats`.

@@ -4,8 +4,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
+use coterie_protocol::text::parse_u64;
 
+use super::Replica;
 use crate::rdb::export::Format;
+use crate::rdb::module_type;
 use crate::store::tap::{Told, put_argument};
 
 /// A part of the stream.
@@ -14,6 +17,48 @@ pub struct Chunk {
     bytes: Bytes,
     /// The same for servers without expiry of fields, if that differs. It is as long, so all replicas count the same offsets.
     plain: Option<Bytes>,
+    /// The replicas that get it, if not all. The others get as many bytes that change nothing.
+    audience: Option<Box<Audience>>,
+}
+
+/// The replicas that meet all given conditions.
+pub struct Audience {
+    /// The address that they listen at, which stays the same after a partial resynchronization.
+    pub address: Option<(String, u16)>,
+    pub format: Option<Format>,
+}
+
+impl Chunk {
+    /// Restricts a chunk that begins with a `SELECT` to some replicas.
+    pub fn only_for(self, audience: Audience) -> Chunk {
+        let audience = Some(Box::new(audience));
+        Chunk { audience, ..self }
+    }
+
+    fn bytes_for(&self, replica: &Replica) -> Bytes {
+        let excludes = |it: &Audience| {
+            (it.address.as_ref()).is_some_and(|it| *it != replica.address())
+                || it.format.is_some_and(|it| it != replica.format)
+        };
+        if self.audience.as_deref().is_some_and(excludes) {
+            return padding(self.bytes.len());
+        }
+        let plain = (self.plain.as_ref()).filter(|_| replica.format == Format::Redis7);
+        plain.unwrap_or(&self.bytes).clone()
+    }
+}
+
+/// Returns `PING`s of a total length, which is at least that of a `SELECT` and a command.
+fn padding(length: usize) -> Bytes {
+    /// The length of a `PING` besides its message, if that has 10 to 99 bytes.
+    const FRAMING: usize = "*2\r\n$4\r\nPING\r\n$10\r\n\r\n".len();
+    let mut writer = Writer::default();
+    while length - writer.len() > FRAMING + 99 {
+        writer.command(&[b"PING"]);
+    }
+    let message = vec![b' '; length - writer.len() - FRAMING];
+    writer.command(&[b"PING", &message]);
+    writer.bytes.into()
 }
 
 /// Writes the stream.
@@ -24,11 +69,19 @@ pub struct Writer {
     field_expiries: Vec<usize>,
     /// The database that all replicas have selected.
     selected: Option<DatabaseId>,
+    /// Whether `bytes` create a JSON document.
+    pub has_json: bool,
+    /// Whether `bytes` flush or swap a database.
+    pub has_flush: bool,
 }
 
 impl Writer {
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.bytes.len()
     }
 
     fn begin_command(&mut self, count: usize) {
@@ -47,7 +100,7 @@ impl Writer {
         self.selected = None;
     }
 
-    fn select(&mut self, database: DatabaseId) {
+    pub fn select(&mut self, database: DatabaseId) {
         if self.selected.replace(database) != Some(database) {
             self.command(&[b"SELECT", database.0.to_string().as_bytes()]);
         }
@@ -66,6 +119,7 @@ impl Writer {
             for command in &commands {
                 self.select(command.database);
                 (self.field_expiries).extend(command.is_field_expiry.then_some(self.bytes.len()));
+                self.note(command.arguments);
                 self.begin_command(command.count as usize);
                 self.bytes.extend_from_slice(command.arguments);
             }
@@ -76,8 +130,20 @@ impl Writer {
         Some(())
     }
 
+    fn note(&mut self, mut arguments: &[u8]) {
+        let mut words = std::iter::from_fn(|| take_argument(&mut arguments));
+        match words.next() {
+            Some(b"FLUSHDB" | b"SWAPDB") => self.has_flush = true,
+            Some(b"RESTORE") => {
+                self.has_json |= words.nth(2).and_then(module_type).as_deref() == Some("ReJSON-RL");
+            }
+            _ => {}
+        }
+    }
+
     /// Takes what was written.
     pub fn take(&mut self) -> Chunk {
+        (self.has_json, self.has_flush) = (false, false);
         let mut bytes = std::mem::take(&mut self.bytes);
         bytes.shrink_to_fit();
         let plain = (!self.field_expiries.is_empty()).then(|| {
@@ -88,9 +154,21 @@ impl Writer {
             }
             plain.into()
         });
-        let bytes = bytes.into();
-        Chunk { bytes, plain }
+        Chunk {
+            bytes: bytes.into(),
+            plain,
+            audience: None,
+        }
     }
+}
+
+/// Takes the first of some bulk strings.
+fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let end = arguments.iter().position(|byte| *byte == b'\r')?;
+    let length = usize::try_from(parse_u64(arguments.get(1..end)?)?).ok()?;
+    let (argument, rest) = arguments.get(end + 2..)?.split_at_checked(length)?;
+    *arguments = rest.get(2..)?;
+    Some(argument)
 }
 
 /// Takes the place of the count and the name of [`Told::FIELD_EXPIRY`], whose five arguments become those of a command that
@@ -127,11 +205,10 @@ impl Backlog {
     }
 
     /// Returns bytes from an offset on; `None` if there are none.
-    pub fn read(&self, offset: u64, format: Format) -> Option<Bytes> {
+    pub fn read(&self, offset: u64, replica: &Replica) -> Option<Bytes> {
         let index = self.chunks.partition_point(|(start, _)| *start <= offset);
         let (start, chunk) = self.chunks.get(index.checked_sub(1)?)?;
-        let plain = chunk.plain.as_ref().filter(|_| format == Format::Redis7);
         let skipped = (offset < self.end).then(|| (offset - start) as usize)?;
-        Some(plain.unwrap_or(&chunk.bytes).slice(skipped..))
+        Some(chunk.bytes_for(replica).slice(skipped..))
     }
 }

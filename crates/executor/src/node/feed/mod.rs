@@ -1,9 +1,11 @@
 //! State of a node as the master of Redis replicas: the stream of commands that they share, and how far each has come.
 
 mod backlog;
+mod modules;
 pub mod source;
 mod walk;
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -17,11 +19,15 @@ use super::cluster_view::ClusterView;
 use crate::lock::{Mutex, place};
 use crate::rdb::export::Format;
 use backlog::Backlog;
-pub use backlog::{Chunk, Writer};
+pub use backlog::{Audience, Chunk, Writer};
+pub use modules::Module;
+use modules::Probe;
 use source::{CopyPlan, Sources};
 
 /// Number of requests that may wait for the task of a feed.
 const WISHES_MAX: usize = 64;
+/// Number of the latest probes whose answers are recognized.
+const PROBES_MAX: usize = 256;
 /// Position of a replica that has none in the stream.
 const NOWHERE: u64 = u64::MAX;
 
@@ -70,6 +76,10 @@ impl Replica {
         }
     }
 
+    pub fn address(&self) -> (String, u16) {
+        (self.host.clone(), self.port)
+    }
+
     /// Returns whether it has confirmed all keys, and all changes before an offset.
     pub fn has_reached(&self, offset: u64) -> bool {
         self.offset() >= Some(offset.max(self.complete_at.load(Relaxed)))
@@ -105,6 +115,9 @@ struct State {
     /// When the last replica that follows has left, in Unix milliseconds, and the offset then.
     left: Option<(u64, u64)>,
     ended: Option<String>,
+    probes: VecDeque<Probe>,
+    /// The addresses of replicas with the modules that they have lacked since their last copy.
+    missing: BTreeSet<((String, u16), Module)>,
 }
 
 /// One history of changes, with a replication id of its own. It ends when it can't go on without a gap.
@@ -138,6 +151,8 @@ impl Feed {
         let (_, end) = self.extent();
         if replica.follows {
             replica.position.store(end, Relaxed);
+            let address = replica.address();
+            self.state.lock().missing.retain(|it| it.0 != address);
         }
         end
     }
@@ -153,10 +168,44 @@ impl Feed {
         answered.await.ok()
     }
 
+    /// Returns the commands that test replicas for a module. They have to be appended next.
+    pub fn probe(&self, module: Module) -> Chunk {
+        let mut state = self.state.lock();
+        let (probe, chunk) = Probe::at(state.backlog.extent().1, module);
+        state.probes.push_front(probe);
+        state.probes.truncate(PROBES_MAX);
+        chunk
+    }
+
+    /// Notes whether the next acknowledgement of a replica shows that it has failed a probe.
+    fn check_probes(&self, replica: &Replica, offset: u64) {
+        let answers = replica.offset().map(|before| [before, offset]);
+        let mut state = self.state.lock();
+        let failed = state.probes.iter().find(|it| Some(it.failure) == answers);
+        if let Some(module) = failed.map(|it| it.module)
+            && state.missing.insert((replica.address(), module))
+        {
+            drop(state);
+            tracing::warn!(
+                replica = replica.client.address,
+                "a Redis replica has no {} module, and so lacks the {}. Restart it with the module",
+                module.name(),
+                module.contents()
+            );
+        }
+    }
+
+    /// Returns the modules that a replica has needed and lacks.
+    pub fn missing_modules(&self, replica: &Replica) -> Vec<Module> {
+        let (address, state) = (replica.address(), self.state.lock());
+        let missing = state.missing.iter().filter(|it| it.0 == address);
+        missing.map(|it| it.1).collect()
+    }
+
     /// Takes the next bytes for a replica; `None` if it has all.
     pub fn next_for(&self, replica: &Replica) -> Option<Bytes> {
         let state = self.state.lock();
-        let bytes = (state.backlog).read(replica.position.load(Relaxed), replica.format)?;
+        let bytes = (state.backlog).read(replica.position.load(Relaxed), replica)?;
         replica.position.fetch_add(bytes.len() as u64, Relaxed);
         Some(bytes)
     }
@@ -253,6 +302,15 @@ impl Feeds {
         replicas
     }
 
+    /// Notes the offset that a replica has applied.
+    pub fn acknowledge(&self, replica: &Replica, offset: u64, now_ms: u64) {
+        if let Some(feed) = self.current() {
+            feed.check_probes(replica, offset);
+        }
+        *replica.acknowledged.lock() = Some((offset, now_ms));
+        self.acknowledged.send_replace(());
+    }
+
     pub fn reset_counters(&self) {
         self.syncs.iter().for_each(|count| count.store(0, Relaxed));
     }
@@ -276,6 +334,10 @@ impl Feeds {
     /// Adds a replica that goes on from an offset of the feed with an id; `None` if the backlog does not allow that.
     pub fn resume(&self, replica: &Arc<Replica>, id: &[u8], offset: u64) -> Option<Arc<Feed>> {
         let feed = self.current().filter(|feed| feed.id.as_bytes() == id)?;
+        // It may have the module by now, but not what it has missed.
+        if !feed.missing_modules(replica).is_empty() {
+            return None;
+        }
         let mut state = feed.state.lock();
         let (first, end) = state.backlog.extent();
         if state.ended.is_some() || !(first..=end).contains(&offset) {

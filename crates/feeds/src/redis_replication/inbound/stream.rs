@@ -5,6 +5,7 @@ use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Limits, OwnedRequest, Scanner};
 
 use super::trouble::Trouble;
+use crate::node::feed::Module;
 use crate::rdb::BYTES_MAX;
 
 /// A place in a master's stream at which another connection can go on.
@@ -77,7 +78,11 @@ impl Stream {
                 self.transaction.get_or_insert_default();
             } else if is("exec") {
                 changes.extend(self.transaction.take().unwrap_or_default());
-            } else if !(request.is_empty() || is("ping") || is("replconf")) {
+            } else if !(request.is_empty()
+                || is("ping")
+                || is("replconf")
+                || Module::is_probe(name))
+            {
                 let waiting = self.transaction.as_mut().unwrap_or(&mut changes);
                 waiting.push((self.database, request.into()));
             }

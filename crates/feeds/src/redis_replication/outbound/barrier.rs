@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::leaders;
 use crate::executor::CommandError;
 use crate::node::Node;
-use crate::node::feed::{Feed, Replica};
+use crate::node::feed::{Feed, Module, Replica};
 use crate::node::pause::PauseMode;
 
 /// Pause before leaders are asked again that could not vouch for their partitions.
@@ -65,10 +65,13 @@ async fn wait_for(
     Ok(have)
 }
 
-/// Returns the replicas of a feed that tell how far they are.
+/// Returns the replicas of a feed that tell how far they are, and can store all keys.
 fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
     let mut replicas = feed.map(Feed::replicas).unwrap_or_default();
-    replicas.retain(|replica| replica.acknowledges);
+    let lacks_json = |replica: &Replica| {
+        feed.is_some_and(|it| it.missing_modules(replica).contains(&Module::Json))
+    };
+    replicas.retain(|replica| replica.acknowledges && !lacks_json(replica));
     replicas
 }
 

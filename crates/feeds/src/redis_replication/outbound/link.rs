@@ -72,6 +72,14 @@ pub fn begin(
         if let Err(error) = served {
             tracing::info!(replica = link.replica.client.address, reason = %error, "a Redis replica disconnected");
         }
+        let is_unloaded = link.replica.is_owing.load(Relaxed) && link.replica.offset().is_none();
+        if is_unloaded && !is_resumed && link.feed.ended().is_none() {
+            tracing::warn!(
+                replica = link.replica.client.address,
+                "a Redis replica left without loading its snapshot, and its log says why. If there are JSON documents, \
+                 it needs the json module"
+            );
+        }
     });
     bytes
 }

@@ -2,6 +2,7 @@
 
 mod barrier;
 mod copy;
+pub mod indexes;
 pub mod leaders;
 pub mod link;
 mod pump;

@@ -1,17 +1,19 @@
 //! Fills a feed: fetches the committed changes from all leaders, round after round.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::FeedError;
 use super::leaders::{self, Leader};
+use super::{FeedError, indexes};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::feed::source::{Ask, CopyPlan, limit_bytes};
-use crate::node::feed::{Begun, Feed, Wish, Writer};
+use crate::node::feed::{Begun, Chunk, Feed, Module, Replica, Wish, Writer};
+use crate::node::indexes::Catalog;
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
@@ -24,6 +26,10 @@ struct Pump {
     writer: Writer,
     /// The libraries that replicas have.
     libraries: Arc<Libraries>,
+    /// The indexes that replicas have.
+    catalog: Arc<Catalog>,
+    /// The modules that all replicas have been tested for.
+    probed: Vec<Module>,
     pinged: Instant,
 }
 
@@ -38,6 +44,8 @@ impl Drop for Pump {
 pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wish>) {
     let mut pump = Pump {
         libraries: node.functions.libraries(),
+        catalog: node.indexes.catalog(),
+        probed: Vec::new(),
         node,
         feed,
         leaders: Vec::new(),
@@ -93,7 +101,7 @@ impl Pump {
             } else {
                 BUSY_PAUSE
             };
-            self.append();
+            self.append_round();
             self.grant(std::mem::take(taken));
         }
         Ok(())
@@ -111,6 +119,10 @@ impl Pump {
     async fn fetch(&mut self, copy: Option<CopyPlan>) -> Result<bool, FeedError> {
         let (node, number) = (&self.node, self.feed.number);
         let mut is_copy_refused = false;
+        if self.catalog.has_any(None) {
+            // Commands on indexes may get in front of these changes.
+            self.writer.forget_database();
+        }
         for leader in &self.leaders {
             let cut = Ask::Cut(copy.filter(|_| !is_copy_refused));
             let mut answer = leaders::ask(node, leader, number, cut).await?;
@@ -137,13 +149,60 @@ impl Pump {
         Ok(is_copy_refused)
     }
 
+    /// Hands the fetched changes to the replicas, and those of the indexes.
+    fn append_round(&mut self) {
+        let (mut before, after) = (self.catalog.clone(), self.node.indexes.catalog());
+        if self.writer.has_flush {
+            // Servers differ in which indexes survive that, so none is left to it.
+            self.append_indexes(&before, &Catalog::default(), None);
+            before = Arc::default();
+        }
+        if self.writer.has_json {
+            self.probe(Module::Json);
+        }
+        self.append();
+        if !Arc::ptr_eq(&before, &after) {
+            self.append_indexes(&before, &after, None);
+        }
+        self.catalog = after;
+    }
+
+    fn append_indexes(&mut self, before: &Catalog, after: &Catalog, only: Option<&Replica>) {
+        for warning in indexes::warnings(before, after) {
+            tracing::warn!("outbound replication: {warning}");
+        }
+        for chunk in indexes::changes(before, after, only) {
+            self.probe(Module::Search);
+            self.append_chunk(chunk);
+            self.writer.forget_database();
+        }
+    }
+
+    fn probe(&mut self, module: Module) {
+        if !self.probed.contains(&module) {
+            self.probed.push(module);
+            self.append_chunk(self.feed.probe(module));
+        }
+    }
+
+    /// Sends a new replica the indexes, which its snapshot lacks.
+    fn introduce(&mut self, replica: &Replica) {
+        self.probed.clear();
+        self.append_indexes(&Catalog::default(), &self.catalog.clone(), Some(replica));
+        replica.complete_at.store(self.feed.extent().1, Relaxed);
+    }
+
     /// Hands what was written to the replicas.
     fn append(&mut self) {
-        if self.writer.is_empty() {
-            return;
+        if !self.writer.is_empty() {
+            let chunk = self.writer.take();
+            self.append_chunk(chunk);
         }
+    }
+
+    fn append_chunk(&self, chunk: Chunk) {
         let kept_bytes = self.node.config.load().repl_backlog_size;
-        for slow in (self.feed).append(self.writer.take(), kept_bytes, limit_bytes(&self.node)) {
+        for slow in (self.feed).append(chunk, kept_bytes, limit_bytes(&self.node)) {
             tracing::warn!(
                 replica = slow.client.address,
                 "disconnected a replica whose lag exceeds client-output-buffer-limit"
@@ -160,8 +219,12 @@ impl Pump {
             match wish {
                 Wish::Copy(replica, _, answer) => {
                     self.writer.forget_database();
+                    let offset = self.feed.place(&replica);
+                    if replica.follows {
+                        self.introduce(&replica);
+                    }
                     let _ = answer.send(Begun {
-                        offset: self.feed.place(&replica),
+                        offset,
                         leaders: self.leaders.clone(),
                         libraries: self.libraries.clone(),
                     });

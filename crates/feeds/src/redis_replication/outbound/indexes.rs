@@ -1,0 +1,80 @@
+//! Turns the catalog of indexes, and its changes, into commands that both Redis and Valkey take.
+
+use coterie_protocol::DatabaseId;
+
+use crate::node::feed::{Audience, Chunk, Replica, Writer};
+use crate::node::indexes::{Catalog, IndexName, StoredIndex};
+use crate::rdb::export::Format;
+use crate::redis_replication::inbound::trouble::shown;
+
+fn is_on_items(index: &StoredIndex) -> bool {
+    matches!(&index.arguments[..], [_, on, source, ..] if on == b"ON" && source == b"ITEM")
+}
+
+/// Returns a catalog without the indexes that only Coterie can have.
+pub fn portable(catalog: &Catalog) -> Catalog {
+    let mut portable = catalog.clone();
+    portable.retain(|database, name| {
+        catalog
+            .find(database, name)
+            .is_some_and(|it| !is_on_items(it.1))
+    });
+    portable
+}
+
+/// Returns a sentence on each index that is new since `before`, and that Redis can't have.
+pub fn warnings(before: &Catalog, after: &Catalog) -> Vec<String> {
+    let new = (after.indexes.iter()).filter(|(name, it)| before.indexes.get(name) != Some(it));
+    let warning = |((database, name), index): (&IndexName, &StoredIndex)| {
+        let problem = if is_on_items(index) {
+            "is left out, because Redis and Valkey have no ON ITEM"
+        } else if *database != DatabaseId::DEFAULT {
+            "needs Valkey 9, because Redis has indexes only in database 0"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "The index {} of database {} {problem}.",
+            shown(name),
+            database.0
+        ))
+    };
+    new.filter_map(warning).collect()
+}
+
+/// Returns the parts of the stream that turn one catalog into another, at one replica or at all. They leave any database selected.
+pub(super) fn changes(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
+    // Redis ignores the database, so it would take the name of another's index for one of database 0.
+    let mut parts = [None, Some(Format::Valkey9)].map(|format| (format, Writer::default()));
+    compare(&portable(before), &portable(after), |database, words| {
+        let (_, writer) = &mut parts[usize::from(database != DatabaseId::DEFAULT)];
+        writer.select(database);
+        writer.command(words);
+    });
+    let chunk = |(format, mut writer): (_, Writer)| {
+        let address = only.map(Replica::address);
+        (!writer.is_empty()).then(|| writer.take().only_for(Audience { address, format }))
+    };
+    parts.into_iter().filter_map(chunk).collect()
+}
+
+/// An altered index is created anew, because Valkey has no `FT.ALTER`. Its aliases go and come with it.
+fn compare(before: &Catalog, after: &Catalog, mut send: impl FnMut(DatabaseId, &[&[u8]])) {
+    let differs = |name: &IndexName| before.indexes.get(name) != after.indexes.get(name);
+    for alias in (before.aliases.keys()).filter(|it| !after.aliases.contains_key(it)) {
+        send(alias.0, &[b"FT.ALIASDEL", &alias.1]);
+    }
+    for name in before.indexes.keys().filter(|it| differs(it)) {
+        send(name.0, &[b"FT.DROPINDEX", &name.1]);
+    }
+    for (name, index) in after.indexes.iter().filter(|it| differs(it.0)) {
+        let mut words = vec![&b"FT.CREATE"[..]];
+        words.extend(index.arguments.iter().map(Vec::as_slice));
+        send(name.0, &words);
+    }
+    for (alias, index) in &after.aliases {
+        if before.aliases.get(alias) != Some(index) || differs(&(alias.0, index.clone())) {
+            send(alias.0, &[b"FT.ALIASUPDATE", &alias.1, index]);
+        }
+    }
+}
