@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
-use coterie_protocol::{DatabaseId, OwnedRequest};
+use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use tokio::runtime::Runtime;
 
 use super::replay::{LONG_AGO_MS, Replay, count_from_now};
@@ -15,6 +15,7 @@ use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::node::Node;
 use crate::node::checkpoints::is_checkpoint_due;
 use crate::rdb::file::Item;
+use crate::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.
@@ -131,6 +132,22 @@ impl Load<'_> {
         }
     }
 
+    fn command(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
+        if is_encoded_update(request) {
+            self.report.modules.insert(VALKEY_SEARCH.to_owned());
+            return Ok(());
+        }
+        match self.runtime.block_on(self.replay.run(database, request)) {
+            // The index is among the encoded definitions, which the report warns of.
+            Err(error)
+                if self.report.has_indexes() && error.to_lowercase().contains("no such index") =>
+            {
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
     fn commands(
         &mut self,
         path: &Path,
@@ -142,8 +159,7 @@ impl Load<'_> {
         let cut = append_only::read(path, from, |logged| {
             let (database, offset) = (database_of(self.node, logged.database)?, logged.offset);
             self.report.commands += 1;
-            let running = self.replay.run(database, logged.request);
-            if let Err(error) = self.runtime.block_on(running) {
+            if let Err(error) = self.command(database, logged.request) {
                 // A full disk is no property of the command, and must not be skipped.
                 if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
                     return Err(ImportError::storage(error));

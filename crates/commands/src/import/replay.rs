@@ -9,12 +9,13 @@ use crate::config::Config;
 use crate::engine::{Moment, Scope};
 use crate::executor::call::bytes_max;
 use crate::executor::entry::execute;
-use crate::executor::reply::Status;
+use crate::executor::reply::{Replies, Status};
 use crate::executor::session::Session;
 use crate::executor::spec::{Categories, CommandSpec, Flags};
 use crate::executor::{Pipeline, table};
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::redis_replication::list_move::ListMove;
 use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, element_effect};
 
@@ -51,6 +52,22 @@ impl<'n> Replay<'n> {
     /// # Errors
     /// The error that it is answered with.
     pub async fn run(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
+        let Some(moved) = ListMove::parse(request) else {
+            return self.reply_to(database, request).await.map(drop);
+        };
+        let replies = self.reply_to(database, moved.read().request()).await?;
+        let writes = replies.iter().find_map(|it| moved.writes(it.bytes));
+        for write in writes.unwrap_or_default() {
+            self.reply_to(database, write.request()).await?;
+        }
+        Ok(())
+    }
+
+    async fn reply_to(
+        &mut self,
+        database: DatabaseId,
+        request: Request<'_>,
+    ) -> Result<Replies, String> {
         let spec = table::find(request)
             .map_err(|error| error.to_string())?
             .spec;
@@ -63,11 +80,12 @@ impl<'n> Replay<'n> {
         let requests = [request.into()];
         let pipeline = Pipeline::new(&requests).replayed(&self.config, now_ms);
         let replies = execute(self.node, &mut self.session, pipeline).await;
-        match replies.iter().find(|it| it.status != Status::Applied) {
+        let failed = replies.iter().find(|it| it.status != Status::Applied);
+        match failed {
             Some(failed) => Err(String::from_utf8_lossy(failed.error().unwrap_or_default())
                 .trim_end()
                 .into()),
-            None => Ok(()),
+            None => Ok(replies),
         }
     }
 

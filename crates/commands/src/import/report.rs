@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::rdb::file::Item;
+use crate::redis_replication::definitions::is_of_search;
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;
@@ -67,16 +68,30 @@ impl Report {
         Vec::from_iter(lines).join("\n")
     }
 
+    /// Returns whether the files may have encoded definitions of indexes.
+    pub(super) fn has_indexes(&self) -> bool {
+        self.modules.iter().any(|it| is_of_search(it))
+    }
+
     /// Returns sentences about all that was not taken over.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if !self.left_out.is_empty() {
             warnings.push(format!("Skipped:\n{}", self.unsupported()));
         }
-        if !self.modules.is_empty() {
-            let names = Vec::from_iter(self.modules.iter().map(String::as_str)).join(", ");
+        let modules = self.modules.iter().map(String::as_str);
+        let (search, others): (Vec<_>, Vec<_>) = modules.partition(|it| is_of_search(it));
+        if !search.is_empty() {
             warnings.push(format!(
-                "Module state, such as index definitions, is not imported: {names}."
+                "Index definitions ({}) can't be read from files. Repeat FT.CREATE for any indexes, or copy them from a \
+                 running server with coterie-ctl import --indexes-from.",
+                search.join(", ")
+            ));
+        }
+        if !others.is_empty() {
+            warnings.push(format!(
+                "Module state is not imported: {}.",
+                others.join(", ")
             ));
         }
         if let Some((path, offset)) = &self.cut_off {

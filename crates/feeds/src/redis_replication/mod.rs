@@ -2,7 +2,9 @@
 //!
 //! The commands that start them are in `commands/replicaof/` and `commands/psync/`.
 
+pub mod definitions;
 pub mod inbound;
+pub mod list_move;
 mod normalize;
 pub mod outbound;
 

@@ -13,6 +13,7 @@ use super::trouble::{Trouble, shown};
 use crate::executor::spec::CommandSpec;
 use crate::executor::{Call, CommandResult};
 use crate::rdb;
+use crate::redis_replication::list_move::ListMove;
 
 /// Replies with the expiry of a key, or 0, and its value; with nothing if it is missing.
 pub fn whole(call: &mut Call<'_, '_>) -> CommandResult {
@@ -64,6 +65,27 @@ pub(crate) async fn apply(
     }
 }
 
+pub(super) async fn move_elements(
+    applier: &Applier<'_>,
+    database: u64,
+    moved: &ListMove<'_>,
+) -> Result<(), Trouble> {
+    let read = applier.perform(database, vec![moved.read()], Repeat::Any);
+    let writes = read.await?.pop().and_then(|reply| moved.writes(&reply));
+    let missing = || {
+        Trouble::Anew(format!(
+            "the list \"{}\" is missing here",
+            shown(moved.from)
+        ))
+    };
+    for write in writes.ok_or_else(missing)? {
+        applier
+            .perform(database, vec![write], Repeat::Plain)
+            .await?;
+    }
+    Ok(())
+}
+
 /// Executes single commands in one database.
 struct Steps<'a> {
     applier: &'a Applier<'a>,
@@ -92,17 +114,8 @@ impl Steps<'_> {
         self.run(&words, Repeat::Any).await.map(drop)
     }
 
-    async fn move_element(&self, [from, to]: [&[u8]; 2], ends: [&[u8]; 2]) -> Result<(), Trouble> {
-        let [pops_left, pushes_left] = ends.map(|end| end.eq_ignore_ascii_case(b"left"));
-        let pop = if pops_left { b"LPOP" } else { b"RPOP" };
-        let push = if pushes_left { b"LPUSH" } else { b"RPUSH" };
-        let index: &[u8] = if pops_left { b"0" } else { b"-1" };
-        let reply = self.run(&[b"LINDEX", from, index], Repeat::Any).await?;
-        let missing = || Trouble::Anew(format!("the list \"{}\" is missing here", shown(from)));
-        let element = string(&reply).ok_or_else(missing)?;
-        // If following is given up between these two, the element is in both lists and not in neither.
-        self.run(&[push, to, element], Repeat::Plain).await?;
-        self.run(&[pop, from], Repeat::Plain).await.map(drop)
+    async fn move_element(&self, keys: [&[u8]; 2], ends: [&[u8]; 2]) -> Result<(), Trouble> {
+        move_elements(self.applier, self.database, &ListMove::of_one(keys, ends)).await
     }
 
     /// Copies the keys into the partition of the first one, executes the command there, and copies back what it changed.
@@ -148,7 +161,7 @@ impl Steps<'_> {
 }
 
 /// Returns the bytes of an encoded string; `None` for a null.
-fn string(reply: &[u8]) -> Option<&[u8]> {
+pub(crate) fn string(reply: &[u8]) -> Option<&[u8]> {
     let start = reply.iter().position(|byte| *byte == b'\n')? + 1;
     reply[start..].strip_suffix(b"\r\n")
 }

@@ -9,13 +9,13 @@ use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::across;
 use super::copy::is_continuation;
 use super::lookout::{Lookout, resharded};
 use super::redo::{Tried, redo};
 use super::runner::note_error;
 use super::stream::Change;
-use super::trouble::{Trouble, Wish, shown};
+use super::trouble::{Trouble, Wish, shown, unless_halted};
+use super::{across, indexes};
 use crate::executor::forward::time_limit::tolerance;
 use crate::executor::reply::{Replies, Status};
 use crate::executor::session::{Origin, Session};
@@ -23,6 +23,7 @@ use crate::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
 use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::redis_replication::list_move::ListMove;
 use crate::redis_replication::normalize;
 
 /// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
@@ -139,6 +140,14 @@ impl<'a> Applier<'a> {
             check_slots(change.request(), master)?;
             let change = normalize(change.request()).unwrap_or(change);
             let request = change.request();
+            if let Some(moved) = ListMove::parse(request) {
+                if !master.serves(moved.from) {
+                    return Err(resharded());
+                }
+                self.perform_each(std::mem::take(&mut pipelines)).await?;
+                across::move_elements(self, database, &moved).await?;
+                continue;
+            }
             let spec = vetted(request, master)?;
             self.check_script(spec, master)?;
             let (is_alone, crosses) = (self.is_alone(spec, request), may_cross(spec, request));
@@ -225,6 +234,9 @@ impl<'a> Applier<'a> {
             .perform(database, vec![change.clone()], Repeat::Plain)
             .await
         {
+            Err(Trouble::Stop(error)) if spec.categories.contains(Categories::SEARCH) => {
+                unless_halted(self.wishes, indexes::recover(self, address, &error)).await
+            }
             // Each master of a Redis Cluster has the libraries, and tells of their changes.
             Err(Trouble::Stop(error)) if master.is_shard() && is_known_already(&error) => Ok(()),
             done => done.map(drop),

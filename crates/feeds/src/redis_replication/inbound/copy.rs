@@ -7,14 +7,16 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
 
 use super::connection::skip_newlines;
-use super::indexes;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::rdb::file::{FileReader, Item, Key};
+use crate::redis_replication::definitions::is_of_search;
 
 const MARK_BYTES: usize = 40;
 /// Length of the longest line before the file, which may be an error.
 const HEAD_BYTES_MAX: usize = 1024;
+/// Size of commands after which no more are made at once. Hashes with a template are far larger than their records.
+const TAKEN_BYTES_MAX: usize = 4 << 20;
 
 /// How the end of the file is told.
 enum Framing {
@@ -60,13 +62,13 @@ impl FullCopy {
         self.file.offset()
     }
 
-    /// Takes all whole records out of the input. Returns the commands that store them, each of which can be repeated.
+    /// Takes whole records out of the input. Returns the commands that store them, each of which can be repeated.
     pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Vec<Change>, Trouble> {
-        let mut changes = Vec::new();
+        let (mut changes, mut taken_bytes) = (Vec::new(), 0);
         if self.framing.is_none() {
             self.framing = framing(input)?;
         }
-        while self.framing.is_some() && !self.has_file_ended {
+        while self.framing.is_some() && !self.has_file_ended && taken_bytes < TAKEN_BYTES_MAX {
             let left = self.size().map(|size| size.saturating_sub(self.offset()));
             let is_all = left.is_some_and(|left| left <= input.len() as u64);
             let bytes = &input[..left
@@ -75,7 +77,12 @@ impl FullCopy {
             let (used, item) = self.file.read(bytes).map_err(unreadable)?;
             let has_item = item.is_some();
             match item {
-                Some(item) => changes.extend(self.change(item)?),
+                Some(item) => {
+                    let change = self.change(item)?;
+                    let words = change.iter().flat_map(|it| it.1.request().iter());
+                    taken_bytes += words.map(<[u8]>::len).sum::<usize>();
+                    changes.extend(change);
+                }
                 None if is_all => return Err(unreadable(self.file.truncated(&bytes[used..]))),
                 None => {}
             }
@@ -128,7 +135,7 @@ impl FullCopy {
                     shown(&name)
                 )));
             }
-            Item::ModuleData(name) if indexes::is_of_search(&name) => self.may_have_indexes = true,
+            Item::ModuleData(name) if is_of_search(&name) => self.may_have_indexes = true,
             // Redis 8 comes with modules that write such data even if nobody uses them.
             Item::ModuleData(name) => {
                 tracing::warn!("skipped the data of module {name} in the RDB snapshot")

@@ -156,6 +156,7 @@ impl Link {
             if !changes.is_empty() || copy.is_whole {
                 round.begin_copy().await?;
             }
+            let may_have_more = !changes.is_empty();
             applier.store(changes).await?;
             let now_ms = round.node.now_ms();
             self.tell(|link| {
@@ -164,6 +165,8 @@ impl Link {
             });
             if copy.is_whole {
                 break;
+            } else if may_have_more {
+                continue;
             }
             let filled = unless_halted(&round.wishes, connection.fill()).await;
             filled.map_err(|trouble| match trouble {
@@ -209,9 +212,12 @@ impl Link {
         let mut wishes = round.wishes.subscribe();
         self.tell(|link| (link.state, link.applied_offset) = (LinkState::Up, position.offset));
         loop {
-            let changes = stream.take(&mut connection.input)?;
+            let mut changes = stream.take(&mut connection.input)?;
             let read_offset = stream.read_offset() + connection.input.len() as u64;
             self.tell(|link| link.read_offset = read_offset);
+            // This comes first, because after a broken connection the changes arrive again.
+            let updated = indexes::take_updates(&applier, self.lookout.address(), &mut changes);
+            unless_halted(&round.wishes, updated).await?;
             applier.apply(changes, &self.lookout).await?;
             position.clone_from(stream.position());
             // This answers `REPLCONF GETACK` as well.
