@@ -16,6 +16,7 @@ mod items;
 mod json;
 mod limits;
 mod local_cluster;
+mod migration;
 mod native;
 mod native_users;
 mod pages;

@@ -13,6 +13,8 @@ use crate::tls::{self, Disagreement, OptionError, Tls};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Largest accepted answer in bytes. The topology of a cluster with 16384 partitions is far smaller.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Largest number of elements in a reply of [`Client::call_resp2`].
+const RESP2_ELEMENTS_MAX: usize = 1 << 20;
 
 /// Options that say which node to ask.
 #[derive(Args, Clone)]
@@ -161,6 +163,17 @@ impl Client {
         Ok(client)
     }
 
+    /// Connects and logs in to any Redis, in RESP2.
+    pub fn connect_resp2(target: &Target, patience: Duration) -> Result<Client, ClientError> {
+        let mut client = Client::open(target, patience)?;
+        if let Some(password) = target.login_password() {
+            let user = target.named_user();
+            let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
+            client.call(&words)?;
+        }
+        Ok(client)
+    }
+
     /// Connects without a word, so that the server may be any Redis, and speaks RESP2.
     pub fn open(target: &Target, patience: Duration) -> Result<Client, ClientError> {
         let encryption = target.tls.begin()?;
@@ -215,6 +228,29 @@ impl Client {
         let sent = self.send(&[words.to_vec()]);
         sent.map_err(|source| ClientError::at(&self.address, source))?;
         Ok(self.stream)
+    }
+
+    /// Sends a command on a connection in RESP2, and returns its reply, which may be an error.
+    pub fn call_resp2(&mut self, words: &[&[u8]]) -> Result<remote::Reply, ClientError> {
+        let reply = self
+            .send(&[words.to_vec()])
+            .and_then(|()| self.receive_resp2());
+        reply.map_err(|source| ClientError::at(&self.address, source))
+    }
+
+    fn receive_resp2(&mut self) -> io::Result<remote::Reply> {
+        let (mut unread, mut chunk) = (Vec::new(), [0; 16 << 10]);
+        loop {
+            match self.stream.read(&mut chunk)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => unread.extend_from_slice(&chunk[..read]),
+            }
+            match remote::decode_resp2(&unread, RESP2_ELEMENTS_MAX) {
+                Ok(Some((reply, _))) => return Ok(reply),
+                Ok(None) if unread.len() < ANSWER_BYTES_MAX => {}
+                Ok(None) | Err(_) => return Err(io::ErrorKind::InvalidData.into()),
+            }
+        }
     }
 
     fn send(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {

@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use coterie_commands::commands::report::human_bytes;
 use coterie_engine::engine::backup::SNAPSHOT_FAILED;
+use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_store::rdb::export::Tally as ExportTally;
 use coterie_store::rdb::export::has_ambiguous_streams;
+use coterie_store::rdb::file::{FileError, ModuleFilter};
 
 use crate::backup::indexes;
 use crate::client::{Client, ClientError, Target};
@@ -33,6 +35,9 @@ pub struct Arguments {
     /// The server version that will load the file; 7 by default, but required if a stream's encoding depends on it
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
+    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file
+    #[arg(long)]
+    skip: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -92,6 +97,8 @@ pub enum ExportError {
          to 8.6), --for valkey9 (Valkey 9.1), --for valkey9.0, or --for 7 (earlier versions)"
     )]
     AmbiguousStream,
+    #[error("--skip can't read the snapshot, and nothing was written: {0}")]
+    Unreadable(#[from] FileError),
 }
 
 pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, crate::Error> {
@@ -102,13 +109,16 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
         // It may not exist, and the first error matters more.
         let _ = fs::remove_file(&partial);
     }
-    let (bytes, tally) = written?;
-    let (keys, file) = (tally.keys, arguments.file.display());
+    let (bytes, tally, skipped) = written?;
+    let (keys, file) = (tally.keys.saturating_sub(skipped), arguments.file.display());
     writeln!(
         output,
         "Wrote {keys} keys to {file} ({}).",
         human_bytes(bytes)
     )?;
+    if arguments.skip {
+        writeln!(output, "Skipped {skipped} keys of module types.")?;
+    }
     if let Some(path) = write_indexes(arguments)? {
         let path = path.display();
         writeln!(
@@ -144,6 +154,10 @@ fn write_indexes(arguments: &Arguments) -> Result<Option<PathBuf>, ExportError> 
         }
         bytes => indexes::decode(&bytes?).ok_or_else(|| client.unexpected())?,
     };
+    for warning in warnings(&Default::default(), &catalog) {
+        eprintln!("{warning}");
+    }
+    let catalog = portable(&catalog);
     if !catalog.has_any(None) {
         return Ok(None);
     }
@@ -154,24 +168,15 @@ fn write_indexes(arguments: &Arguments) -> Result<Option<PathBuf>, ExportError> 
     }
 }
 
-/// Writes the file under another name, and renames it. Returns its size and its tally.
-fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), ExportError> {
+/// Writes the file under another name, and renames it. Returns its size, its tally and the number of skipped keys.
+fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64), ExportError> {
     let failed = |source| ExportError::File {
         path: arguments.file.clone(),
         source,
     };
     let mut file = File::create(partial).map_err(failed)?;
-    let began = Instant::now();
-    let (mut stream, mark) = loop {
-        match ask(arguments) {
-            Err(ClientError::Refused(error))
-                if error.starts_with("NOMASTERLINK") && began.elapsed() < LED_WITHIN =>
-            {
-                std::thread::sleep(ASKED_EVERY);
-            }
-            asked => break asked?,
-        }
-    };
+    let (mut stream, mark) = ask_until_led(arguments)?;
+    let mut filter = arguments.skip.then(ModuleFilter::default);
     let (mut length, mut end, mut shown) = (0, Vec::new(), Instant::now());
     while !end.ends_with(&mark) {
         let piece = match stream.fill_buf() {
@@ -179,7 +184,9 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
             read => read,
         };
         let piece = piece.map_err(|error| broken_off(length, &end, error))?;
-        file.write_all(piece).map_err(failed)?;
+        let filtered = filter.as_mut().map(|it| it.pass(piece));
+        file.write_all(filtered.as_deref().unwrap_or(piece))
+            .map_err(failed)?;
         end.extend_from_slice(&piece[piece.len().saturating_sub(END_BYTES)..]);
         end.drain(..end.len().saturating_sub(END_BYTES));
         let read = piece.len();
@@ -196,20 +203,38 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
         let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
         reader.warn_of_streams();
     }
-    length -= mark.len() as u64;
+    let (length, skipped) = match filter {
+        Some(filter) => (file.metadata().map_err(failed)?.len(), filter.finish()?),
+        None => (length - mark.len() as u64, 0),
+    };
     let folder = (partial.parent()).filter(|it| !it.as_os_str().is_empty());
     file.set_len(length)
         .and_then(|()| file.sync_all())
         .and_then(|()| fs::rename(partial, &arguments.file))
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
-    Ok((length, tally))
+    Ok((length, tally, skipped))
 }
 
 fn broken_off(length: u64, end: &[u8], error: io::Error) -> ExportError {
     match String::from_utf8_lossy(end).rsplit_once(SNAPSHOT_FAILED) {
         Some((_, reason)) => ExportError::Failed(reason.replace(char::is_control, " ")),
         None => ExportError::BrokenOff(length, error),
+    }
+}
+
+/// Repeats [`ask`] while the cluster lacks a leader.
+fn ask_until_led(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientError> {
+    let began = Instant::now();
+    loop {
+        match ask(arguments) {
+            Err(ClientError::Refused(error))
+                if error.starts_with("NOMASTERLINK") && began.elapsed() < LED_WITHIN =>
+            {
+                std::thread::sleep(ASKED_EVERY);
+            }
+            asked => return asked,
+        }
     }
 }
 

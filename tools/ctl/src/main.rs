@@ -15,6 +15,7 @@ mod keys;
 mod local;
 mod output;
 mod region;
+mod source_login;
 mod tls;
 mod wal;
 

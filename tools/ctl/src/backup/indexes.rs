@@ -33,6 +33,8 @@ pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), B
             client.call(&["SELECT", &database.0.to_string()])?;
             if words[0] == b"FT.CREATE" {
                 call(client, &[b"FT._DROPINDEXIFX", name])?;
+            } else {
+                call(client, &[b"FT._ALIASDELIFX", name])?;
             }
             call(client, &words)
         })?;

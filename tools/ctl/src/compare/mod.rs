@@ -6,7 +6,6 @@ mod side;
 mod walk;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -14,10 +13,10 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::Error;
-use crate::client::{ClientError, Target};
+use crate::client::ClientError;
 use crate::cluster::table::Table;
 use crate::output::{FAILING, IMPAIRED, Question, escaped, write_json};
-use crate::tls::Tls;
+use crate::source_login::SourceLogin;
 use lag::Lag;
 use side::Side;
 use walk::Findings;
@@ -44,26 +43,8 @@ pub struct Arguments {
     /// If one side replicates the other, wait this many milliseconds for it to catch up
     #[arg(long, value_name = "MS", default_value_t = 10_000)]
     lag_timeout: u64,
-    /// User of the source
-    #[arg(long, value_name = "NAME", requires = "source_password")]
-    source_user: Option<String>,
-    /// Password of the source
-    #[arg(
-        long,
-        value_name = "PASSWORD",
-        env = "COTERIE_CTL_SOURCE_PASSWORD",
-        hide_env_values = true
-    )]
-    source_password: Option<String>,
-    /// Connect to the source with TLS, and trust the CA certificates in this PEM file
-    #[arg(long, value_name = "FILE")]
-    source_cacert: Option<PathBuf>,
-    /// PEM file with the client certificate for the source
-    #[arg(long, value_name = "FILE", requires_all = ["source_cacert", "source_key"])]
-    source_cert: Option<PathBuf>,
-    /// PEM file with the private key of the client certificate
-    #[arg(long, value_name = "FILE", requires = "source_cert")]
-    source_key: Option<PathBuf>,
+    #[command(flatten)]
+    login: SourceLogin,
     #[command(flatten)]
     question: Question,
 }
@@ -161,17 +142,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
 }
 
 fn sides(arguments: &Arguments) -> Result<[Side; 2], CompareError> {
-    let source = Target {
-        address: arguments.source.clone(),
-        user: arguments.source_user.clone(),
-        password: arguments.source_password.clone(),
-        tls: Tls::with(
-            arguments.source_cacert.clone(),
-            arguments.source_cert.clone(),
-            arguments.source_key.clone(),
-        ),
-    };
-    let source = Side::find(&source)?;
+    let source = Side::find(&arguments.login.at(&arguments.source))?;
     let target = Side::find(&arguments.question.target)?;
     match source.runs.is_disjoint(&target.runs) {
         true => Ok([source, target]),

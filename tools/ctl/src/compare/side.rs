@@ -311,12 +311,7 @@ pub fn bytes(frame: Frame) -> Option<Vec<u8>> {
 }
 
 fn connect(target: &Target) -> Result<Client, ClientError> {
-    let mut client = Client::open(target, ANSWERED_WITHIN)?;
-    if let Some(password) = target.login_password() {
-        let user = target.named_user();
-        let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
-        client.call(&words)?;
-    }
+    let mut client = Client::connect_resp2(target, ANSWERED_WITHIN)?;
     // Reading all keys should not make them look used. Servers before Redis 7.2 refuse this.
     client.call_all(&[vec![b"CLIENT", b"NO-TOUCH", b"ON"]])?;
     Ok(client)

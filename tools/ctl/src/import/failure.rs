@@ -4,8 +4,10 @@ use std::io;
 
 use coterie_commands::import::ImportError;
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_feeds::redis_replication::definitions::PERMISSIONS;
 
 use crate::backup::BackupError;
+use crate::client::ClientError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -13,6 +15,15 @@ pub enum Failure {
     Files(#[from] ImportError),
     #[error(transparent)]
     Target(#[from] BackupError),
+    #[error("can't read the indexes of the source: {0}")]
+    Source(ClientError),
+    #[error(
+        "the source refuses {0}. It needs a search module, and a login (--source-user, --source-password) with the \
+         permissions {PERMISSIONS}"
+    )]
+    SourceRefuses(String),
+    #[error("the index {0} can't be imported: {1}\nWith --skip it is skipped.")]
+    Index(String, coterie_search::Error),
     #[error(
         "the target has {0}, and an import needs an empty one. FLUSHALL and FUNCTION FLUSH empty it"
     )]

@@ -3,31 +3,36 @@
 
 mod contents;
 mod failure;
+mod indexes;
 mod pieces;
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
 use coterie_commands::import::{Accepted, Source};
+use coterie_executor::node::indexes::Catalog;
+use coterie_feeds::redis_replication::definitions::is_of_search;
 use serde_json::{Map, Value, json};
 
 use crate::Error;
 use crate::backup::BackupError;
 use crate::backup::destination::Destination;
+use crate::backup::indexes::restore;
 use crate::backup::nodes::ask;
 use crate::output::{Question, write_json};
+use crate::source_login::SourceLogin;
 use contents::{Contents, Reading};
 pub use failure::Failure;
 
 /// Options of `coterie-ctl import`.
 #[derive(Args)]
 pub struct Arguments {
-    /// An RDB file, an append-only file, or an appendonlydir
-    #[arg(value_name = "PATH")]
-    path: PathBuf,
-    /// Skip unsupported keys and commands, such as those of modules
+    /// An RDB file, an append-only file, or an appendonlydir; without it, only indexes are imported
+    #[arg(value_name = "PATH", required_unless_present = "indexes_from")]
+    path: Option<PathBuf>,
+    /// Skip unsupported keys, commands and indexes, such as those of modules
     #[arg(long)]
     skip: bool,
     /// Load a truncated append-only file up to its last complete command or transaction
@@ -39,12 +44,29 @@ pub struct Arguments {
     /// Directory for those files; by default the system's
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
+    /// Copy the definitions and aliases of indexes from this running server, in place of any with their names
+    #[arg(long, value_name = "HOST:PORT", value_parser = crate::client::address)]
+    indexes_from: Option<String>,
+    #[command(flatten)]
+    login: SourceLogin,
     #[command(flatten)]
     question: Question,
 }
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let (contents, keys) = import(arguments)?;
+    let Some(path) = &arguments.path else {
+        let catalog = import_indexes(arguments)?;
+        match arguments.question.json {
+            true => write_json(
+                output,
+                &json!({"indexes": catalog.indexes.len(), "aliases": catalog.aliases.len()}),
+            )?,
+            false => writeln!(output, "{}", created(&catalog))?,
+        }
+        return Ok(ExitCode::SUCCESS);
+    };
+    let (contents, keys) = import(path, arguments)?;
+    let catalog = &contents.catalog;
     let (report, libraries) = (&contents.report, contents.libraries.len());
     for warning in report.warnings() {
         eprintln!("{warning}");
@@ -56,17 +78,41 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
             .collect();
         let cut_off_at = report.cut_off.as_ref().map(|(_, offset)| offset);
         let summary = json!({"keys": keys, "libraries": libraries, "commands": report.commands,
-            "left_out": left_out, "modules": report.modules, "cut_off_at": cut_off_at});
+            "left_out": left_out, "modules": report.modules, "cut_off_at": cut_off_at,
+            "indexes": catalog.indexes.len(), "aliases": catalog.aliases.len()});
         write_json(output, &summary)?;
     } else {
         writeln!(output, "Imported {keys} keys and {libraries} libraries.")?;
+        if catalog.has_any(None) || arguments.indexes_from.is_some() {
+            writeln!(output, "{}", created(catalog))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
+fn created(catalog: &Catalog) -> String {
+    let (indexes, aliases) = (catalog.indexes.len(), catalog.aliases.len());
+    format!("Created {indexes} indexes and {aliases} aliases.")
+}
+
+/// Returns the indexes of `--indexes-from`, if that is given.
+fn source_indexes(arguments: &Arguments, databases: u32) -> Result<Option<Catalog>, Failure> {
+    let read = |address| indexes::read(&arguments.login.at(address), databases, arguments.skip);
+    arguments.indexes_from.as_deref().map(read).transpose()
+}
+
+/// Creates only the indexes, in a target that may have keys.
+fn import_indexes(arguments: &Arguments) -> Result<Catalog, Failure> {
+    let mut destination =
+        Destination::find(&arguments.question.target).map_err(BackupError::from)?;
+    let catalog = source_indexes(arguments, destination.databases())?.unwrap_or_default();
+    restore(&mut destination, &catalog)?;
+    Ok(catalog)
+}
+
 /// Returns what the files have, and the number of keys in the target.
-fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
-    let source = Source::at(&arguments.path)?;
+fn import(path: &Path, arguments: &Arguments) -> Result<(Contents, u64), Failure> {
+    let source = Source::at(path)?;
     let mut destination =
         Destination::find(&arguments.question.target).map_err(BackupError::from)?;
     let mark = mark_of(&source);
@@ -88,7 +134,12 @@ fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
             .clone()
             .unwrap_or_else(std::env::temp_dir),
     };
+    let catalog = source_indexes(arguments, reading.databases)?;
     let mut contents = Contents::read(&source, &reading)?;
+    if let Some(catalog) = catalog {
+        contents.catalog = catalog;
+        contents.report.modules.retain(|it| !is_of_search(it));
+    }
     if is_begun {
         eprintln!("Resuming an unfinished import.");
     }
@@ -144,6 +195,7 @@ fn fill(
     if found < expected {
         return Err(Failure::Missing { found, expected });
     }
+    restore(destination, &contents.catalog)?;
     destination.finish()?;
     Ok(found)
 }

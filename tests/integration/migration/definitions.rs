@@ -1,0 +1,156 @@
+//! Indexes come from sources whose replies have the shapes of Redis' and Valkey's search modules.
+
+use std::path::Path;
+
+use coterie_harness::Connection;
+
+use super::source::Source;
+use super::{ctl, encode, file, has, import, run, server};
+
+/// Returns a file with the hash `doc:1`, and auxiliary data of a module.
+fn snapshot(module: &str) -> Vec<u8> {
+    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let id = (module.chars()).fold(0, |id, it| id << 6 | letters.find(it).unwrap() as u64) << 10;
+    let hash = b"\x04\x05doc:1\x02\x01t\x08Red|blue\x01u\x03new";
+    file(
+        "REDIS0011",
+        &[b"\xf7\x81", &id.to_be_bytes(), b"\x02\x01\x00", hash],
+    )
+}
+
+/// Starts a Redis with the index `idx`, its alias `current`, and an unsupported index.
+fn redis() -> Source {
+    let source = Source::start(&snapshot("ft_index0"));
+    source.answer("0 INFO server", "redis_version:8.10.0");
+    source.answer("0 SELECT 1", "OK");
+    source.answer("0 FT._LIST", "[ shapes idx ]");
+    source.answer("0 FT.ALIASLIST idx", "[ current ]");
+    source.answer("0 FT.ALIASLIST shapes", "[ ]");
+    for (name, kind) in [
+        ("idx", "TAG SEPARATOR | SORTABLE"),
+        ("shapes", "GEOSHAPE coord_system FLAT"),
+    ] {
+        let info = format!(
+            "[ index_name {name} index_options [ ] index_definition [ key_type HASH prefixes [ doc: ] default_score 1 ]
+             attributes [ [ identifier t attribute t type {kind} ] ] num_docs :1 ]"
+        );
+        source.answer(&format!("0 FT.INFO {name}"), &info);
+    }
+    source
+}
+
+fn valkey_info(name: &str, tag: &str) -> String {
+    format!(
+        r#"[ index_name {name} index_definition [ key_type HASH prefixes [ "" ] default_score 1 score_field "" ] attributes [
+         [ identifier {tag} attribute t user_indexed_memory :8 type TAG SEPARATOR | CASESENSITIVE 0 size 1 ]
+         [ identifier x attribute x user_indexed_memory :0 type TEXT WITH_SUFFIX_TRIE 0 NO_STEM 1 WEIGHT 1 ]
+         [ identifier v attribute v user_indexed_memory :0 type VECTOR index [ capacity :10240 dimensions :3
+           distance_metric COSINE size 0 data_type FLOAT32 algorithm [ name FLAT block_size :1024 ] ] ]
+         ] num_docs :1 state ready punctuation ,. stop_words [ a the ] with_offsets 1 min_stem_size :4 language english ]"#
+    )
+}
+
+/// Starts a Valkey with the index `idx`, and `second` in database 1.
+fn valkey() -> Source {
+    let source = Source::start(&snapshot("Vk-Search"));
+    source.answer("0 INFO server", "valkey_version:9.1.0");
+    source.answer("0 SELECT 1", "OK");
+    for (database, name) in ["idx", "second"].iter().enumerate() {
+        source.answer(&format!("{database} FT._LIST"), &format!("[ {name} ]"));
+        source.answer(
+            &format!("{database} FT.INFO {name}"),
+            &valkey_info(name, "t"),
+        );
+    }
+    source
+}
+
+#[track_caller]
+fn finds(client: &mut Connection, index: &str, tag: &str) {
+    let query = format!("FT.SEARCH {index} @t:{{{tag}}} NOCONTENT");
+    assert_eq!(run(client, &["SELECT 0", &query]), "1 doc:1");
+}
+
+#[test]
+fn a_replica_of_redis_gets_aliases_and_goes_on_without_an_unsupported_index() {
+    let (source, (_server, mut client)) = (redis(), server());
+    source.attach(&mut client);
+    finds(&mut client, "current", "red");
+    has(
+        &run(&mut client, &["INFO replication"]),
+        "master_last_error:the index shapes of",
+    );
+    source.send(&encode(&[
+        "_FT._ALTERIFNX shapes SCHEMA ADD n NUMERIC",
+        "INCR after",
+    ]));
+    assert_eq!(run(&mut client, &["GET after"]), "1");
+}
+
+#[test]
+fn a_replica_of_valkey_reads_the_definitions_again_when_it_cannot_apply_a_change() {
+    let (source, (_server, mut client)) = (valkey(), server());
+    source.attach(&mut client);
+    finds(&mut client, "idx", "red");
+    let update = encode(&["FT.INTERNAL_UPDATE id entry header"]);
+    source.answer("1 FT._LIST", "-NOPERM");
+    source.send(&update);
+    assert_eq!(run(&mut client, &["SELECT 1", "FT._LIST"]), "second");
+
+    source.answer("1 FT._LIST", "[ ]");
+    source.answer("0 FT.INFO idx", &valkey_info("idx", "u"));
+    source.send(&update);
+    assert_eq!(run(&mut client, &["FT._LIST"]), "");
+    finds(&mut client, "idx", "new");
+
+    source.answer("0 FT._LIST", "[ idx third ]");
+    source.answer("0 FT.INFO third", &valkey_info("third", "t"));
+    source.send(&encode(&[
+        "FT.CREATE third MINSTEMSIZE 4 SCHEMA t TAG SEPARATOR |",
+    ]));
+    finds(&mut client, "third", "blue");
+}
+
+#[test]
+fn an_import_checks_the_indexes_of_a_source_before_it_writes() {
+    let (source, (server, mut client)) = (redis(), server());
+    let (bytes, option) = (
+        snapshot("ft_index0"),
+        format!(" --indexes-from 127.0.0.1:{}", source.port),
+    );
+    has(&import(&server, &bytes, &option).unwrap_err(), "GEOSHAPE");
+    assert_eq!(run(&mut client, &["DBSIZE"]), "0");
+    let output = import(&server, &bytes, &format!("{option} --skip")).unwrap();
+    has(&output, "Created 1 indexes and 1 aliases");
+    assert!(!output.contains("ft_index0"), "{output}");
+    finds(&mut client, "current", "red");
+}
+
+#[test]
+fn an_import_warns_of_encoded_definitions_which_can_be_copied_afterwards() {
+    let (source, (server, mut client)) = (valkey(), server());
+    has(
+        &import(&server, &snapshot("Vk-Search"), "").unwrap(),
+        "--indexes-from",
+    );
+    let line = format!("import --indexes-from 127.0.0.1:{}", source.port);
+    let copy = || ctl(Path::new("."), &server, &line);
+    assert_eq!(copy().unwrap(), "Created 2 indexes and 0 aliases.\n");
+    finds(&mut client, "idx", "red");
+    source.answer("0 FT.INFO idx", "-NOPERM");
+    has(&copy().unwrap_err(), "refuses FT.INFO idx (NOPERM)");
+}
+
+#[test]
+fn the_indexes_among_the_commands_of_an_append_only_file_are_imported() {
+    let commands = encode(&[
+        "FT._ALTERIFNX encoded SCHEMA ADD n NUMERIC",
+        "FT.INTERNAL_UPDATE id entry header",
+        "FT._CREATEIFNX idx SCHEMA u AS t TAG",
+        "FT._ALIASADDIFNX current idx",
+    ]);
+    let (server, mut client) = server();
+    let output = import(&server, &[snapshot("ft_index0"), commands].concat(), "");
+    has(&output.unwrap(), "Vk-Search, ft_index0");
+    finds(&mut client, "current", "new");
+}

@@ -1,0 +1,72 @@
+//! Migration from and to servers that no package provides: Redis 8.10, Valkey 9.2, and both with search modules.
+
+mod definitions;
+mod formats;
+mod outbound;
+mod source;
+
+use std::path::Path;
+
+use coterie_harness::{Cluster, Connection, Options, Program, Reply, Server};
+use coterie_protocol::remote;
+
+fn server() -> (Server, Connection) {
+    let server = Server::start(Options::new(Program::Subject).flag("partitions", "16"));
+    let client = server.connect();
+    (server, client)
+}
+
+/// Returns the texts of a reply and of all its parts, separated by spaces.
+fn flat(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(_) => Vec::from_iter(reply.items().iter().map(flat)).join(" "),
+        other => other.text(),
+    }
+}
+
+/// Runs commands, none of which may fail. Returns the last reply.
+#[track_caller]
+fn run(client: &mut Connection, lines: &[&str]) -> String {
+    let replies = Vec::from_iter(lines.iter().map(|line| client.run(line)));
+    assert!(!replies.iter().any(|it| it.is_error("")), "{replies:?}");
+    flat(&replies[lines.len() - 1])
+}
+
+fn encode(lines: &[&str]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for line in lines {
+        remote::encode(&Vec::from_iter(line.split(' ')), &mut out);
+    }
+    out
+}
+
+/// Returns an RDB file without a checksum.
+fn file(header: &str, records: &[&[u8]]) -> Vec<u8> {
+    [header.as_bytes(), &records.concat(), b"\xff", &[0; 8]].concat()
+}
+
+/// Runs `coterie-ctl` in a folder. Returns all its output, as an error if it fails.
+fn ctl(folder: &Path, server: &Server, line: &str) -> Result<String, String> {
+    let mut command = Cluster::ctl_command();
+    command.current_dir(folder).args(line.split(' '));
+    command.args(["--address", &format!("127.0.0.1:{}", server.port())]);
+    let output = command.output().expect("coterie-ctl");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() {
+        Ok(text)
+    } else {
+        Err(text)
+    }
+}
+
+/// Imports a file with these contents. Each option follows a space.
+fn import(server: &Server, bytes: &[u8], options: &str) -> Result<String, String> {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("file"), bytes).expect("a file");
+    ctl(folder.path(), server, &format!("import file{options}"))
+}
+
+#[track_caller]
+fn has(text: &str, words: &str) {
+    assert!(text.contains(words), "{text}");
+}
