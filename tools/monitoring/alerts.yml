@@ -189,3 +189,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes, although it is no standby."
           description: "Run coterie-ctl doctor. The region is fenced, in a switchover, or beyond region-max-lag-ms."
+
+      - alert: CoterieIndexPaused
+        expr: coterie_search_indexing_paused > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} lacks the memory to build an index, whose queries fail."
+          description: "Raise maxmemory, delete keys, or drop the index."
+
+      - alert: CoterieIndexBuilding
+        expr: redis_search_indexing > coterie_search_indexing_paused
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has been building indexes for 30 minutes, and their queries wait."
+          description: "FT.INFO shows percent_indexed. Don't restart other nodes meanwhile."
+
+      - alert: CoterieIndexingFailures
+        expr: delta(coterie_search_indexing_failures[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not index some documents, so queries don't find them."
+          description: "FT.INFO shows the last key and the reason under Index Errors."

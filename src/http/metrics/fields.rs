@@ -50,6 +50,7 @@ const ROWS: &[Row] = &[
     ("number_of_libraries", Gauge, "redis_number_of_libraries", "Loaded libraries of functions."),
     ("search_number_of_indexes", Gauge, "redis_search_number_of_indexes", "Secondary indexes."),
     ("search_indexing", Gauge, "redis_search_indexing", "Indexes that are being built; their queries wait."),
+    ("search_indexing_paused", Gauge, "coterie_search_indexing_paused", "Indexes that can't be built for lack of memory; their queries fail."),
     ("search_total_num_docs_in_indexes", Gauge, "coterie_search_documents", "Documents in this node's indexes."),
     ("search_used_memory_indexes", Gauge, "redis_search_used_memory_indexes_bytes", "Memory of this node's indexes."),
     ("search_errors_indexing_failures", Gauge, "coterie_search_indexing_failures", "Times that a document could not be indexed, since its index was built; see FT.INFO."),

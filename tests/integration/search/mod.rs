@@ -5,6 +5,7 @@ mod catalog;
 mod cluster;
 mod cold;
 mod copies;
+mod doctor;
 mod failover;
 mod limits;
 mod transactions;

@@ -6,6 +6,7 @@ mod cluster;
 mod facts;
 mod finding;
 mod healing;
+mod indexes;
 pub mod info;
 mod layout;
 mod node;

@@ -5,7 +5,7 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short, size};
 use super::topology::{Member, Topology};
-use super::{resources, tier};
+use super::{indexes, resources, tier};
 
 /// Days before the end of a certificate from which on that is reported.
 const RENEWAL_DAYS: u64 = 14;
@@ -27,6 +27,10 @@ const CHECKS: &[Check] = &[
     tier::memory,
     tier::latency,
     tier::summary,
+    indexes::building,
+    indexes::failures,
+    indexes::memory,
+    replica_modules,
     pause,
     certificate,
     password,
@@ -56,6 +60,19 @@ pub fn examine(
         finding.node = Some(member.id.clone());
     }
     findings
+}
+
+fn replica_modules(name: &str, facts: &Facts) -> Option<Finding> {
+    let mut replicas = (0_usize..).map_while(|number| facts.server.get(&format!("slave{number}")));
+    let (_, modules) = replicas.find_map(|it| it.split_once(",missing_modules="))?;
+    let modules = escaped(modules.as_bytes()).replace('+', " and ");
+    Some(Warning.of(
+        "replica-modules",
+        format!(
+            "{name} has a Redis replica that is incomplete, because it lacks modules: {modules}."
+        ),
+        "INFO replication names the replica. Restart it with the modules.",
+    ))
 }
 
 fn presence(

@@ -73,6 +73,12 @@ fn a_machine_that_is_nearly_full_is_named() {
 }
 
 #[test]
+fn an_index_that_is_being_built_is_named() {
+    let found = findings(&topology(), "search_number_of_indexes:3 search_indexing:1");
+    expect_only(&found, "warning index-building", "1 of its 3");
+}
+
+#[test]
 fn a_node_that_only_clients_hear_is_suspect() {
     let mut topology = topology();
     topology.members[1].liveness = "suspect".into();
