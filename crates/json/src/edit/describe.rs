@@ -59,9 +59,10 @@ impl Operation<'_> {
             } => {
                 match (offset, offset + removed) {
                     _ if removed == 0 => {}
+                    // Valkey empties the array if the end is negative.
                     (0, end) => push(
                         "JSON.ARRTRIM",
-                        vec![path.clone(), digits(end), b"-1".to_vec()],
+                        vec![path.clone(), digits(end), digits(i32::MAX as usize)],
                     ),
                     (_, end) => push(
                         "JSON.DEL",
