@@ -25,7 +25,7 @@ pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
 pub use error::Error;
 pub use inspect::{arrindex, arrlen, memory, objkeys, objlen, strlen, type_of};
 pub use read::{get, mget, resp};
-pub use remove::{clear, del};
+pub use remove::{clear, del, valkey_clear, valkey_del};
 pub use scalars::{numincrby, nummultby, numpowby, strappend, toggle};
 pub use set::{merge, mset, set};
 
