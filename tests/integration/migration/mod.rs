@@ -4,6 +4,7 @@ mod definitions;
 mod formats;
 mod outbound;
 mod source;
+mod valkey_json;
 
 use std::path::Path;
 

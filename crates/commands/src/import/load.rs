@@ -115,7 +115,8 @@ impl Load<'_> {
             shares
         });
         for share in shares {
-            let (report, libraries) = share?;
+            let (report, libraries, is_of_valkey) = share?;
+            self.replay.is_of_valkey |= is_of_valkey;
             self.report.add(report);
             libraries.iter().for_each(|code| self.library(code));
         }
@@ -211,15 +212,16 @@ pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Stores the keys of the batches that this thread gets. Returns what else they have, and their libraries.
+/// Stores the keys of the batches that this thread gets. Returns what else they have, their libraries, and whether they
+/// name Valkey as their writer.
 fn store_share(
     node: &Node,
     snapshot: &Snapshot,
     now_ms: u64,
     progress: Progress<'_>,
-) -> Result<(Report, Vec<Vec<u8>>), ImportError> {
+) -> Result<(Report, Vec<Vec<u8>>, bool), ImportError> {
     let mut loader = KeyLoader::new(node, now_ms);
-    let (mut report, mut libraries) = (Report::default(), Vec::new());
+    let (mut report, mut libraries, mut is_of_valkey) = (Report::default(), Vec::new(), false);
     let failed = |error| match error {
         NotLoaded::Damaged(error) => snapshot.damaged(error),
         NotLoaded::Databases { used, configured } => ImportError::Databases { used, configured },
@@ -233,6 +235,7 @@ fn store_share(
             match item {
                 Item::Key(_) => {}
                 Item::Library(code) => libraries.push(code.to_vec()),
+                Item::Aux { name, .. } => is_of_valkey |= **name == *b"valkey-ver",
                 other => report.note(other),
             }
         }
@@ -242,7 +245,7 @@ fn store_share(
         free_disk_space(node)
     })?;
     report.expired = loader.expired;
-    Ok((report, libraries))
+    Ok((report, libraries, is_of_valkey))
 }
 
 fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {

@@ -16,6 +16,7 @@ use crate::executor::{Pipeline, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
+use crate::redis_replication::valkey_json;
 use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, element_effect};
 
@@ -31,6 +32,8 @@ pub struct Replay<'n> {
     node: &'n Arc<Node>,
     session: Session,
     config: Arc<Config>,
+    /// Whether the snapshot before the commands says that Valkey has written them.
+    pub is_of_valkey: bool,
 }
 
 impl<'n> Replay<'n> {
@@ -44,6 +47,7 @@ impl<'n> Replay<'n> {
             node,
             session: Session::new(client.into(), true),
             config: config.into(),
+            is_of_valkey: false,
         }
     }
 
@@ -77,7 +81,9 @@ impl<'n> Replay<'n> {
         self.node.engine.wait_for_memory().await;
         self.session.origin.database = database;
         let now_ms = self.time_for(spec, request, self.node.moment(&self.config).now_ms);
-        let requests = [request.into()];
+        let translated = valkey_json::translate(request).filter(|_| self.is_of_valkey);
+        self.session.origin.internal = translated.is_some();
+        let requests = [translated.unwrap_or_else(|| request.into())];
         let pipeline = Pipeline::new(&requests).replayed(&self.config, now_ms);
         let replies = execute(self.node, &mut self.session, pipeline).await;
         let failed = replies.iter().find(|it| it.status != Status::Applied);

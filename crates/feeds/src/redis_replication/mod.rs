@@ -7,5 +7,6 @@ pub mod inbound;
 pub mod list_move;
 mod normalize;
 pub mod outbound;
+pub mod valkey_json;
 
 pub use normalize::normalize;

@@ -6,6 +6,7 @@ use super::{debug_help, mget, mset, run, run_on};
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Parts,
 };
+use crate::redis_replication::valkey_json;
 
 const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
 const STORE: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
@@ -33,6 +34,13 @@ const GROWS: CommandSpec = CommandSpec {
 const STORES: CommandSpec = CommandSpec {
     key_specs: &[KeySpec::first(STORE)],
     ..GROWS
+};
+const FROM_VALKEY: CommandSpec = CommandSpec {
+    arity: -2,
+    flags: Flags::WRITE.union(Flags::INTERNAL).union(Flags::NOSCRIPT),
+    categories: Categories::empty(),
+    docs: docs("Applies a command of a Valkey source.", KEY_AND_PATH),
+    ..CHANGES
 };
 
 const KEY: Argument = Argument::key("key");
@@ -196,6 +204,16 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Data(|call| run(call, commands::del)),
         docs: docs("Is another name of JSON.DEL.", KEY_AND_PATH),
         ..CHANGES
+    },
+    CommandSpec {
+        name: valkey_json::CLEAR,
+        handler: Handler::Data(|call| run(call, commands::valkey_clear)),
+        ..FROM_VALKEY
+    },
+    CommandSpec {
+        name: valkey_json::DEL,
+        handler: Handler::Data(|call| run(call, commands::valkey_del)),
+        ..FROM_VALKEY
     },
     CommandSpec {
         name: "json.get",

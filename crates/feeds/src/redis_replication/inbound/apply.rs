@@ -24,7 +24,7 @@ use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::normalize;
+use crate::redis_replication::{normalize, valkey_json};
 
 /// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -160,6 +160,10 @@ impl<'a> Applier<'a> {
             if is_alone {
                 self.apply_alone(database, spec, &change, master).await?;
             } else {
+                let change = match master.has_valkey_json {
+                    Some(true) => valkey_json::translate(request).unwrap_or(change),
+                    _ => change,
+                };
                 pipelines.entry(database).or_default().push(change);
                 has_crossing |= crosses;
             }

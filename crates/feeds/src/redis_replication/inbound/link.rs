@@ -215,9 +215,10 @@ impl Link {
             let mut changes = stream.take(&mut connection.input)?;
             let read_offset = stream.read_offset() + connection.input.len() as u64;
             self.tell(|link| link.read_offset = read_offset);
-            // This comes first, because after a broken connection the changes arrive again.
+            // Questions come first, because after a broken connection the changes arrive again.
             let updated = indexes::take_updates(&applier, self.lookout.address(), &mut changes);
             unless_halted(&round.wishes, updated).await?;
+            unless_halted(&round.wishes, self.lookout.learn_dialect(&changes)).await?;
             applier.apply(changes, &self.lookout).await?;
             position.clone_from(stream.position());
             // This answers `REPLCONF GETACK` as well.

@@ -8,10 +8,12 @@ use tokio::time::Instant;
 
 use super::connection::{Answer, Connection, Patience};
 use super::shards::Shards;
+use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::config::Address;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
+use crate::redis_replication::valkey_json;
 
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 /// Number of digits at the start of a replication id that name the node or cluster which made it.
@@ -42,6 +44,8 @@ pub struct Lookout {
     connection: Option<Connection>,
     /// The Redis Cluster that the master is part of, and its index among the masters.
     shard: Option<(Shards, usize)>,
+    /// Whether the master has valkey-json; `None` until that matters.
+    pub(crate) has_valkey_json: Option<bool>,
 }
 
 impl Lookout {
@@ -51,6 +55,7 @@ impl Lookout {
             address,
             connection: None,
             shard: None,
+            has_valkey_json: None,
         }
     }
 
@@ -89,6 +94,17 @@ impl Lookout {
         }
         self.connection = Some(connection);
         Ok(answer)
+    }
+
+    /// Finds out which JSON module the master has, if the effect of a change depends on that.
+    pub(super) async fn learn_dialect(&mut self, changes: &[Change]) -> Result<(), Trouble> {
+        let depends = |change: &Change| valkey_json::translate(change.1.request()).is_some();
+        if self.has_valkey_json.is_none() && changes.iter().any(depends) {
+            // Redis' module has the name `ReJSON`.
+            let greeting = self.ask(&["HELLO", "2"]).await?;
+            self.has_valkey_json = Some(greeting.is_ok_and(|it| it.contains("\nname\njson\n")));
+        }
+        Ok(())
     }
 
     /// Returns a lookout for each master whose stream is needed for all data of this server.
