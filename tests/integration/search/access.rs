@@ -62,3 +62,13 @@ fn deleting_the_documents_needs_the_permission_to_write_them() {
     );
     assert_eq!(admin.run("DBSIZE").integer(), Some(0));
 }
+
+#[test]
+fn a_reader_of_all_keys_sees_an_index_without_a_prefix() {
+    let server = Server::start(options());
+    server.connect().expect_ok("FT.CREATE all SCHEMA a TAG");
+    assert_eq!(
+        flat(&log_in(&server, "+@search %R~*").run("FT._LIST")),
+        "all"
+    );
+}

@@ -296,7 +296,9 @@ impl Selector {
                     && last(b'[').is_none_or(|_| !it.contains(&b'\\'))
                     && last(b'[') <= last(b']')
             };
-            before.is_some_and(is_open) && glob::matches(pattern, prefix, Case::Sensitive)
+            // As in Redis, a wildcard does not match the empty text, which is the prefix of an index over all keys.
+            pattern == b"*"
+                || before.is_some_and(is_open) && glob::matches(pattern, prefix, Case::Sensitive)
         };
         self.all_keys
             || (self.keys.iter()).any(|it| it.access.covers(needed) && covers(&it.pattern))
