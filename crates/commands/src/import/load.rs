@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
-use coterie_protocol::{DatabaseId, OwnedRequest};
+use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use tokio::runtime::Runtime;
 
 use super::replay::{LONG_AGO_MS, Replay, count_from_now};
@@ -15,6 +15,7 @@ use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::node::Node;
 use crate::node::checkpoints::is_checkpoint_due;
 use crate::rdb::file::Item;
+use crate::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.
@@ -114,7 +115,8 @@ impl Load<'_> {
             shares
         });
         for share in shares {
-            let (report, libraries) = share?;
+            let (report, libraries, is_of_valkey) = share?;
+            self.replay.is_of_valkey |= is_of_valkey;
             self.report.add(report);
             libraries.iter().for_each(|code| self.library(code));
         }
@@ -131,6 +133,22 @@ impl Load<'_> {
         }
     }
 
+    fn command(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
+        if is_encoded_update(request) {
+            self.report.modules.insert(VALKEY_SEARCH.to_owned());
+            return Ok(());
+        }
+        match self.runtime.block_on(self.replay.run(database, request)) {
+            // The index is among the encoded definitions, which the report warns of.
+            Err(error)
+                if self.report.has_indexes() && error.to_lowercase().contains("no such index") =>
+            {
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
     fn commands(
         &mut self,
         path: &Path,
@@ -142,8 +160,7 @@ impl Load<'_> {
         let cut = append_only::read(path, from, |logged| {
             let (database, offset) = (database_of(self.node, logged.database)?, logged.offset);
             self.report.commands += 1;
-            let running = self.replay.run(database, logged.request);
-            if let Err(error) = self.runtime.block_on(running) {
+            if let Err(error) = self.command(database, logged.request) {
                 // A full disk is no property of the command, and must not be skipped.
                 if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
                     return Err(ImportError::storage(error));
@@ -195,15 +212,16 @@ pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Stores the keys of the batches that this thread gets. Returns what else they have, and their libraries.
+/// Stores the keys of the batches that this thread gets. Returns what else they have, their libraries, and whether they
+/// name Valkey as their writer.
 fn store_share(
     node: &Node,
     snapshot: &Snapshot,
     now_ms: u64,
     progress: Progress<'_>,
-) -> Result<(Report, Vec<Vec<u8>>), ImportError> {
+) -> Result<(Report, Vec<Vec<u8>>, bool), ImportError> {
     let mut loader = KeyLoader::new(node, now_ms);
-    let (mut report, mut libraries) = (Report::default(), Vec::new());
+    let (mut report, mut libraries, mut is_of_valkey) = (Report::default(), Vec::new(), false);
     let failed = |error| match error {
         NotLoaded::Damaged(error) => snapshot.damaged(error),
         NotLoaded::Databases { used, configured } => ImportError::Databases { used, configured },
@@ -217,6 +235,7 @@ fn store_share(
             match item {
                 Item::Key(_) => {}
                 Item::Library(code) => libraries.push(code.to_vec()),
+                Item::Aux { name, .. } => is_of_valkey |= **name == *b"valkey-ver",
                 other => report.note(other),
             }
         }
@@ -226,7 +245,7 @@ fn store_share(
         free_disk_space(node)
     })?;
     report.expired = loader.expired;
-    Ok((report, libraries))
+    Ok((report, libraries, is_of_valkey))
 }
 
 fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {
