@@ -50,7 +50,7 @@ impl Evaluator<'_> {
             }
             Plan::Listed(matches) => matches.clone(),
             Plan::And(children, proximity) => {
-                let mut order = self.by_size(children);
+                let mut order = self.by_size(children)?;
                 let mut matches = match order[0].unscored() {
                     // Most candidates are dropped, so the words that find them are scored last.
                     Some(lists) => {
@@ -161,7 +161,7 @@ impl Evaluator<'_> {
     }
 
     /// Orders the parts of an intersection from the smallest on.
-    fn by_size<'p, 'a>(&self, children: &'p [Plan<'a>]) -> Vec<&'p Plan<'a>> {
+    fn by_size<'p, 'a>(&self, children: &'p [Plan<'a>]) -> Result<Vec<&'p Plan<'a>>> {
         let mut order: Vec<_> = children.iter().collect();
         // Counting a region takes time, so the lists first bound how far it needs to be counted.
         order.sort_by_key(|child| matches!(child, Plan::Region(..)));
@@ -170,14 +170,14 @@ impl Evaluator<'_> {
             .into_iter()
             .map(|child| {
                 let is_list = matches!(child, Plan::Word(_) | Plan::Exact(_));
-                let size = child.size(if is_list { usize::MAX } else { cap });
+                let size = child.size(if is_list { usize::MAX } else { cap }, self.meter)?;
                 let reached_cap = !is_list && size == cap;
                 cap = cap.min(size);
-                (if reached_cap { usize::MAX } else { size }, child)
+                Ok((if reached_cap { usize::MAX } else { size }, child))
             })
-            .collect();
+            .collect::<Result<_>>()?;
         sized.sort_by_key(|(size, _)| *size);
-        sized.into_iter().map(|(_, child)| child).collect()
+        Ok(sized.into_iter().map(|(_, child)| child).collect())
     }
 
     fn retain_all(
@@ -198,7 +198,7 @@ impl Evaluator<'_> {
     }
 
     /// Keeps the documents that a plan matches, and adds its scores.
-    fn retain(&self, plan: &Plan<'_>, matches: &mut Vec<Match>) -> Result<()> {
+    pub fn retain(&self, plan: &Plan<'_>, matches: &mut Vec<Match>) -> Result<()> {
         if matches.is_empty() {
             return Ok(());
         }
@@ -226,7 +226,7 @@ impl Evaluator<'_> {
                 } else {
                     probes
                 };
-                if plan.size(budget) < budget {
+                if plan.size(budget, self.meter)? < budget {
                     keep_scored(matches, lookup(&self.union(children)?));
                 } else if words.len() == children.len() {
                     self.meter.tick(probes)?;

@@ -90,18 +90,24 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns about how many documents it matches, or `cap` if that is less. It takes at most `cap` steps for a region.
-    pub fn size(&self, cap: usize) -> usize {
+    pub fn size(&self, cap: usize, meter: &Meter<'_>) -> Result<usize> {
         let size = match self {
             Plan::All | Plan::Not(_) | Plan::Optional(_) => cap,
             Plan::Word(Word { term, .. }) | Plan::Exact(term) => term.live as usize,
-            Plan::Region(points, region) => points.candidates(*region).take(cap).count(),
+            Plan::Region(points, region) => {
+                let count = points.candidates(*region).take(cap).count();
+                meter.tick(count)?;
+                count
+            }
             Plan::Listed(matches) => matches.len(),
-            Plan::And(children, _) => children.iter().fold(cap, |cap, child| child.size(cap)),
-            Plan::Or(children) => children
+            Plan::And(children, _) => children
                 .iter()
-                .fold(0, |sum, child| sum + child.size(cap - sum)),
+                .try_fold(cap, |cap, child| child.size(cap, meter))?,
+            Plan::Or(children) => children.iter().try_fold(0, |sum, child| {
+                child.size(cap - sum, meter).map(|size| sum + size)
+            })?,
         };
-        size.min(cap)
+        Ok(size.min(cap))
     }
 }
 
@@ -138,6 +144,7 @@ impl<'a> Planner<'a> {
             } => self.pattern(*space, pattern, fields, weight)?,
             Node::Region { field, region } => Plan::Region(&index.points[field], *region),
             Node::Near(place) => {
+                self.meter.tick(8 * self.distances[*place].len())?;
                 Plan::Listed(in_order(index, self.distances[*place].keys().copied()))
             }
             Node::Keys(keys) => Plan::Listed(in_order(

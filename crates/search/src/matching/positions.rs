@@ -97,12 +97,35 @@ impl Evaluator<'_> {
                 }
                 self.meter.tick(4 * batch.len() + out.len() - before)
             }
-            Plan::And(children, _) | Plan::Or(children) => children
+            Plan::And(children, _) => children
                 .iter()
                 .try_for_each(|child| self.positions(child, batch, out)),
-            Plan::Optional(child) => self.positions(child, batch, out),
+            Plan::Or(children) => children
+                .iter()
+                .try_for_each(|child| self.positions_if_matching(child, batch, out)),
+            Plan::Optional(child) => self.positions_if_matching(child, batch, out),
             _ => Ok(()),
         }
+    }
+
+    /// The same for a plan that need not match. An intersection then has no positions, even if some of its words do.
+    fn positions_if_matching(
+        &self,
+        plan: &Plan<'_>,
+        batch: &[Match],
+        out: &mut Vec<Place>,
+    ) -> Result<()> {
+        if !matches!(plan, Plan::And(..)) {
+            return self.positions(plan, batch, out);
+        }
+        let (mut matching, before) = (batch.to_vec(), out.len());
+        self.retain(plan, &mut matching)?;
+        self.positions(plan, &matching, out)?;
+        for (at, _) in &mut out[before..] {
+            let number = matching[*at as usize].number;
+            *at = batch.partition_point(|found| found.number < number) as u32;
+        }
+        Ok(())
     }
 }
 
