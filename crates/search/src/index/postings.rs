@@ -73,6 +73,18 @@ impl Block {
         })
     }
 
+    /// Returns the entries whose numbers are wanted, and reads no occurrences of the others.
+    #[inline]
+    pub fn select(
+        &self,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> impl Iterator<Item = (u64, &[Occurrence])> {
+        self.entries.iter().filter_map(move |entry| {
+            let number = self.base + u64::from(entry.offset);
+            is_wanted(number).then(|| (number, self.occurrences(entry)))
+        })
+    }
+
     #[inline]
     fn occurrences<'a>(&'a self, entry: &'a Entry) -> &'a [Occurrence] {
         if entry.payload.0 & SEVERAL == 0 {
