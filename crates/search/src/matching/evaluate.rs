@@ -3,8 +3,7 @@
 //! An intersection collects the matches of its smallest part, and lets each other part filter them. All lists are in
 //! the order of writing.
 
-use smallvec::SmallVec;
-
+use super::intersection::Candidates;
 use super::plan::{Match, Plan, Word, in_order};
 use super::score::Scoring;
 use crate::error::Result;
@@ -247,17 +246,16 @@ impl Evaluator<'_> {
 
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
     fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) {
-        let mut cursors: SmallVec<[_; 8]> = words
-            .iter()
-            .map(|word| (word.term.postings.cursor(), *word))
-            .collect();
-        let cursors = &mut cursors[..];
-        keep_scored(matches, |found| {
-            let scores = cursors.iter_mut().filter_map(|(cursor, word)| {
-                self.score(word, cursor.find(found.number)?, found.slot)
+        let (candidates, mut sums) = (Candidates::new(matches), vec![None; matches.len()]);
+        for word in words {
+            candidates.intersect(word.term, |at, occurrences| {
+                if let Some(score) = self.score(word, occurrences, matches[at].slot) {
+                    sums[at] = Some(sums[at].map_or(score, |sum| self.scoring.either(sum, score)));
+                }
             });
-            scores.reduce(|sum, score| self.scoring.either(sum, score))
-        });
+        }
+        let mut sums = sums.into_iter();
+        keep_scored(matches, |_| sums.next().flatten());
     }
 
     /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.

@@ -2,6 +2,7 @@
 
 mod estimate;
 mod evaluate;
+mod intersection;
 mod plan;
 mod positions;
 mod score;
