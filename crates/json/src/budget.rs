@@ -28,8 +28,13 @@ pub struct Budget {
 impl Budget {
     /// Returns a budget that grows with the input.
     pub fn full() -> Budget {
+        Budget::of(STEPS_MIN)
+    }
+
+    /// Returns a budget that begins with this many steps.
+    pub fn of(steps: usize) -> Budget {
         Budget {
-            steps: Cell::new(STEPS_MIN),
+            steps: Cell::new(steps),
             is_short: false,
         }
     }
@@ -44,14 +49,18 @@ impl Budget {
 
     /// Allows for a document or an argument of this size.
     pub(crate) fn admit(&self, bytes: usize) {
+        self.grant(bytes * STEPS_PER_INPUT_BYTE);
+    }
+
+    /// Adds steps, unless the budget is a short one.
+    pub fn grant(&self, steps: usize) {
         if !self.is_short {
-            self.steps
-                .update(|steps| steps.saturating_add(bytes * STEPS_PER_INPUT_BYTE));
+            self.steps.update(|left| left.saturating_add(steps));
         }
     }
 
     #[inline]
-    pub(crate) fn spend(&self, steps: usize) -> Result<(), Exhausted> {
+    pub fn spend(&self, steps: usize) -> Result<(), Exhausted> {
         self.steps
             .set(self.steps.get().checked_sub(steps).ok_or(Exhausted)?);
         Ok(())

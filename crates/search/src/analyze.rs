@@ -58,6 +58,7 @@ impl Definition {
         let mut unseen = 0;
         for (part, place, value) in extract.values() {
             match part {
+                Part::Exhausted => return Err(crate::Error::Exhausted),
                 Part::Language => parts.language = Language::parse(value).unwrap_or(self.language),
                 Part::Score => {
                     parts.score = parse_f64(value)

@@ -1,10 +1,9 @@
-//! The values that the caller hands in, and the selection of their parts.
+//! The values that the caller hands in, and the names of their parts.
 
-use coterie_json::{Document, Node, Path};
+use coterie_json::{Document, Path};
 
 use crate::definition::Source;
 use crate::error::{Result, invalid, shown};
-use crate::value::Value;
 
 /// The fields of a hash.
 pub trait HashFields {
@@ -53,7 +52,7 @@ pub(crate) enum Form {
 #[derive(Clone)]
 pub(crate) struct Selector {
     pub name: Vec<u8>,
-    path: Option<Path>,
+    pub path: Option<Path>,
 }
 
 impl Selector {
@@ -81,44 +80,4 @@ impl Selector {
     pub fn is_singular(&self) -> bool {
         self.path.as_ref().is_none_or(Path::is_singular)
     }
-
-    pub fn select<'a>(&self, document: &'a Document) -> Result<Vec<Node<'a>>> {
-        let Some(path) = &self.path else {
-            return Ok(Vec::new());
-        };
-        path.select(document.root())
-            .map_err(|error| invalid!("ERR {error}"))
-    }
-
-    pub fn load(&self, content: Content<'_>, form: Form) -> Result<Option<Value>> {
-        match content {
-            Content::Hash(fields) => {
-                let mut value = None;
-                fields.get(&self.name, &mut |found| value = Some(Value::text(found)));
-                Ok(value)
-            }
-            Content::Json(document) => {
-                let nodes = self.select(document)?;
-                Ok(nodes.first().map(|&first| match (form, first) {
-                    (Form::Matches, _) => json_array(&nodes),
-                    (Form::Json, _) => Value::text(first.to_json()),
-                    (_, Node::Null) => Value::Null,
-                    (_, Node::Bool(truth)) => Value::truth(truth),
-                    (_, Node::String(text)) => Value::text(text.to_bytes()),
-                    (Form::Typed, Node::Number(number)) => Value::Number(number.to_f64()),
-                    _ => Value::text(first.to_json()),
-                }))
-            }
-        }
-    }
-}
-
-fn json_array(nodes: &[Node<'_>]) -> Value {
-    let mut text = Vec::new();
-    for node in nodes {
-        text.push(if text.is_empty() { b'[' } else { b',' });
-        node.write_json(&mut text);
-    }
-    text.push(b']');
-    Value::text(text)
 }

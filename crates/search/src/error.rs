@@ -31,9 +31,18 @@ pub enum Error {
         /// Its largest size.
         limit: usize,
     },
+    /// Indexing or loading a document has used up its budget.
+    #[error("ERR the paths, fields or filter need too much work for the size of the document")]
+    Exhausted,
     /// Another node's result can't be decoded, or belongs to another query.
     #[error("ERR the partial search result of another node is malformed")]
     Malformed,
+}
+
+impl From<coterie_json::Exhausted> for Error {
+    fn from(_: coterie_json::Exhausted) -> Self {
+        Error::Exhausted
+    }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;

@@ -1,11 +1,12 @@
 //! Copies the indexed values out of a hash or a document, which is all that needs the caller's lock.
 
-use coterie_json::{Document, Node};
+use coterie_json::{Array, Node};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::content::{Content, Form, Selector};
-use crate::definition::{Definition, FilterInput, Kind, Source};
-use crate::meter::Meter;
+use crate::definition::{Definition, Field, FilterInput, Kind, Source};
+use crate::error::{Error, Result};
+use crate::reader::Reader;
 use crate::value::Value;
 
 const HEADER_BYTES: usize = 11;
@@ -25,15 +26,18 @@ pub(crate) enum Part {
     Language,
     /// The value of `SCORE_FIELD`.
     Score,
+    /// The document is over its budget, and nothing was copied.
+    Exhausted,
 }
 
-const PARTS: [Part; 6] = [
+const PARTS: [Part; 7] = [
     Part::Text,
     Part::Numbers,
     Part::Array,
     Part::Problem,
     Part::Language,
     Part::Score,
+    Part::Exhausted,
 ];
 
 /// The indexed values of one key.
@@ -79,35 +83,46 @@ impl Extract {
         self.bytes.extend_from_slice(value);
     }
 
-    fn push_json(&mut self, field: usize, kind: &Kind, selector: &Selector, document: &Document) {
-        let nodes = match selector.select(document) {
-            Ok(nodes) => nodes,
-            Err(error) => return self.push(Part::Problem, field, error.to_string().as_bytes()),
-        };
-        for node in nodes {
-            match (node, kind) {
-                (Node::Array(array), Kind::Vector(_)) => {
-                    let numbers: Option<Vec<_>> = array
-                        .iter()
-                        .map(|item| item.as_f64().map(f64::to_le_bytes))
-                        .collect();
-                    match numbers {
-                        Some(numbers) => self.push(Part::Numbers, field, numbers.as_flattened()),
-                        None => self.push(
-                            Part::Problem,
-                            field,
-                            b"Invalid vector element: it must be a number",
-                        ),
-                    }
+    /// Copies the values of a field. Each is paid for afterwards, since one alone takes linear time.
+    fn push_field(&mut self, place: usize, field: &Field, reader: &Reader<'_>) -> Result<()> {
+        if let Content::Hash(hash) = reader.content {
+            let start = self.bytes.len();
+            hash.get(&field.selector.name, &mut |it| {
+                self.push(Part::Text, place, it)
+            });
+            return reader.spend(self.bytes.len() - start);
+        }
+        for node in reader.select(&field.selector)? {
+            let start = self.bytes.len();
+            self.push_json(place, &field.kind, node);
+            reader.spend(self.bytes.len() - start + node.as_array().map_or(0, Array::len))?;
+        }
+        Ok(())
+    }
+
+    fn push_json(&mut self, field: usize, kind: &Kind, node: Node<'_>) {
+        match (node, kind) {
+            (Node::Array(array), Kind::Vector(_)) => {
+                let numbers: Option<Vec<_>> = array
+                    .iter()
+                    .map(|item| item.as_f64().map(f64::to_le_bytes))
+                    .collect();
+                match numbers {
+                    Some(numbers) => self.push(Part::Numbers, field, numbers.as_flattened()),
+                    None => self.push(
+                        Part::Problem,
+                        field,
+                        b"Invalid vector element: it must be a number",
+                    ),
                 }
-                (Node::Array(array), _) => {
-                    self.push(Part::Array, field, &[]);
-                    array
-                        .iter()
-                        .for_each(|item| self.push_scalar(field, kind, item));
-                }
-                _ => self.push_scalar(field, kind, node),
             }
+            (Node::Array(array), _) => {
+                self.push(Part::Array, field, &[]);
+                array
+                    .iter()
+                    .for_each(|item| self.push_scalar(field, kind, item));
+            }
+            _ => self.push_scalar(field, kind, node),
         }
     }
 
@@ -148,49 +163,57 @@ impl Definition {
     }
 
     /// Copies the indexed values. Returns `None` if the value has another type or `FILTER` rejects it.
+    ///
+    /// The work is at most proportional to the size of the value. One that needs more fails in [`Definition::analyze`].
     pub fn extract(&self, key: &[u8], content: Content<'_>) -> Option<Extract> {
-        if matches!(content, Content::Hash(_)) != (self.source() == Source::Hash)
-            || !self.admits(key, content)
-        {
+        if matches!(content, Content::Hash(_)) != (self.source() == Source::Hash) {
             return None;
+        }
+        self.copy(key, &Reader::new(content, true))
+            .unwrap_or_else(|_| {
+                let mut extract = Extract { bytes: Vec::new() };
+                extract.push(Part::Exhausted, 0, &[]);
+                Some(extract)
+            })
+    }
+
+    /// Fails only with [`Error::Exhausted`].
+    fn copy(&self, key: &[u8], reader: &Reader<'_>) -> Result<Option<Extract>> {
+        if !self.admits(key, reader)? {
+            return Ok(None);
         }
         let mut extract = Extract { bytes: Vec::new() };
         for (part, selector) in [
             (Part::Language, &self.language_field),
             (Part::Score, &self.score_field),
         ] {
-            if let Some(Ok(Some(Value::Text(text)))) = selector
-                .as_ref()
-                .map(|selector| selector.load(content, Form::Text))
+            if let Some(selector) = selector
+                && let Some(Value::Text(text)) = reader.load(selector, Form::Text)?
             {
                 extract.push(part, 0, &text);
             }
         }
         for (place, field) in self.fields.iter().enumerate() {
-            match content {
-                Content::Hash(hash) => hash.get(&field.selector.name, &mut |value| {
-                    extract.push(Part::Text, place, value)
-                }),
-                Content::Json(document) => {
-                    extract.push_json(place, &field.kind, &field.selector, document)
-                }
-            }
+            extract.push_field(place, field, reader)?;
         }
-        Some(extract)
+        Ok(Some(extract))
     }
 
-    /// Evaluates `FILTER`. An error, such as a missing field, rejects the document.
-    fn admits(&self, key: &[u8], content: Content<'_>) -> bool {
-        self.filter.as_ref().is_none_or(|filter| {
-            let load = |input: &FilterInput| match input {
-                FilterInput::Key => Some(Value::text(key)),
-                FilterInput::Value(selector) => selector.load(content, Form::Typed).ok().flatten(),
-            };
-            let row: Vec<_> = filter.inputs.iter().map(load).collect();
-            filter
-                .expression
-                .evaluate(&row, &Meter::new(&|| false))
-                .is_ok_and(|value| value.is_true())
-        })
+    /// Evaluates `FILTER`. An error in the expression, such as a missing field, rejects the document.
+    fn admits(&self, key: &[u8], reader: &Reader<'_>) -> Result<bool> {
+        let Some(filter) = &self.filter else {
+            return Ok(true);
+        };
+        let load = |input: &FilterInput| match input {
+            FilterInput::Key => reader
+                .spend(key.len() / 16)
+                .map(|()| Some(Value::text(key))),
+            FilterInput::Value(selector) => reader.load(selector, Form::Typed),
+        };
+        let row = filter.inputs.iter().map(load).collect::<Result<Vec<_>>>()?;
+        match reader.evaluate(&filter.expression, &row) {
+            Err(Error::Exhausted) => Err(Error::Exhausted),
+            outcome => Ok(outcome.is_ok_and(|value| value.is_true())),
+        }
     }
 }

@@ -23,6 +23,7 @@ mod meter;
 mod pattern;
 mod pipeline;
 mod query;
+mod reader;
 mod syntax;
 #[cfg(test)]
 mod tests;

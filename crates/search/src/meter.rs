@@ -2,16 +2,22 @@
 
 use std::cell::Cell;
 
+use coterie_json::Budget;
+
 use crate::error::{Error, Result, at_most};
 
 /// The steps between two questions. A step takes some nanoseconds.
 const INTERVAL: usize = 4096;
+
+/// The steps of a document's budget that one of these costs. Functions take one for 16 bytes, however slow they are.
+const PRICE: usize = 4;
 
 /// The most bytes that the functions and reducers of a query may make, because they can multiply their input.
 const COMPUTED_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) struct Meter<'a> {
     stop: &'a dyn Fn() -> bool,
+    budget: Option<&'a Budget>,
     steps: Cell<usize>,
     bytes: Cell<usize>,
 }
@@ -20,8 +26,17 @@ impl<'a> Meter<'a> {
     pub fn new(stop: &'a dyn Fn() -> bool) -> Self {
         Meter {
             stop,
+            budget: None,
             steps: Cell::new(0),
             bytes: Cell::new(0),
+        }
+    }
+
+    /// Makes a meter that stops at the same point on every node.
+    pub fn paid_from(budget: &'a Budget) -> Self {
+        Meter {
+            budget: Some(budget),
+            ..Meter::new(&|| false)
         }
     }
 
@@ -42,6 +57,9 @@ impl<'a> Meter<'a> {
             return Ok(());
         }
         self.steps.set(0);
+        if let Some(budget) = self.budget {
+            budget.spend(steps.saturating_mul(PRICE))?;
+        }
         if (self.stop)() {
             Err(Error::Timeout)
         } else {

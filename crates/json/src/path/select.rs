@@ -52,7 +52,8 @@ pub(super) struct Selection<'b, 'a> {
 }
 
 impl Path {
-    pub(crate) fn select_within<'a>(
+    /// Returns its matches. The steps that it takes don't depend on the layout of the document in memory.
+    pub fn select_within<'a>(
         &self,
         root: Node<'a>,
         budget: &Budget,

@@ -20,6 +20,7 @@ use crate::error::{Error, Result, at_most};
 use crate::matching::{Hit, Matches};
 use crate::meter::Meter;
 use crate::query::{Branch, Origin, Query, Window};
+use crate::reader::Reader;
 use crate::value::{Value, compare_keys};
 
 const LOADED: &str = "The size of the loaded rows";
@@ -76,6 +77,7 @@ pub struct Rows<'q> {
     partial: Partial,
     bytes: usize,
     bytes_max: usize,
+    is_brief: bool,
 }
 
 impl Rows<'_> {
@@ -83,6 +85,12 @@ impl Rows<'_> {
     #[must_use]
     pub fn within(self, bytes_max: usize) -> Self {
         Rows { bytes_max, ..self }
+    }
+
+    /// Makes [`Rows::add`] fail with [`Error::Timeout`] for a document that takes over about a millisecond.
+    #[must_use]
+    pub fn brief(self, is_brief: bool) -> Self {
+        Rows { is_brief, ..self }
     }
 
     /// Adds the next hit. Its content may be left out unless [`Query::needs_contents`].
@@ -96,10 +104,11 @@ impl Rows<'_> {
             hash: HashCopy::default(),
         };
         if let Some(content) = content {
-            let mut loaded = 0;
+            let (reader, mut loaded) = (Reader::new(content, !self.is_brief), 0);
+            let explain = |error| if self.is_brief { Error::Timeout } else { error };
             for (origin, value) in self.query.origins.iter().zip(&mut row.values) {
                 if let Origin::Loaded(selector, form) = origin {
-                    *value = selector.load(content, *form)?;
+                    *value = reader.load(selector, *form).map_err(explain)?;
                     loaded += value.as_ref().map_or(0, Value::bytes);
                     at_most(loaded, self.bytes_max, LOADED)?;
                 }
@@ -156,6 +165,7 @@ impl Query {
             },
             bytes: 0,
             bytes_max: usize::MAX,
+            is_brief: false,
         }
     }
 

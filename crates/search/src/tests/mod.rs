@@ -1,6 +1,7 @@
 //! Tests through the public API, with a stand-in for the store.
 
 mod aggregation;
+mod budget;
 mod definitions;
 mod fuzz;
 mod maintenance;
