@@ -3,6 +3,9 @@
 use coterie_protocol::text::glob;
 use memchr::memmem;
 
+/// Backtracking is quickest for words, but may take the product of both lengths.
+const BACKTRACKED_BYTES_MAX: usize = 256;
+
 pub(crate) enum Pattern {
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
@@ -64,6 +67,9 @@ impl Pattern {
             Pattern::Prefix(prefix) => term.starts_with(prefix),
             Pattern::Suffix(suffix) => term.ends_with(suffix),
             Pattern::Infix(finder) => finder.find(term).is_some(),
+            Pattern::Wildcard(pattern) if term.len() > BACKTRACKED_BYTES_MAX => {
+                matches_in_one_pass(pattern, term)
+            }
             Pattern::Wildcard(pattern) => glob::matches(pattern, term, glob::Case::Sensitive),
             Pattern::Fuzzy { word, distance } => {
                 term.len() + distance >= word.len()
@@ -72,6 +78,35 @@ impl Pattern {
             }
         }
     }
+}
+
+/// Matches a wildcard pattern by the shift-and algorithm. Bit `n` of the state says that `n` of its elements have matched,
+/// not counting stars.
+fn matches_in_one_pass(pattern: &[u8], term: &[u8]) -> bool {
+    let width = pattern.len() / 64 + 1;
+    let [mut state, mut stars, mut any, mut literals] =
+        [1, 1, 1, 256].map(|rows| vec![0u64; rows * width]);
+    let (mut bytes, mut count) = (pattern.iter(), 0);
+    while let Some(byte) = bytes.next() {
+        let row = match byte {
+            b'*' => &mut stars[..],
+            b'?' => &mut any[..],
+            b'\\' => &mut literals[usize::from(*bytes.next().unwrap_or(byte)) * width..],
+            _ => &mut literals[usize::from(*byte) * width..],
+        };
+        row[count / 64] |= 1 << (count % 64);
+        count += usize::from(*byte != b'*');
+    }
+    state[0] = 1;
+    for &byte in term {
+        let (literal, mut carry) = (&literals[usize::from(byte) * width..], 0);
+        for (at, word) in state.iter_mut().enumerate() {
+            let advancing = *word & (literal[at] | any[at]);
+            *word = (advancing << 1) | carry | (*word & stars[at]);
+            carry = advancing >> 63;
+        }
+    }
+    (state[count / 64] >> (count % 64)) & 1 == 1
 }
 
 /// Returns whether the Levenshtein distance of two words is at most `distance`.
@@ -102,6 +137,27 @@ impl std::fmt::Display for Pattern {
             Pattern::Infix(finder) => write!(out, "INFIX{{*{}*}}", text(finder.needle())),
             Pattern::Wildcard(pattern) => write!(out, "WILDCARD{{{}}}", text(pattern)),
             Pattern::Fuzzy { word, .. } => write!(out, "FUZZY{{{}}}", String::from_iter(word)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_one_pass_agrees_with_backtracking(
+            pairs in prop::collection::vec((r"[aab**?\\]{0,6}", r"[ab*\\]{1,5}"), 20),
+            shared in "[ab]{0,140}",
+        ) {
+            for (pattern, term) in pairs {
+                let [pattern, term] = [pattern, term].map(|it| format!("{shared}{it}").into_bytes());
+                let expected = glob::matches(&pattern, &term, glob::Case::Sensitive);
+                prop_assert_eq!(matches_in_one_pass(&pattern, &term), expected);
+            }
         }
     }
 }
