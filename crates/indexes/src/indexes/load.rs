@@ -15,7 +15,7 @@ use crate::store::{Entry, Store};
 
 /// Number of cold values that are read together.
 const COLD_KEYS: usize = 64;
-/// Number of documents after which the clock is read.
+/// Number of hits without contents after which the clock is read.
 const CLOCK_EVERY: usize = 16;
 /// Size of a document that takes about a millisecond to copy.
 const BRIEF_BYTES: usize = 256 << 10;
@@ -50,11 +50,12 @@ impl<'a> Loader<'a> {
         data: &mut Data<'_, '_>,
         seen: &mut BTreeMap<PartitionId, Logged>,
     ) -> Result<Option<Partial>, Interrupt> {
-        let mut rows = self.query.rows(matches).within(self.bytes_max);
+        let rows = self.query.rows(matches).within(self.bytes_max);
+        let mut rows = rows.brief(self.pace.is_brief());
         let (mut cold, mut cold_hits) = (PinnedQueue::default(), Vec::new());
         let mut next = 0;
         while let Some(hit) = matches.hits.get(next) {
-            if next % CLOCK_EVERY == 0 {
+            if next % CLOCK_EVERY == 0 || self.query.needs_contents() {
                 self.pace.check()?;
             }
             let step = match self.query.needs_contents() {
@@ -93,24 +94,35 @@ impl<'a> Loader<'a> {
         seen: &mut BTreeMap<PartitionId, Logged>,
     ) -> Result<Step, Interrupt> {
         let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
-        data.with(id, database, self.pace, |partition| {
+        let mut shared = None;
+        let step = data.with(id, database, self.pace, |partition| {
             let entry = partition.entry(database, &hit.key);
             let entry = entry.filter(|it| has_type(it, self.index.definition.source()));
             if entry.is_none_or(|it| it.version().0 != hit.stamp.version) {
                 seen.extend(logged(partition).map(|it| (id, it)));
+                self.pace.allow(self.index.definition.extracts_directly())?;
             }
             let is_brief = |it: &Entry| !it.is_cold() && it.allocated_bytes() <= BRIEF_BYTES;
             self.pace.allow(entry.is_none_or(is_brief))?;
-            Ok(match entry {
+            Ok::<_, Interrupt>(match entry {
                 Some(entry) if entry.is_cold() => {
                     cold.push(partition.pin(database, entry));
                     Step::Cold
                 }
                 _ if !cold.is_empty() => Step::Later,
+                // Paths can take long, so they wait until the lock is free. The copy shares the document's memory.
+                Some(entry) if entry.module_tag().is_some() && !self.pace.is_brief() => {
+                    shared = Some(entry.duplicate());
+                    Step::Done
+                }
                 _ if self.add(rows, hit, entry)? => Step::Done,
                 _ => Step::Stale,
             })
-        })?
+        })??;
+        match shared {
+            Some(entry) if !self.add(rows, hit, Some(&entry))? => Ok(Step::Stale),
+            _ => Ok(step),
+        }
     }
 
     /// Adds or omits a hit. Returns `false` if the query has to run again.

@@ -68,6 +68,10 @@ impl Pace {
         }
     }
 
+    pub fn is_brief(&self) -> bool {
+        self.is_brief
+    }
+
     pub fn is_over(&self) -> bool {
         self.deadline.is_some_and(|it| Instant::now() >= it)
     }
