@@ -193,13 +193,15 @@ fn contains(arguments: &Arguments<'_>) -> Result<Value> {
     let finder = memmem::Finder::new(sought);
     let (mut count, mut at) = (0, 0);
     while let Some(found) = text.get(at..).and_then(|rest| finder.find(rest)) {
-        count += 1;
-        at += found + 1;
-        at_most(
-            count * sought.len() / 64,
-            FORMATTED_BYTES_MAX,
-            "The work of contains",
-        )?;
+        let period = found + 1;
+        (count, at) = (count + 1, at + period);
+        // After two occurrences that overlap, one more period of the text makes another, so nothing is compared twice.
+        while count > 1
+            && period < sought.len()
+            && text[at - 1 + sought.len()..].starts_with(&sought[sought.len() - period..])
+        {
+            (count, at) = (count + 1, at + period);
+        }
     }
     Ok(Value::Number(count as f64))
 }

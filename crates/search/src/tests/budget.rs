@@ -114,3 +114,24 @@ fn large_documents_and_wide_schemas_fit() {
             .is_ok()
     );
 }
+
+fn occurrences(text: &str, sought: &str) -> serde_json::Value {
+    let query = format!("* APPLY contains('{text}','{sought}') AS count");
+    Store::with("SCHEMA t TAG", &["a t x"]).ask(Command::Aggregate, &query)[1][1].take()
+}
+
+#[test]
+fn contains_counts_long_occurrences_that_overlap() {
+    assert_eq!(
+        occurrences(&"a".repeat(600_000), &"a".repeat(300_000)),
+        "300001"
+    );
+}
+
+proptest::proptest! {
+    #[test]
+    fn fuzz_contains(text in "[ab]{0,60}", sought in "[ab]{0,5}") {
+        let count = (0..=text.len()).filter(|at| text[*at..].starts_with(&sought)).count();
+        assert_eq!(occurrences(&text, &sought), count.to_string());
+    }
+}
