@@ -125,7 +125,8 @@ impl Prepared {
         let region = control::storage::read(&mut config)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
-            Engine::open_tiered(engine_options(&config)?, uses_counted(&config), tier)?;
+            Engine::open_tiered(engine_options(&config)?, uses_counted(&config), tier)
+                .map_err(unrecovered)?;
         engine.check_fit(&config, 0).map_err(refused)?;
         tracing::info!(
             entries = summary.checkpoint_entries,
@@ -349,6 +350,19 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
     }
     let users = commands::configured_users(&config).map_err(NodeError::Users)?;
     Ok(Configured { config, users })
+}
+
+/// Names the likely cause if a program without module types can't read a record or block whose checksum is correct.
+fn unrecovered(error: RecoveryError) -> NodeError {
+    let is_unknown = matches!(
+        error,
+        RecoveryError::Record { .. } | RecoveryError::Block { .. }
+    );
+    if !is_unknown || coterie_store::store::module::registered().next().is_some() {
+        return error.into();
+    }
+    let hint = "If the data has JSON documents, build this program with Coterie's feature `json`";
+    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("{error}. {hint}")).into()
 }
 
 fn refused(refusal: TierRefusal) -> NodeError {
