@@ -1,5 +1,6 @@
 //! Public test suites, which are kept outside the project. Run them with `--ignored`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use coterie_json::{Document, Path};
@@ -24,6 +25,7 @@ fn json_test_suite() {
             count += 1;
         }
     }
+    println!("{count} files are accepted or refused as they should be");
     assert!(count >= 281);
 }
 
@@ -48,29 +50,26 @@ const DIFFERENT: &[&str] = &[
     "between root and",
 ];
 
-/// Returns whether a case differs in a way that `docs/reference/compatibility.md` lists.
-fn is_known_difference(case: &Value) -> bool {
+/// Returns the kind of a case's difference, if `docs/reference/compatibility.md` lists it.
+fn known_difference(case: &Value) -> Option<&'static str> {
     let (name, selector) = (
         case["name"].as_str().unwrap(),
         case["selector"].as_str().unwrap(),
     );
     let is_named = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    let functions = ["count(", "length(", "match(", "search(", "value("];
+    let steps = [
+        "negative step",
+        "zero step",
+        "small step",
+        "step, min exact",
+    ];
     match Path::parse(selector) {
-        Ok(_) if case["invalid_selector"] == true => is_named(LENIENT),
-        Ok(_) => is_named(DIFFERENT),
-        Err(_) => {
-            let selector = selector.replace("!=", "");
-            let is_missing = |part| selector.contains(part);
-            ["!", "count(", "length(", "match(", "search(", "value("]
-                .into_iter()
-                .any(is_missing)
-                || is_named(&[
-                    "negative step",
-                    "zero step",
-                    "small step",
-                    "step, min exact",
-                ])
-        }
+        Ok(_) if case["invalid_selector"] == true => is_named(LENIENT).then_some("accepted"),
+        Ok(_) => is_named(DIFFERENT).then_some("other matches"),
+        Err(_) if functions.iter().any(|it| selector.contains(it)) => Some("functions"),
+        Err(_) if selector.replace("!=", "").contains('!') => Some("negation"),
+        Err(_) => is_named(&steps).then_some("steps"),
     }
 }
 
@@ -98,13 +97,15 @@ fn jsonpath_compliance_suite() {
     let suite = std::fs::read(folder("COTERIE_TEST_JSONPATH_SUITE").join("cts.json")).unwrap();
     let suite: Value = serde_json::from_slice(&suite).unwrap();
     let cases = suite["tests"].as_array().unwrap();
-    let differing = Vec::from_iter(cases.iter().filter(|case| !conforms(case)));
-    let unknown = Vec::from_iter(
-        differing
-            .iter()
-            .filter(|case| !is_known_difference(case))
-            .map(|case| &case["name"]),
-    );
-    assert!(unknown.is_empty(), "{unknown:?}");
-    assert!(cases.len() - differing.len() >= 445);
+    let mut counts = BTreeMap::new();
+    for case in cases {
+        let kind = conforms(case)
+            .then_some("conforming")
+            .or_else(|| known_difference(case));
+        *counts
+            .entry(kind.unwrap_or_else(|| panic!("{case}")))
+            .or_insert(0) += 1;
+    }
+    println!("{} cases: {counts:?}", cases.len());
+    assert!(counts["conforming"] >= 445);
 }
