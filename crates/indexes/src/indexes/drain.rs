@@ -263,7 +263,7 @@ impl LiveIndex {
             (Part::Rest, None) => (Items::none(stamp), None),
             (Part::Rest, Some(_)) => Items::slice(hash, stamp, cursor, BATCH_KEYS.get()),
             // Slices would never reach the end of a hash that keeps being replaced.
-            (Part::Whole, Some(_)) if pace.allow(false).is_ok() => {
+            (Part::Whole, Some(_)) if !pace.is_brief() => {
                 Items::slice(hash, stamp, None, usize::MAX)
             }
             (Part::Whole, _) => Items::slice(hash, stamp, None, BATCH_KEYS.get()),

@@ -18,7 +18,7 @@ use crate::store::{Entry, Partition, Store};
 
 /// Number of cold values that are read together.
 const COLD_KEYS: usize = 64;
-/// Number of documents after which the clock is read.
+/// Number of hits without contents after which the clock is read.
 const CLOCK_EVERY: usize = 16;
 /// Size of a document that takes about a millisecond to copy.
 const BRIEF_BYTES: usize = 256 << 10;
@@ -67,7 +67,8 @@ impl Loader<'_> {
         let mut rows = self
             .query
             .rows(&self.matched.matches)
-            .within(self.bytes_max);
+            .within(self.bytes_max)
+            .brief(self.pace.is_brief());
         let is_done = match self.index.definition.source() {
             Source::Item if self.query.needs_contents() => self.load_items(data, &mut rows)?,
             _ => self.load_keys(data, &mut rows)?,
@@ -118,20 +119,32 @@ impl Loader<'_> {
         cold: &mut PinnedQueue,
     ) -> Result<Step, Interrupt> {
         let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
-        data.with((id, Some(&hit.key)), database, self.pace, |partition| {
+        let mut shared = None;
+        let step = data.with((id, Some(&hit.key)), database, self.pace, |partition| {
             let (entry, is_same) = self.look_up(partition, &hit.key);
             let is_brief = |it: &Entry| !it.is_cold() && it.allocated_bytes() <= BRIEF_BYTES;
             self.pace.allow(entry.is_none_or(is_brief))?;
-            Ok(match entry {
+            Ok::<_, Interrupt>(match entry {
                 Some(entry) if entry.is_cold() => {
                     cold.push(partition.pin(database, entry));
                     Step::Cold { is_same }
                 }
                 _ if !cold.is_empty() => Step::Later,
+                // Paths can take long, so they wait until the lock is free. The copy shares the document's memory.
+                Some(entry) if entry.module_tag().is_some() && !self.pace.is_brief() => {
+                    shared = Some((entry.duplicate(), is_same));
+                    Step::Done
+                }
                 _ if self.add_entry(rows, hit, entry, is_same)? => Step::Done,
                 _ => Step::Stale,
             })
-        })?
+        })??;
+        match shared {
+            Some((entry, is_same)) if !self.add_entry(rows, hit, Some(&entry), is_same)? => {
+                Ok(Step::Stale)
+            }
+            _ => Ok(step),
+        }
     }
 
     /// Returns a live entry of the indexed type, and whether it is known to be as in the snapshot. Its version can't tell
@@ -228,6 +241,8 @@ impl Loader<'_> {
         content: Option<Content<'_>>,
         is_same: bool,
     ) -> Result<bool, Interrupt> {
+        self.pace
+            .allow(is_same || self.index.definition.extracts_directly())?;
         let matches = |content: &Content<'_>| {
             plant!(ReturnsChangedDocument, return true);
             is_same || self.query.still_matches(hit, *content)
@@ -242,7 +257,7 @@ impl Loader<'_> {
     }
 
     fn check_time(&self, loaded: usize) -> Result<(), Interrupt> {
-        match loaded % CLOCK_EVERY == CLOCK_EVERY - 1 {
+        match loaded % CLOCK_EVERY == CLOCK_EVERY - 1 || self.query.needs_contents() {
             true => self.pace.check(),
             false => Ok(()),
         }
