@@ -1,8 +1,8 @@
-//! Job queues and a cache with their default settings lose nothing that was acknowledged when the leader is killed.
+//! Job queues, a cache and search libraries with their default settings lose nothing when the leader is killed.
 //!
 //! Each script takes its node from `REDIS_URL`, and its role as an argument. With `produce` it enqueues a job for each line
 //! of its input, and prints `job NAME` once that is acknowledged. With `work` it prints the same for each job that it runs.
-//! The worker of a cache looks up the names in its input instead.
+//! The worker of a cache or an index looks up the names in its input instead.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 use coterie_harness::{Cluster, DEADLINE, Link, Setup};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::packages::{node_script, python_script, ruby_script};
+use super::packages::{node_script, python_script, ruby_script, search_script};
 
 /// The script of each program, and a key whose leader is killed.
 const PROGRAMS: [(&str, &str); 5] = [
@@ -22,6 +22,8 @@ const PROGRAMS: [(&str, &str); 5] = [
     ("default_bullmq.mjs", "bull:jobs:wait"),
     ("default_django.py", ":1:latest"),
 ];
+
+const SEARCH: &str = "default_search.py";
 
 /// A running script, and the jobs that it has reported.
 struct Process {
@@ -34,6 +36,7 @@ impl Process {
     fn start(script: &str, role: &'static str, cluster: &Cluster, node: usize) -> Process {
         let mut command: Command = match script.rsplit('.').next() {
             Some("rb") => ruby_script(script),
+            Some("py") if script == SEARCH => search_script(script),
             Some("py") => python_script(script),
             _ => node_script(script),
         };
@@ -140,12 +143,16 @@ fn kill_during_work(cluster: &mut Cluster, script: &str, leader: usize) {
         names("last", 3),
     );
     producer.send(&forwarded);
-    doomed.send(&direct).wait_for(&direct[..10]);
+    let early = &direct[..10];
+    doomed.send(&direct).wait_for(early);
     cluster.kill(leader);
+    // The latest job is looked up first, without waiting for a new leader.
+    worker.send(&Vec::from_iter(early.iter().rev().cloned()));
     producer.send(&last).wait_for(&[forwarded, last].concat());
 
     let mut acknowledged = [doomed.finish(), producer.finish()].concat();
-    acknowledged.retain(|job| !first.contains(job));
+    acknowledged.retain(|job| !first.contains(job) && !early.contains(job));
+    worker.wait_for(early);
     worker.send(&acknowledged).wait_for(&acknowledged);
     let mut done = worker.finish();
     done.sort();
@@ -175,4 +182,20 @@ fn on_three_nodes() {
 #[test]
 fn on_five_nodes() {
     no_job_is_lost(5);
+}
+
+fn every_document_is_found(layout: &str) {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", layout));
+    let leader = leader_of(&cluster, "any");
+    kill_during_work(&mut cluster, SEARCH, leader);
+}
+
+#[test]
+fn search_libraries_in_the_single_layout() {
+    every_document_is_found("auto");
+}
+
+#[test]
+fn search_libraries_in_the_sharded_layout() {
+    every_document_is_found("sharded");
 }

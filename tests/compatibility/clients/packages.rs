@@ -59,7 +59,23 @@ pub fn run_application(server: &mut Server, command: &mut Command) {
 
 /// Returns the command that runs a script in `python/`.
 pub fn python_script(name: &str) -> Command {
-    let mut command = Command::new(python());
+    script_in(&python(), name)
+}
+
+/// The same with the libraries for search and their model. They have an environment of their own, because they bring
+/// hiredis, which would replace redis-py's parser in the other tests.
+pub fn search_script(name: &str) -> Command {
+    let python = environment("python-search", "requirements-search.txt", |python| {
+        run(
+            &mut script_in(python, "minilm.py"),
+            "the model must be available from Hugging Face",
+        );
+    });
+    script_in(&python, name)
+}
+
+fn script_in(python: &Path, name: &str) -> Command {
+    let mut command = Command::new(python);
     command.arg("-B").arg(scripts().join("python").join(name));
     command
 }
@@ -80,9 +96,14 @@ pub fn ruby_script(name: &str) -> Command {
 
 /// Returns the path of a Python interpreter that has the packages.
 pub fn python() -> PathBuf {
-    let requirements = scripts().join("python/requirements.txt");
-    let pins = fs::read_to_string(&requirements).expect("requirements.txt");
-    let directory = install_once("python", &pins, |directory| {
+    environment("python", "requirements.txt", |_| {})
+}
+
+/// Returns the interpreter of a virtual environment. `complete` gets it once, after the packages are installed.
+fn environment(name: &str, requirements: &str, complete: impl FnOnce(&Path)) -> PathBuf {
+    let requirements = scripts().join("python").join(requirements);
+    let pins = fs::read_to_string(&requirements).expect("the requirements");
+    let directory = install_once(name, &pins, |directory| {
         let mut create = Command::new("python3");
         run(
             create.args(["-m", "venv"]).arg(directory),
@@ -94,6 +115,7 @@ pub fn python() -> PathBuf {
             pip.arg(&requirements),
             "the packages must be installable by pip",
         );
+        complete(&directory.join("bin/python"));
     });
     directory.join("bin/python")
 }
