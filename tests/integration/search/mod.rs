@@ -7,6 +7,7 @@ mod cold;
 mod copies;
 mod failover;
 mod limits;
+mod queued;
 mod transactions;
 mod writes;
 

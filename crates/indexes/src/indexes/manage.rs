@@ -219,7 +219,7 @@ fn deletes_documents(request: Request<'_>, by_default: bool) -> Result<bool, Com
 fn drop_with(call: &Control<'_, '_>, if_done: IfDone, deletes: bool) -> Outcome {
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     // The deletion would follow the transaction, and take its later writes too.
-    if deletes && !origin.is_link && call.transaction.is_some() {
+    if deletes && !origin.is_link && call.session.queue.is_some() {
         return Err(CommandError::line(
             "ERR The documents of an index can't be deleted in a transaction. Send this command before MULTI",
         ));

@@ -3,6 +3,7 @@
 //!
 //! Commands without keys (`PING`, `SELECT`, `CLIENT …`) concern the connection. Its node executes them, in their order,
 //! before the others. That includes changes of users, libraries and settings, which the cluster has to agree on first.
+//! A standalone server does the same if it has to [change an index](super::indexes) first.
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -14,6 +15,7 @@ use coterie_protocol::{
 };
 
 use super::exec::execute_all;
+use super::indexes;
 use crate::executor::admission::{Source, admit};
 use crate::executor::distributed::{self, SEEN};
 use crate::executor::forward::scripts;
@@ -26,7 +28,7 @@ use crate::executor::routing::router::{
 };
 use crate::executor::session::multi::{Queue, Queued, Seen, UNIT, WATCHED, Watched, watched_state};
 use crate::executor::session::{Session, track_read};
-use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::spec::CommandSpec;
 use crate::executor::statistics::{Pending, count_errors_within, finish, finish_forwarded};
 use crate::executor::{Call, CommandError, CommandResult, Deferred, execute_one, table};
 use crate::node::Node;
@@ -49,13 +51,13 @@ fn is_about_agreed(spec: &CommandSpec) -> bool {
 }
 
 fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {
-    (node.replication()).is_some_and(|it| it.routes().is_one_keyspace(database))
+    (node.others()).is_none_or(|it| it.routes().is_one_keyspace(database))
 }
 
 /// Returns whether another node executes all commands on the keys of a database.
 fn is_led_elsewhere(node: &Node, database: DatabaseId) -> bool {
     is_one_keyspace(node, database)
-        && (node.replication()).is_some_and(|it| !it.ordered.leaders.is_ready(PartitionId(0)))
+        && (node.others()).is_some_and(|it| !it.ordered.leaders.is_ready(PartitionId(0)))
 }
 
 /// Returns whether a transaction can use any keys of a database, and of others for which this holds.
@@ -147,7 +149,7 @@ pub fn seen(call: &mut Call<'_, '_>) -> CommandResult {
 enum Part {
     Here(Vec<u8>),
     Later(Pending),
-    /// A change of users, libraries or settings, which is completed before the commands with keys.
+    /// A change of users, libraries, settings or indexes, which is completed before the commands with keys.
     Change(Pending),
     /// A command without keys that must see such a change, and is executed after it.
     Behind(Box<Session>, OwnedRequest),
@@ -157,8 +159,12 @@ enum Part {
     Selected,
 }
 
-/// Executes `EXEC`.
-pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandError> {
+/// Executes `EXEC`. The changes of indexes up to the place `early_change` precede the commands with keys.
+pub fn exec(
+    opening: Opening<'_>,
+    queue: &Queue,
+    early_change: Option<usize>,
+) -> Result<Deferred, CommandError> {
     let Opening {
         node,
         session,
@@ -185,7 +191,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
     session.request.messages = Some(Vec::new());
     let began = batch.ticks;
     let result = checked.and_then(|()| {
-        for (queued, spelled_out) in queue.commands.iter().zip(&spelled_out) {
+        for (place, (queued, spelled_out)) in queue.commands.iter().zip(&spelled_out).enumerate() {
             let (spec, request) = (queued.spec(), queued.request());
             let database = session.origin.database;
             if let Err(error) = admit(
@@ -210,9 +216,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                 if is_led_elsewhere(node, database) {
                     finish_forwarded(node, session, queued.command, request, batch);
                 }
-            } else if has_change
-                && (is_about_agreed(spec) || matches!(spec.handler, Handler::Script(_)))
-            {
+            } else if has_change && (is_about_agreed(spec) || indexes::may_use(spec)) {
                 let apart = Session::of(session.origin.clone());
                 parts.push(Part::Behind(Box::new(apart), request.into()));
             } else {
@@ -225,6 +229,8 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                         unsent_bytes: 0,
                     },
                     queued,
+                    is_about_agreed(spec)
+                        || indexes::is_change(spec) && Some(place) <= early_change,
                     &mut replies,
                 ));
                 has_change |= matches!(parts.last(), Some(Part::Change(_)));
@@ -241,7 +247,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
     other.origin.database = target.database.unwrap_or(session.origin.database);
     // The user's permissions apply to what scripts call. The commands of the transaction themselves were checked above.
     other.origin.user.clone_from(&session.origin.user);
-    let is_forwarded = (node.replication().zip(target.partition))
+    let is_forwarded = (node.others().zip(target.partition))
         .is_some_and(|(it, partition)| !it.ordered.leaders.is_ready(partition));
     let request = target.request();
     Ok(Box::pin(async move {
@@ -362,7 +368,12 @@ impl<'k> Target<'k> {
 }
 
 /// Executes a command that concerns the connection.
-fn execute_here(mut opening: Opening<'_>, queued: &Queued, replies: &mut Budget) -> Part {
+fn execute_here(
+    mut opening: Opening<'_>,
+    queued: &Queued,
+    is_change: bool,
+    replies: &mut Budget,
+) -> Part {
     let (command, request) = (queued.command, queued.request());
     let mut out = Vec::new();
     let result = run(opening.reborrow(), command.spec, request, &mut out);
@@ -377,7 +388,7 @@ fn execute_here(mut opening: Opening<'_>, queued: &Queued, replies: &mut Budget)
             let began = batch.ticks;
             batch.ticks = node.ticks.raw();
             let pending = Pending::new(node, reply, command, request, session, began, false);
-            return match is_about_agreed(command.spec) {
+            return match is_change {
                 true => Part::Change(pending),
                 false => Part::Later(pending),
             };

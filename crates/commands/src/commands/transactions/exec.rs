@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
-use super::{ABORTED, cluster};
+use super::{ABORTED, cluster, indexes};
 use crate::executor::admission::Source;
 use crate::executor::cold::delay::forbid_misses;
 use crate::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
@@ -32,8 +32,13 @@ pub fn exec(
         opening.session.end_transaction();
         return Err(ABORTED);
     }
-    if opening.batch.routes.is_some() {
-        return cluster::exec(opening, &queue).map(Some);
+    let early_change = indexes::last_early_change(&queue);
+    if early_change.is_some() && !opening.session.watched.is_empty() {
+        opening.session.end_transaction();
+        return Err(indexes::WATCHED);
+    }
+    if opening.batch.routes.is_some() || early_change.is_some() {
+        return cluster::exec(opening, &queue, early_change).map(Some);
     }
     if opening.node.agreed.is_begun() && calls_after_change(&queue) {
         opening.session.end_transaction();

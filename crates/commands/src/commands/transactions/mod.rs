@@ -2,6 +2,7 @@
 
 mod cluster;
 mod exec;
+mod indexes;
 mod table;
 
 use std::sync::Arc;
