@@ -200,6 +200,8 @@ impl<'a> Parser<'a> {
                 }
             }
             Some(b'@') => self.field(),
+            // Two apostrophes would otherwise make a phrase of the text between them. Redis refuses them too.
+            Some(b'\'') if self.scanner.follows_word() => Err(self.scanner.error()),
             Some(b'"' | b'\'') => {
                 let text = self.scanner.quoted()?;
                 self.phrase(text)

@@ -2,7 +2,7 @@
 
 use crate::DEPTH_MAX;
 use crate::error::{Error, Result, at_most, shown};
-use crate::text::word_length;
+use crate::text::{is_word_byte, word_length};
 
 pub(crate) struct Scanner<'a> {
     text: &'a [u8],
@@ -21,6 +21,12 @@ impl<'a> Scanner<'a> {
 
     pub fn rest(&self) -> &'a [u8] {
         &self.text[self.at..]
+    }
+
+    pub fn follows_word(&self) -> bool {
+        self.text[..self.at]
+            .last()
+            .is_some_and(|&byte| is_word_byte(byte))
     }
 
     pub fn take(&mut self, length: usize) -> &'a [u8] {
