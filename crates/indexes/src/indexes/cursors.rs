@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_u64;
+use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_search::{CursorOptions, Results};
 
 use super::access::{Permissions, READ};
@@ -15,16 +15,40 @@ use crate::executor::{CommandError, CommandResult, Control, reply_limit};
 use crate::lock::Mutex;
 use crate::node::Node;
 
-const CURSORS_MAX: usize = 128;
+pub(super) const CURSORS_MAX: usize = 128;
 /// How long a cursor is kept without a read, in milliseconds. `MAXIDLE` can only shorten that.
 const IDLE_MS_MAX: u64 = 300_000;
 /// Cursors may take a tenth of `maxmemory`.
 const MEMORY_PART: u64 = 10;
 
 /// A cursor's part of the memory of all cursors, which is given back when it ends.
-pub struct Room {
+struct Room {
     total: Arc<AtomicUsize>,
     bytes: usize,
+}
+
+impl Room {
+    /// Reserves the memory for rows of these sizes. Without a limit, cursors could evict all keys.
+    fn reserve(node: &Node, sizes: impl Iterator<Item = usize>) -> Result<Room, CommandError> {
+        let config = node.config.load();
+        let limit = match config.maxmemory {
+            0 => reply_limit::of_server(&config),
+            bytes => usize::try_from(bytes / MEMORY_PART).unwrap_or(usize::MAX),
+        };
+        let mut room = Room {
+            total: Search::of(node).cursor_bytes.clone(),
+            bytes: 0,
+        };
+        for bytes in sizes {
+            room.bytes += bytes;
+            if room.total.fetch_add(bytes, Relaxed) + bytes > limit {
+                return Err(CommandError::err(format_args!(
+                    "The cursors of this node would take more than {limit} bytes. Load fewer fields, or close other cursors"
+                )));
+            }
+        }
+        Ok(room)
+    }
 }
 
 impl Drop for Room {
@@ -58,56 +82,41 @@ impl Cursors {
         drop(idle);
     }
 
-    /// Reserves the memory for the rows after the first page. Without a limit, cursors could evict all keys.
-    pub fn reserve(
+    /// Returns the first page, and keeps the others. A hybrid query gets a cursor for each of its searches instead.
+    pub fn open(
         &self,
         node: &Node,
-        results: &Results,
+        mut results: Results,
         options: CursorOptions,
-    ) -> Result<Room, CommandError> {
-        if self.len() >= CURSORS_MAX {
+        (resp, limit): (RespVersion, usize),
+    ) -> Result<Vec<u8>, CommandError> {
+        let by_vector = results.split_hybrid();
+        if self.len() + usize::from(by_vector.is_some()) >= CURSORS_MAX {
             return Err(CommandError::err(format_args!(
                 "INDEX_CURSOR_LIMIT of {CURSORS_MAX} has been reached for an index"
             )));
         }
-        let config = node.config.load();
-        let limit = match config.maxmemory {
-            0 => reply_limit::of_server(&config),
-            bytes => usize::try_from(bytes / MEMORY_PART).unwrap_or(usize::MAX),
-        };
-        let mut room = Room {
-            total: Search::of(node).cursor_bytes.clone(),
-            bytes: 0,
-        };
-        for bytes in results.sizes().skip(options.count) {
-            room.bytes += bytes;
-            if room.total.fetch_add(bytes, Relaxed) + bytes > limit {
-                return Err(CommandError::err(format_args!(
-                    "The cursors of this node would take more than {limit} bytes. Load fewer fields, or close other cursors"
-                )));
-            }
-        }
-        Ok(room)
-    }
-
-    /// Writes the first page, and keeps the others.
-    pub fn open(
-        &self,
-        (results, room): (Results, Room),
-        options: CursorOptions,
-        now_ms: u64,
-        reply: &mut ReplyWriter<'_>,
-    ) {
-        let asked = options.max_idle.filter(|it| *it > 0);
-        let cursor = Cursor {
-            results,
-            _room: room,
-            page_rows: options.count,
-            idle_ms: asked.map_or(IDLE_MS_MAX, |it| it.min(IDLE_MS_MAX)),
-            read_ms: now_ms,
-        };
         // JavaScript and Lua keep integers of this size exactly.
-        self.write_page(rand::random_range(1..1 << 48), cursor, reply);
+        let new_id = || rand::random_range(1..1u64 << 48);
+        let Some(by_vector) = by_vector else {
+            let cursor = Cursor::new(node, results, options, options.count)?;
+            return Ok(reply_limit::build(resp, limit, |reply| {
+                self.write_page(new_id(), cursor, reply)
+            }));
+        };
+        let cursors = [
+            ("SEARCH", Cursor::new(node, results, options, 0)?),
+            ("VSIM", Cursor::new(node, by_vector, options, 0)?),
+        ];
+        Ok(reply_limit::build(resp, limit, |reply| {
+            reply.map(cursors.len());
+            for (name, cursor) in cursors {
+                let id = new_id();
+                self.0.lock().insert(id, cursor);
+                reply.simple(name);
+                reply.integer(id as i64);
+            }
+        }))
     }
 
     fn write_page(&self, id: u64, mut cursor: Cursor, reply: &mut ReplyWriter<'_>) {
@@ -123,6 +132,24 @@ impl Cursors {
 }
 
 impl Cursor {
+    /// Makes a cursor, whose first `sent` rows are written at once and so need no room.
+    fn new(
+        node: &Node,
+        results: Results,
+        options: CursorOptions,
+        sent: usize,
+    ) -> Result<Cursor, CommandError> {
+        let asked = options.max_idle.filter(|it| *it > 0);
+        let room = Room::reserve(node, results.sizes().skip(sent))?;
+        Ok(Cursor {
+            results,
+            _room: room,
+            page_rows: options.count,
+            idle_ms: asked.map_or(IDLE_MS_MAX, |it| it.min(IDLE_MS_MAX)),
+            read_ms: node.now_ms(),
+        })
+    }
+
     fn is_idle(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.read_ms) > self.idle_ms
     }

@@ -215,6 +215,7 @@ impl Finish {
 
     fn rows(&self, query: &Query, mut answers: Answers) -> Result<Vec<u8>, CommandError> {
         self.index.uses.fetch_add(1, Relaxed);
+        query.check_protocol(self.resp).map_err(refusal)?;
         if !self.may_be_partial() {
             answers = answers.whole()?;
         }
@@ -230,10 +231,8 @@ impl Finish {
                 results.write(it)
             }));
         };
-        let room = (self.index.cursors).reserve(&self.node, &results, options)?;
-        let reply = reply_limit::build(self.resp, self.limit, |reply| {
-            (self.index.cursors).open((results, room), options, self.node.now_ms(), reply);
-        });
+        let reply =
+            (self.index.cursors).open(&self.node, results, options, (self.resp, self.limit))?;
         // The indexer drops idle cursors.
         self.index.work.notify_one();
         Ok(reply)

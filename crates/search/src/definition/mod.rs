@@ -15,7 +15,7 @@ pub(crate) use vector::{Algorithm, VectorOptions};
 use crate::args::{self, Args};
 use crate::content::Selector;
 use crate::error::{Error, Result, at_most, invalid, shown};
-use crate::expression::Expression;
+use crate::expression::{Expression, MATCHED_TERMS};
 use crate::text::{Language, StopWords};
 
 /// An occurrence of a word has ten bits for its field.
@@ -201,6 +201,7 @@ impl Definition {
         let expression = Expression::parse(text, &Default::default(), &mut |name| {
             inputs.push(match name {
                 b"__key" => FilterInput::Key,
+                MATCHED_TERMS => return Err(invalid!("matched_terms needs a query")),
                 name => FilterInput::Value(self.selector(name)?),
             });
             at_most(inputs.len(), FIELDS_MAX, "The number of properties")?;

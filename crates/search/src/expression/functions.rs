@@ -52,7 +52,7 @@ const fn general(
     }
 }
 
-static FUNCTIONS: [Function; 29] = [
+static FUNCTIONS: [Function; 30] = [
     math("abs", f64::abs),
     math("ceil", f64::ceil),
     math("exp", f64::exp),
@@ -113,6 +113,7 @@ static FUNCTIONS: [Function; 29] = [
         ))
     }),
     general("geodistance", 2..=4, geodistance),
+    general("matched_terms", 0..=1, matched_terms),
 ];
 
 impl Function {
@@ -263,6 +264,20 @@ fn split(arguments: &Arguments<'_>) -> Result<Value> {
         ))
     });
     Ok(Value::List(parts.collect()))
+}
+
+/// Cuts the list of terms, which the parser has put before the arguments. It is null if no term has matched.
+fn matched_terms(arguments: &Arguments<'_>) -> Result<Value> {
+    let terms = arguments.values[0].items();
+    let count = match arguments.values.len() {
+        1 => terms.len(),
+        _ => terms.len().min(arguments.number(1)? as usize),
+    };
+    Ok(if count == 0 {
+        Value::Null
+    } else {
+        Value::List(terms[..count].into())
+    })
 }
 
 /// Returns the meters between two places, each of which is a text or two numbers.

@@ -12,6 +12,9 @@ use crate::error::{Result, invalid, shown};
 use crate::meter::Meter;
 use crate::value::Value;
 
+/// The property that `matched_terms` reads.
+pub(crate) const MATCHED_TERMS: &[u8] = b"matched_terms()";
+
 #[derive(Clone, Copy)]
 pub(crate) enum Operator {
     Or,
@@ -35,6 +38,8 @@ pub(crate) enum Expression {
     /// A condition and two results, of which only one is evaluated.
     Case(Box<[Expression; 3]>),
     Call(&'static Function, Vec<Expression>),
+    /// The score of a column's payload: 1 / (1 + the bits that differ from these bytes), or 0 for another length.
+    Hamming(usize, Vec<u8>),
 }
 
 impl Expression {
@@ -55,6 +60,14 @@ impl Expression {
                 other => other.evaluate(row, meter)? != Value::Null,
             })),
             Expression::Case(parts) => parts[if parts[0].evaluate(row, meter)?.is_true() { 1 } else { 2 }].evaluate(row, meter),
+            Expression::Hamming(column, sought) => match row.get(*column) {
+                Some(Some(Value::Text(own))) if own.len() == sought.len() => {
+                    meter.tick(own.len() / 16)?;
+                    let bits = own.iter().zip(sought).map(|(one, other)| f64::from((one ^ other).count_ones()));
+                    Ok(Value::Number(1.0 / (1.0 + bits.sum::<f64>())))
+                }
+                _ => Ok(Value::Number(0.0)),
+            },
             Expression::Call(function, arguments) => {
                 let arguments = arguments.iter().map(|argument| argument.evaluate(row, meter)).collect::<Result<Vec<_>>>()?;
                 meter.tick(arguments.iter().map(Value::memory).sum::<usize>() / 16)?;

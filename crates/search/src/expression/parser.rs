@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use coterie_protocol::text::parse_f64;
 
 use super::functions::Function;
-use super::{Expression, Operator};
+use super::{Expression, MATCHED_TERMS, Operator};
 use crate::error::{Result, at_most, invalid, shown};
 use crate::syntax::{Params, Scanner};
 use crate::text::unescape;
@@ -176,9 +176,12 @@ impl Parser<'_> {
                 .try_into()
                 .map(Expression::Case)
                 .map_err(|_| miscounted()),
-            "matched_terms" => Err(crate::Error::Unsupported("matched_terms")),
             _ => match Function::named(&name) {
                 Some(function) if function.takes(count) => {
+                    if name == "matched_terms" {
+                        let (column, name) = ((self.resolve)(MATCHED_TERMS)?, MATCHED_TERMS.into());
+                        arguments.insert(0, Expression::Property { column, name });
+                    }
                     Ok(Expression::Call(function, arguments))
                 }
                 Some(_) => Err(miscounted()),

@@ -198,7 +198,7 @@ impl Evaluator<'_> {
     }
 
     /// Keeps the documents that a plan matches, and adds its scores.
-    fn retain(&self, plan: &Plan<'_>, matches: &mut Vec<Match>) -> Result<()> {
+    pub fn retain(&self, plan: &Plan<'_>, matches: &mut Vec<Match>) -> Result<()> {
         if matches.is_empty() {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 mod estimate;
 mod evaluate;
+mod explain;
 mod plan;
 mod positions;
 mod score;
@@ -128,6 +129,7 @@ impl Index {
                 meter.tick(16 + query.origins.len())?;
                 matches.hits.push(search.hit(query, place, found));
             }
+            search.explain(query, ranked, &mut matches.hits)?;
         }
         Ok(matches)
     }
@@ -322,7 +324,7 @@ impl Search<'_> {
             Origin::Score => Some(Value::Number(found.score)),
             Origin::Distance(place) => self.distance(*place, found.slot),
             Origin::Stored(field) => self.index.stored(*field, found.slot),
-            Origin::Loaded(..) | Origin::Computed => None,
+            Origin::Loaded(..) | Origin::Computed | Origin::Explanation | Origin::Terms => None,
         });
         let (key, rank) = (record.key.clone(), self.sort_key(found));
         Hit {

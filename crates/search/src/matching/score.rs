@@ -37,7 +37,7 @@ impl Scorer {
             "TFIDF.DOCNORM" => Scorer::TfIdfByLength,
             "DISMAX" => Scorer::DisMax,
             "DOCSCORE" => Scorer::Document,
-            // It compares payloads, and scores 0 without the query's, which is refused.
+            // It compares payloads, which a step does once they are loaded.
             "HAMMING" => Scorer::Zero,
             _ => return Err(invalid!("No such scorer {}", shown(name))),
         })

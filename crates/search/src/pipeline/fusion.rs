@@ -34,12 +34,7 @@ impl Fusion {
         let mut places = HashMap::new();
         for (branch, ranking) in rankings.into_iter().enumerate() {
             for (position, row) in ranking.into_iter().enumerate() {
-                let key = row.rank.as_ref().and_then(Value::to_number).unwrap_or(0.0);
-                let score = if branch == 0 {
-                    key
-                } else {
-                    self.similarity(key)
-                };
+                let score = self.score(&row);
                 let place = *places.entry(row.get(KEY).cloned()).or_insert(fused.len());
                 if place == fused.len() {
                     fused.push((0.0, row));
@@ -60,6 +55,25 @@ impl Fusion {
             row.set(self.combined, Value::Number(*sum));
         }
         fused.into_iter().map(|(_, row)| row).collect()
+    }
+
+    /// Returns the rows by text and then those by vector, each with the score of its own search.
+    pub(super) fn concatenate(&self, rankings: [Vec<Row>; 2]) -> Vec<Row> {
+        let mut rows = Vec::from_iter(rankings.into_iter().flatten());
+        for row in &mut rows {
+            for column in self.yields[row.branch].into_iter().chain([self.combined]) {
+                row.set(column, Value::Number(self.score(row)));
+            }
+        }
+        rows
+    }
+
+    fn score(&self, row: &Row) -> f64 {
+        let key = row.rank.as_ref().and_then(Value::to_number).unwrap_or(0.0);
+        match row.branch {
+            0 => key,
+            _ => self.similarity(key),
+        }
     }
 
     /// Maps a distance to a score that is 1 for equal vectors.

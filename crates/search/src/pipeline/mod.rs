@@ -1,5 +1,6 @@
 //! The later phases of a query: loads the rows of hits, and merges those of all nodes.
 
+mod expand;
 mod fusion;
 mod partial;
 mod reducers;
@@ -184,10 +185,14 @@ impl Query {
             let (by_text, by_vector) = lists
                 .map(|rows| rows.into_iter().partition(|row| row.branch == 0))
                 .unzip();
-            let rows = fusion.fuse([
+            let rankings = [
                 merge(by_text, &self.branches[0], 0),
                 merge(by_vector, &self.branches[1], 0),
-            ]);
+            ];
+            let rows = match self.cursor() {
+                Some(_) => fusion.concatenate(rankings),
+                None => fusion.fuse(rankings),
+            };
             total = rows.len() as u64;
             rows
         } else {

@@ -10,6 +10,10 @@ const ABSENT: u64 = 0;
 const NULL: u64 = 1;
 const NUMBER: u64 = 2;
 const TEXT: u64 = 3;
+const LIST: u64 = 4;
+
+/// The explanation of a score has two lists for each operator, and a level of a query has up to three operators.
+const LIST_DEPTH_MAX: usize = 8 * crate::DEPTH_MAX;
 
 /// One node's part of a result.
 #[derive(Default)]
@@ -38,7 +42,7 @@ impl Partial {
             [&row.rank]
                 .into_iter()
                 .chain(&row.values)
-                .for_each(|value| push_value(&mut out, value));
+                .for_each(|value| push_value(&mut out, value.as_ref()));
             push_bytes(&mut out, &row.hash.0);
         }
         out
@@ -67,7 +71,7 @@ pub(super) fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-fn push_value(out: &mut Vec<u8>, value: &Option<Value>) {
+fn push_value(out: &mut Vec<u8>, value: Option<&Value>) {
     match value {
         None => push_number(out, ABSENT),
         Some(Value::Null) => push_number(out, NULL),
@@ -79,8 +83,13 @@ fn push_value(out: &mut Vec<u8>, value: &Option<Value>) {
             push_number(out, TEXT);
             push_bytes(out, text);
         }
-        Some(Value::List(_) | Value::Map(_)) => {
-            unreachable!("lists are made only after merging")
+        Some(Value::List(items)) => {
+            push_number(out, LIST);
+            push_number(out, items.len() as u64);
+            items.iter().for_each(|item| push_value(out, Some(item)));
+        }
+        Some(Value::Map(_)) => {
+            unreachable!("maps are made only after merging")
         }
     }
 }
@@ -109,7 +118,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..length)
     }
 
-    fn value(&mut self) -> Option<Option<Value>> {
+    fn value(&mut self, depth: usize) -> Option<Option<Value>> {
         Some(match self.number()? {
             ABSENT => None,
             NULL => Some(Value::Null),
@@ -117,14 +126,21 @@ impl<'a> Reader<'a> {
                 self.0.split_off(..8)?.try_into().ok()?,
             ))),
             TEXT => Some(Value::text(self.bytes()?)),
+            LIST if depth < LIST_DEPTH_MAX => {
+                let mut items = Vec::new();
+                for _ in 0..self.size()? {
+                    items.push(self.value(depth + 1)??);
+                }
+                Some(Value::List(items.into()))
+            }
             _ => return None,
         })
     }
 
     fn row(&mut self) -> Option<Row> {
         let (branch, version, width) = (self.size()?, self.number()?, self.size()?);
-        let rank = self.value()?;
-        let values = (0..width).map(|_| self.value()).collect::<Option<_>>()?;
+        let rank = self.value(0)?;
+        let values = (0..width).map(|_| self.value(0)).collect::<Option<_>>()?;
         Some(Row {
             branch,
             rank,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_protocol::text::format_double;
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::Row;
+use super::{Row, expand};
 use crate::query::{KEY, Output};
 use crate::value::Value;
 
@@ -23,6 +23,7 @@ pub(crate) enum Shape {
 pub(crate) struct SearchShape {
     pub content: bool,
     pub score: Option<usize>,
+    pub explanation: Option<usize>,
     pub payload: Option<usize>,
     pub sort_key: Option<usize>,
     /// Redis gives a number as a text key if it has read it with the whole hash.
@@ -58,7 +59,12 @@ impl Results {
 
     /// Adds a warning, which RESP3 and `FT.HYBRID` can show.
     pub fn warn(&mut self, text: &str) {
-        self.warnings.push(text.to_owned());
+        // A node answers both searches of a hybrid query or neither.
+        let ends: &[&str] = match self.shape {
+            Shape::Hybrid => &[" (SEARCH)", " (VSIM)"],
+            _ => &[""],
+        };
+        (self.warnings).extend(ends.iter().map(|end| [text, end].concat()));
     }
 
     /// Sets the `execution_time` of `FT.HYBRID`.
@@ -82,6 +88,25 @@ impl Results {
             .iter()
             .map(|row| size_of::<Row>() + values(row) + row.hash.0.len())
             .sum()
+    }
+
+    /// Takes the rows of the vector search out of a hybrid query with cursors. Both parts are then written as aggregations.
+    pub fn split_hybrid(&mut self) -> Option<Results> {
+        let Shape::Hybrid = self.shape else {
+            return None;
+        };
+        let (by_text, by_vector) = self.rows.by_ref().partition(|row| row.branch == 0);
+        let [by_text, by_vector] = [by_text, by_vector].map(|rows: Vec<Row>| Results {
+            warnings: self.warnings.clone(),
+            ..Results::new(
+                Shape::Aggregate,
+                self.output.clone(),
+                rows.len() as u64,
+                rows,
+            )
+        });
+        *self = by_text;
+        Some(by_vector)
     }
 
     /// Writes the whole reply.
@@ -122,7 +147,11 @@ impl Results {
         reply.simple("attributes");
         reply.array(0);
         reply.simple("format");
-        reply.simple("STRING");
+        reply.simple(if self.output.expands {
+            "EXPAND"
+        } else {
+            "STRING"
+        });
         reply.simple("results");
         reply.array(rows.len());
         for row in rows {
@@ -174,7 +203,13 @@ impl Results {
         value(KEY).write(reply);
         if let Some(column) = shape.score {
             name("score", reply);
+            if shape.explanation.is_some() {
+                reply.array(2);
+            }
             reply.double(value(column).to_number().unwrap_or(0.0));
+        }
+        if let Some(column) = shape.explanation {
+            value(column).write(reply);
         }
         if let Some(column) = shape.payload {
             name("payload", reply);
@@ -195,13 +230,16 @@ impl Results {
             self.output
                 .columns
                 .iter()
-                .filter_map(|(name, column)| Some((name, row.get(*column)?)))
+                .filter_map(|(name, column)| Some((name, column, row.get(*column)?)))
         };
         let hash = || row.hash.iter().filter(|(name, _)| !self.output.has(name));
         reply.map(columns().count() + hash().count());
-        for (name, value) in columns() {
+        for (name, column, value) in columns() {
             reply.bulk(name);
-            value.write(reply);
+            match self.output.expands {
+                true => expand::write(value, self.output.json.contains(column), reply),
+                false => value.write(reply),
+            }
         }
         for (name, value) in hash() {
             reply.bulk(name);

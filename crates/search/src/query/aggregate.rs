@@ -9,7 +9,7 @@ use crate::definition::Definition;
 use crate::error::{Result, at_most, invalid};
 use crate::expression::Expression;
 use crate::pipeline::{Reducer, Shape, Step, parse_sort_keys};
-use crate::syntax::{Params, Selection};
+use crate::syntax::Params;
 
 const STEPS_MAX: usize = 256;
 /// Each `GROUPBY` can nest the lists of the one before.
@@ -38,6 +38,7 @@ pub(super) struct Clauses<'a> {
     loads: Vec<Words<'a>>,
     clauses: Vec<Clause<'a>>,
     groups: usize,
+    pub cursor: Option<CursorOptions>,
 }
 
 pub(super) fn parse<'a>(
@@ -47,21 +48,20 @@ pub(super) fn parse<'a>(
 ) -> Result<Query> {
     let text = args.value("FT.AGGREGATE")?;
     let mut options = Options::new(definition, settings);
-    let (mut clauses, mut cursor, mut adds_scores) = (Clauses::default(), None, false);
+    let (mut clauses, mut adds_scores) = (Clauses::default(), false);
     while let Some(option) = args.keyword() {
         match option.as_str() {
             "ADDSCORES" => adds_scores = true,
-            "WITHCURSOR" => cursor = Some(parse_cursor(&mut args)?),
             _ => clauses.parse(&option, &mut args, &mut options)?,
         }
     }
-    let selection = Selection::parse(text, &options.context)?;
-    let mut columns = Columns::new(&options.context);
+    let selection = options.selection(text)?;
+    let mut columns = options.columns()?;
     columns.add_distances(&selection, true)?;
     if adds_scores {
         columns.define(b"__score", Origin::Score)?;
     }
-    let sort_window = cursor.is_none().then_some(Window::DEFAULT);
+    let sort_window = clauses.cursor.is_none().then_some(Window::DEFAULT);
     let steps = clauses.resolve(&mut columns, &options.context.params, sort_window)?;
     let branch = Branch::new(
         selection,
@@ -71,7 +71,7 @@ pub(super) fn parse<'a>(
     );
     Ok(Query {
         timeout: options.timeout,
-        cursor,
+        cursor: clauses.cursor,
         ..Query::new(definition, branch, columns, steps, Shape::Aggregate)
     })
 }
@@ -101,6 +101,7 @@ impl<'a> Clauses<'a> {
         options: &mut Options<'a>,
     ) -> Result<()> {
         match option {
+            "WITHCURSOR" => self.cursor = Some(parse_cursor(args)?),
             "LOAD" if self.groups > 0 => {
                 return Err(invalid!(
                     "LOAD cannot be applied after projectors or reducers"

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use crate::content::{Form, Selector};
 use crate::definition::{Definition, Flag, Kind, Source};
 use crate::error::{Result, at_most, invalid, shown};
+use crate::expression::MATCHED_TERMS;
 use crate::syntax::{Context, Selection};
 
 const COLUMNS_MAX: usize = 4096;
@@ -17,6 +18,10 @@ pub(crate) const KEY: usize = 0;
 pub(crate) enum Origin {
     Key,
     Score,
+    /// The tree of `EXPLAINSCORE`.
+    Explanation,
+    /// The list of the terms that matched.
+    Terms,
     Distance(usize),
     /// A field whose value the index holds.
     Stored(usize),
@@ -29,10 +34,20 @@ pub(crate) enum Origin {
 #[derive(Default)]
 pub(crate) struct Output {
     pub columns: Vec<(Arc<[u8]>, usize)>,
+    /// Whether the query has `FORMAT EXPAND`, and the columns whose texts it expands as JSON.
+    pub expands: bool,
+    pub json: HashSet<usize>,
     places: HashMap<Arc<[u8]>, usize>,
 }
 
 impl Output {
+    fn new(expands: bool) -> Output {
+        Output {
+            expands,
+            ..Output::default()
+        }
+    }
+
     pub fn has(&self, name: &[u8]) -> bool {
         self.places.contains_key(name)
     }
@@ -54,7 +69,7 @@ impl Output {
 
 pub(crate) struct Columns<'a> {
     definition: &'a Definition,
-    dialect: u8,
+    pub dialect: u8,
     origins: Vec<Origin>,
     loads_hash: bool,
     /// The number of columns since the last `GROUPBY`, before which there is one for each origin.
@@ -65,9 +80,11 @@ pub(crate) struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    pub fn new(context: &Context<'a>) -> Self {
-        let (definition, dialect) = (context.definition, context.dialect);
-        let (origins, named, output) = (vec![Origin::Key], HashMap::new(), Output::default());
+    pub fn new(context: &Context<'a>, expands: bool) -> Self {
+        let definition = context.definition;
+        // An expanded path has all its matches, as in dialect 3.
+        let dialect = context.dialect.max(if expands { 3 } else { 1 });
+        let (origins, named, output) = (vec![Origin::Key], HashMap::new(), Output::new(expands));
         Columns {
             definition,
             dialect,
@@ -158,7 +175,11 @@ impl<'a> Columns<'a> {
             (_, b"$") => Form::Json,
             _ => Form::Text,
         };
-        self.add(Origin::Loaded(self.definition.selector(name)?, form))
+        let column = self.add(Origin::Loaded(self.definition.selector(name)?, form))?;
+        self.output
+            .json
+            .extend(self.output.expands.then_some(column));
+        Ok(column)
     }
 
     /// Returns all of a hash, or the whole document as `$`.
@@ -230,6 +251,16 @@ impl<'a> Columns<'a> {
 
     /// Returns the column of a property in an expression. As in Redis, it must be sortable or loaded.
     pub fn resolve_loaded(&mut self, name: &[u8]) -> Result<usize> {
+        if name == MATCHED_TERMS {
+            let known = self
+                .origins
+                .iter()
+                .position(|it| matches!(it, Origin::Terms));
+            return match self.grouped {
+                Some(_) => Err(invalid!("matched_terms must come before GROUPBY")),
+                None => known.map_or_else(|| self.add(Origin::Terms), Ok),
+            };
+        }
         let is_sortable = self
             .definition
             .place(name)
@@ -245,7 +276,7 @@ impl<'a> Columns<'a> {
     pub fn group(&mut self) {
         self.grouped = Some(0);
         self.named.clear();
-        self.output = Output::default();
+        self.output = Output::new(self.output.expands);
         self.loads_hash = false;
     }
 }

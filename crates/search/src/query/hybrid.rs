@@ -6,7 +6,7 @@ use coterie_protocol::text::parse_u64;
 
 use super::aggregate::Clauses;
 use super::options::Options;
-use super::{Branch, Columns, KEY, Origin, Query, Rank, Settings, Window};
+use super::{Branch, KEY, Origin, Query, Rank, Settings, Window};
 use crate::args::{self, Args, property, upper};
 use crate::definition::Definition;
 use crate::error::{Result, at_most, invalid, shown};
@@ -57,7 +57,7 @@ pub(super) fn parse<'a>(
             .ok_or_else(|| invalid!("VSIM argument is required"))?
             .as_str()
         {
-            "SCORER" => options.parse("SCORER", &mut args)?,
+            option @ ("SCORER" | "BM25STD_TANH_FACTOR") => options.parse(option, &mut args)?,
             "YIELD_SCORE_AS" => text_alias = Some(args.value("YIELD_SCORE_AS")?),
             other => return Err(args::unknown(other)),
         }
@@ -73,7 +73,7 @@ pub(super) fn parse<'a>(
     }
 
     let context = &options.context;
-    let mut columns = Columns::new(context);
+    let mut columns = options.columns()?;
     let combined = columns.add(Origin::Computed)?;
     columns.name(b"__score", combined);
     if !clauses.has_load() {
@@ -93,10 +93,18 @@ pub(super) fn parse<'a>(
     };
     let yields = [yielded(text_alias)?, yielded(similarity.alias)?];
     let mut steps = clauses.resolve(&mut columns, &context.params, None)?;
-    steps.extend((!clauses.has_limit()).then_some(Step::Limit(Window::DEFAULT)));
+    match clauses.cursor {
+        Some(_) if !steps.is_empty() => {
+            return Err(invalid!(
+                "WITHCURSOR returns both searches uncombined, so FT.HYBRID allows only LOAD with it"
+            ));
+        }
+        None if !clauses.has_limit() => steps.push(Step::Limit(Window::DEFAULT)),
+        _ => {}
+    }
 
     let by_text = Branch::new(
-        filter(text, context)?,
+        without_vectors(options.selection(text)?)?,
         context.language,
         options.scorer,
         Rank::Score,
@@ -122,13 +130,13 @@ pub(super) fn parse<'a>(
     });
     Ok(Query {
         fusion,
+        cursor: clauses.cursor,
         timeout: options.timeout,
         ..query
     })
 }
 
-fn filter(text: &[u8], context: &Context<'_>) -> Result<Selection> {
-    let selection = Selection::parse(text, context)?;
+fn without_vectors(selection: Selection) -> Result<Selection> {
     if selection.vectors.is_empty() {
         Ok(selection)
     } else {
@@ -218,7 +226,8 @@ impl<'a> Similarity<'a> {
                 option => vector.set_option(option, params.resolve(pair[1])?)?,
             }
         }
-        let mut selection = filter(self.filter.unwrap_or(b"*"), context)?;
+        let mut selection =
+            without_vectors(Selection::parse(self.filter.unwrap_or(b"*"), context)?)?;
         selection.vectors.push(vector);
         if self.is_range {
             selection.restrict(vec![Node::Near(0)]);

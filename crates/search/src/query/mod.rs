@@ -8,12 +8,14 @@ mod search;
 
 use std::sync::Arc;
 
+use coterie_protocol::RespVersion;
+
 pub(crate) use columns::{Columns, KEY, Origin, Output};
 
 use crate::args::Args;
 use crate::content::Content;
 use crate::definition::Definition;
-use crate::error::Result;
+use crate::error::{Result, invalid};
 use crate::index::{Index, Reach};
 use crate::matching::{Hit, Scope, Scorer};
 use crate::pipeline::{Fusion, Shape, Step};
@@ -177,6 +179,7 @@ pub struct Query {
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
+    dialect: u8,
     timeout: Option<u64>,
     cursor: Option<CursorOptions>,
 }
@@ -205,6 +208,7 @@ impl Query {
         mut steps: Vec<Step>,
         shape: Shape,
     ) -> Query {
+        let dialect = columns.dialect;
         let (origins, loads_hash, output) = columns.finish();
         let mut local_group = None;
         if !matches!(shape, Shape::Hybrid) {
@@ -229,9 +233,23 @@ impl Query {
             steps,
             output,
             shape,
+            dialect,
             timeout: None,
             cursor: None,
         }
+    }
+
+    /// Returns its dialect, from 1 to 4.
+    pub fn dialect(&self) -> u8 {
+        self.dialect
+    }
+
+    /// Refuses a protocol that lacks the types of its reply.
+    pub fn check_protocol(&self, version: RespVersion) -> Result<()> {
+        if self.output.expands && version == RespVersion::Resp2 {
+            return Err(invalid!("FORMAT EXPAND needs RESP3: send HELLO 3 first"));
+        }
+        Ok(())
     }
 
     /// Returns the milliseconds of `TIMEOUT`, where 0 asks for no limit.
@@ -290,8 +308,9 @@ impl Query {
                     .iter()
                     .zip(again.values.iter().zip(&hit.values));
                 (matches!(self.branches[hit.branch].rank, Rank::Score) || again.rank == hit.rank)
-                    && columns
-                        .all(|(origin, (new, old))| matches!(origin, Origin::Score) || new == old)
+                    && columns.all(|(origin, (new, old))| {
+                        matches!(origin, Origin::Score | Origin::Explanation) || new == old
+                    })
             })
     }
 

@@ -1,11 +1,11 @@
 //! The options that all three commands have.
 
-use super::{Settings, Window};
+use super::{Columns, Settings, Window};
 use crate::args::{self, Args};
-use crate::definition::Definition;
+use crate::definition::{Definition, Source};
 use crate::error::{Error, Result, at_most, invalid};
 use crate::matching::Scorer;
-use crate::syntax::{Context, Fields, Params, Proximity};
+use crate::syntax::{Context, Fields, Node, Params, Proximity, Selection};
 use crate::text::Language;
 
 const DIALECT_MAX: usize = 4;
@@ -14,6 +14,8 @@ pub(super) struct Options<'a> {
     pub context: Context<'a>,
     pub scorer: Scorer,
     pub timeout: Option<u64>,
+    tanh_factor: Option<usize>,
+    expands: bool,
     max_results: usize,
 }
 
@@ -34,6 +36,8 @@ impl<'a> Options<'a> {
             context,
             scorer: Scorer::default(),
             timeout: None,
+            tanh_factor: None,
+            expands: false,
             max_results: settings.max_results,
         }
     }
@@ -71,7 +75,13 @@ impl<'a> Options<'a> {
                     .ok_or_else(|| invalid!("No such language"))?
             }
             "SCORER" => self.scorer = Scorer::parse(args.value(option)?)?,
-            "FORMAT" if args.eat("STRING") => {}
+            "BM25STD_TANH_FACTOR" => match args.count(option)? {
+                0 => return Err(invalid!("{option} must be positive")),
+                factor => self.tanh_factor = Some(factor),
+            },
+            "FORMAT" if args.eat("STRING") => self.expands = false,
+            "FORMAT" if args.eat("EXPAND") => self.expands = true,
+            "FORMAT" => return Err(invalid!("FORMAT must be STRING or EXPAND")),
             // The total is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             _ => {
@@ -81,7 +91,6 @@ impl<'a> Options<'a> {
                     "EXPLAINSCORE",
                     "EXPANDER",
                     "PAYLOAD",
-                    "FORMAT",
                     "WITHCURSOR",
                 ];
                 return Err(lacking
@@ -91,6 +100,24 @@ impl<'a> Options<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Parses the query that is scored, once all options are known.
+    pub fn selection(&self, text: &[u8]) -> Result<Selection> {
+        let mut selection = Selection::parse(text, &self.context)?;
+        if let (Scorer::Bm25Tanh, Some(factor)) = (self.scorer, self.tanh_factor) {
+            // The scorer itself divides by 4.
+            selection.root = Node::Weighted(4.0 / factor as f64, Box::new(selection.root));
+        }
+        Ok(selection)
+    }
+
+    /// Begins the columns, once all options are known.
+    pub fn columns(&self) -> Result<Columns<'a>> {
+        if self.expands && self.context.definition.source() == Source::Hash {
+            return Err(invalid!("FORMAT EXPAND needs an index of JSON documents"));
+        }
+        Ok(Columns::new(&self.context, self.expands))
     }
 
     fn parse_params(&mut self, words: &[&'a [u8]]) -> Result<()> {

@@ -7,19 +7,22 @@ use super::{Branch, Columns, Origin, Query, Rank, Settings, Window};
 use crate::args::{self, Args};
 use crate::content::Form;
 use crate::definition::{Definition, Flag};
-use crate::error::{Result, invalid, shown};
+use crate::error::{Error, Result, invalid, shown};
+use crate::expression::Expression;
 use crate::geo::Circle;
 use crate::index::Region;
 use crate::matching::Scorer;
 use crate::pipeline::{SearchShape, Shape, Step};
-use crate::syntax::{Node, Params, Selection, numeric_range};
+use crate::syntax::{Node, Params, numeric_range};
 
 #[derive(Default)]
 struct Request<'a> {
     no_content: bool,
     with_scores: bool,
+    explains_scores: bool,
     with_payloads: bool,
     with_sort_keys: bool,
+    payload: Option<&'a [u8]>,
     returned: Option<&'a [&'a [u8]]>,
     sort: Option<(&'a [u8], bool)>,
     window: Option<Window>,
@@ -37,10 +40,13 @@ pub(super) fn parse<'a>(
     while let Some(option) = args.keyword() {
         request.parse(&option, &mut args, &mut options)?;
     }
-    let mut selection = Selection::parse(text, &options.context)?;
+    if request.explains_scores && !request.with_scores {
+        return Err(invalid!("EXPLAINSCORE needs WITHSCORES"));
+    }
+    let mut selection = options.selection(text)?;
     selection.restrict(std::mem::take(&mut request.conditions));
 
-    let mut columns = Columns::new(&options.context);
+    let mut columns = options.columns()?;
     columns.add_distances(&selection, request.returned.is_none())?;
     let sort = request.sort_column(definition, &mut columns)?;
     let shape = request.shape(definition, &mut columns, sort)?;
@@ -48,6 +54,9 @@ pub(super) fn parse<'a>(
         sort.zip(request.sort)
             .map(|(column, (_, descending))| Step::Sort(vec![(column, descending)])),
     );
+    if options.scorer == Scorer::Zero {
+        steps.extend(request.compare_payloads(definition, &mut columns, shape.score)?);
+    }
     steps.push(Step::Limit(request.window.unwrap_or(Window::DEFAULT)));
 
     let is_unranked = matches!(selection.root, Node::All) && options.scorer != Scorer::Document;
@@ -74,8 +83,10 @@ impl<'a> Request<'a> {
         match option {
             "NOCONTENT" => self.no_content = true,
             "WITHSCORES" => self.with_scores = true,
+            "EXPLAINSCORE" => self.explains_scores = true,
             "WITHPAYLOADS" => self.with_payloads = true,
             "WITHSORTKEYS" => self.with_sort_keys = true,
+            "PAYLOAD" => self.payload = Some(args.value(option)?),
             "RETURN" => self.returned = Some(args.list(option)?),
             "SORTBY" => self.sort = Some((args::property(args.value(option)?), args.descending())),
             "LIMIT" => self.window = Some(options.window(args)?),
@@ -116,6 +127,29 @@ impl<'a> Request<'a> {
             _ => options.parse(option, args)?,
         }
         Ok(())
+    }
+
+    /// Returns the steps of the scorer `HAMMING`.
+    fn compare_payloads(
+        &self,
+        definition: &Definition,
+        columns: &mut Columns<'_>,
+        score: Option<usize>,
+    ) -> Result<Vec<Step>> {
+        let (Some(payload), Some(field)) = (self.payload, &definition.payload_field) else {
+            return Ok(Vec::new());
+        };
+        if self.explains_scores {
+            return Err(Error::Unsupported("EXPLAINSCORE with HAMMING"));
+        }
+        let own = columns.add(Origin::Loaded(field.clone(), Form::Text))?;
+        let score = score.map_or_else(|| columns.add(Origin::Computed), Ok)?;
+        let mut steps = vec![Step::Apply(
+            Expression::Hamming(own, payload.to_vec()),
+            score,
+        )];
+        steps.extend(self.sort.is_none().then(|| Step::Sort(vec![(score, true)])));
+        Ok(steps)
     }
 
     fn has_content(&self) -> bool {
@@ -179,6 +213,10 @@ impl<'a> Request<'a> {
             score: self
                 .with_scores
                 .then(|| columns.add(Origin::Score))
+                .transpose()?,
+            explanation: self
+                .explains_scores
+                .then(|| columns.add(Origin::Explanation))
                 .transpose()?,
             payload: self
                 .with_payloads

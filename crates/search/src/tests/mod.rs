@@ -4,6 +4,7 @@ mod aggregation;
 mod definitions;
 mod fuzz;
 mod maintenance;
+mod options;
 mod recorded;
 mod scan;
 mod searching;

@@ -1,0 +1,132 @@
+//! Tells why a document is a hit, for `EXPLAINSCORE` and `matched_terms`, by matching each part of the plan against it.
+
+use super::evaluate::Evaluator;
+use super::plan::{Match, Plan, Planner};
+use super::score::Scoring;
+use super::{Hit, Search};
+use crate::error::{Result, shown};
+use crate::query::{Origin, Query};
+use crate::value::Value;
+
+/// Redis lists this many matched terms at most.
+const TERMS_MAX: usize = 100;
+
+/// A part of a plan that matches a document.
+struct Reason<'p> {
+    plan: &'p Plan<'p>,
+    score: f64,
+    parts: Vec<Reason<'p>>,
+}
+
+impl Search<'_> {
+    /// Fills those columns in the last hits, which were made of `ranked`.
+    pub(super) fn explain(&self, query: &Query, ranked: &[Match], hits: &mut [Hit]) -> Result<()> {
+        if !(query.origins.iter()).any(|it| matches!(it, Origin::Explanation | Origin::Terms)) {
+            return Ok(());
+        }
+        let (index, meter, branch) = (self.index, self.meter, self.branch);
+        let scoring = &Scoring::new(branch.scorer, index);
+        let mut planner = Planner {
+            index,
+            scoring,
+            meter,
+            language: branch.language,
+            distances: &self.distances,
+            expansions: 0,
+        };
+        let plan = planner.plan(&branch.selection.root, 1.0)?;
+        let evaluator = Evaluator {
+            index,
+            scoring,
+            meter,
+        };
+        for (found, hit) in ranked.iter().rev().zip(hits.iter_mut().rev()) {
+            let reason = Reason::of(&plan, *found, &evaluator)?;
+            for (origin, column) in query.origins.iter().zip(&mut hit.values) {
+                let value = match origin {
+                    Origin::Explanation => tree(self.summary(found), reason.as_slice()),
+                    Origin::Terms => {
+                        let mut terms = Vec::new();
+                        reason.iter().for_each(|it| it.push_terms(&mut terms));
+                        Value::List(terms.into())
+                    }
+                    _ => continue,
+                };
+                meter.allocate(value.memory())?;
+                *column = Some(value);
+            }
+        }
+        Ok(())
+    }
+
+    fn summary(&self, found: &Match) -> String {
+        let (own, length) = (
+            self.index.record(found.slot).score,
+            self.index.lengths[found.slot as usize],
+        );
+        format!(
+            "Final score {:.2}, with document score {own:.2} and weighted length {length}",
+            found.score
+        )
+    }
+}
+
+impl<'p> Reason<'p> {
+    fn of(plan: &'p Plan<'p>, found: Match, evaluator: &Evaluator<'_>) -> Result<Option<Self>> {
+        let mut kept = vec![Match {
+            score: 0.0,
+            ..found
+        }];
+        evaluator.retain(plan, &mut kept)?;
+        let Some(&Match { score, .. }) = kept.first() else {
+            return Ok(None);
+        };
+        let children = match plan {
+            Plan::And(children, _) | Plan::Or(children) => &children[..],
+            Plan::Optional(child) => std::slice::from_ref(&**child),
+            _ => &[],
+        };
+        let mut parts = Vec::new();
+        for child in children {
+            parts.extend(Reason::of(child, found, evaluator)?);
+        }
+        Ok(match parts.len() {
+            1 => parts.pop(),
+            _ => Some(Reason { plan, score, parts }),
+        })
+    }
+
+    fn push_terms(&self, terms: &mut Vec<Value>) {
+        let text = match self.plan {
+            Plan::Word(word) => word.term.text(),
+            Plan::Exact(term) => term.text(),
+            _ => return self.parts.iter().for_each(|part| part.push_terms(terms)),
+        };
+        if terms.len() < TERMS_MAX && !text.is_empty() {
+            terms.push(Value::text(text));
+        }
+    }
+
+    fn line(&self) -> String {
+        let score = self.score;
+        match self.plan {
+            Plan::Word(word) => format!(
+                "{}: {score:.2}, with IDF times weight {:.2}",
+                shown(word.term.text()),
+                word.factor
+            ),
+            Plan::And(..) => format!("Intersection: {score:.2}"),
+            Plan::Or(_) => format!("Union: {score:.2}"),
+            _ => format!("Condition: {score:.2}"),
+        }
+    }
+}
+
+/// Returns a line alone, or with the list of its parts.
+fn tree(line: String, parts: &[Reason<'_>]) -> Value {
+    if parts.is_empty() {
+        return Value::text(line);
+    }
+    let parts = parts.iter().map(|part| tree(part.line(), &part.parts));
+    Value::List([Value::text(line), Value::List(parts.collect())].into())
+}
