@@ -199,7 +199,7 @@ pub fn first_key(request: Request<'_>) -> Option<&[u8]> {
     let name = request.name();
     // The first argument of a search command is an index.
     if name.get(..3).is_some_and(|it| is_one_of(it, &["FT."])) {
-        return None;
+        return is_one_of(name, &["FT.DEL", "FT.GET", "FT.MGET"]).then(|| request.get(2))?;
     }
     let row = FIRST_KEYS.iter().find(|(_, names)| is_one_of(name, names));
     match row.map_or(FirstKey::At(1), |(first, _)| *first) {
@@ -250,10 +250,13 @@ const READS: &[&str] = &[
     "EXPIRETIME",
     "FCALL_RO",
     "FT.AGGREGATE",
+    "FT.ALIASLIST",
     "FT.EXPLAIN",
     "FT.EXPLAINCLI",
+    "FT.GET",
     "FT.HYBRID",
     "FT.INFO",
+    "FT.MGET",
     "FT.SEARCH",
     "FT.TAGVALS",
     "FT._LIST",

@@ -232,6 +232,11 @@ impl Prepared {
         }
         #[cfg(feature = "search")]
         running.keep("index", coterie_indexes::indexes::keep_indexing);
+        #[cfg(feature = "search")]
+        running.keep(
+            "index-expiry",
+            coterie_indexes::indexes::temporary::drop_idle,
+        );
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("region-poll", control::upkeep::poll);
         running.keep("region-resume", control::upkeep::resume);

@@ -6,8 +6,10 @@ mod cluster;
 mod cold;
 mod copies;
 mod failover;
+mod legacy;
 mod limits;
 mod queued;
+mod temporary;
 mod transactions;
 mod writes;
 

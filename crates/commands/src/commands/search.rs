@@ -1,11 +1,12 @@
 //! Table of the search commands.
 
 use coterie_indexes::indexes::manage::{self, IfDone};
-use coterie_indexes::indexes::{cluster, cursors, info, query, settings};
+use coterie_indexes::indexes::{cluster, cursors, info, legacy, query, settings, temporary};
 
 use crate::commands::help::help;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+    Secrets,
 };
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::redis_replication::inbound;
@@ -14,11 +15,15 @@ type Read = fn(&mut Control<'_, '_>) -> Result<Deferred, CommandError>;
 type Change = fn(&mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError>;
 
 const INDEX: Argument = Argument::new("index", "string");
+const KEY: Argument = Argument::key("key");
 const ALIAS: Argument = Argument::new("alias", "string");
 const CURSOR: Argument = Argument::new("cursor", "integer");
 const OPTIONS: Argument = Argument::new("option", "string").flagged(&["optional", "multiple"]);
 const FIELDS: Argument = Argument::new("field", "string").flagged(&["multiple"]);
 const QUERY: &[Argument] = &[INDEX, Argument::new("query", "string"), OPTIONS];
+
+const READS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const READS_VALUES: Flags = Flags::READONLY.union(Flags::WHOLE_VALUES);
 
 const CURSOR_HELP: &[&str] = &[
     "READ <index> <cursor> [COUNT <count>]",
@@ -110,7 +115,7 @@ fn refuse(call: &mut Control<'_, '_>) -> CommandResult {
     Err(CommandError::quoting(
         "ERR ",
         &call.request.name().to_ascii_uppercase(),
-        " is not supported: this server has no suggestions, spelling, synonyms or profiling, and indexes only hashes and JSON keys",
+        " is not supported: this server has no suggestions, spelling, synonyms or profiling",
     ))
 }
 
@@ -134,6 +139,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     change(("ft.aliasadd", 3, "Gives an index another name.", &[ALIAS, INDEX]), |it| manage::add_alias(it, IfDone::Fail)),
     change(("ft.aliasupdate", 3, "Points an alias to an index.", &[ALIAS, INDEX]), manage::update_alias),
     change(("ft.aliasdel", 2, "Removes an alias.", &[ALIAS]), |it| manage::delete_alias(it, IfDone::Fail)),
+    local(("ft.aliaslist", 2, "Returns the aliases of an index.", &[INDEX]), manage::list_aliases),
     build(("ft._createifnx", -5, "Creates an index unless it exists.", &[INDEX, OPTIONS]), |it| manage::create(it, IfDone::Ignore)),
     build(("ft._alterifnx", -5, "Adds the fields that an index lacks.", &[INDEX, OPTIONS]), |it| manage::alter(it, IfDone::Ignore)),
     remove(("ft._dropindexifx", -2, "Drops an index if it exists.", &[INDEX, OPTIONS]), |it| manage::drop_index(it, IfDone::Ignore)),
@@ -142,13 +148,28 @@ pub static COMMANDS: &[CommandSpec] = &[
     change(("ft._aliasdelifx", 2, "Removes an alias if it exists.", &[ALIAS]), |it| manage::delete_alias(it, IfDone::Ignore)),
     container("ft.cursor", "Commands about the cursors of aggregations.", CURSOR_PARTS),
     container("ft.config", "Commands about the settings of search.", CONFIG_PARTS),
-    unsupported("ft.add"),
-    unsupported("ft.del"),
+    CommandSpec {
+        keys: Keys::SECOND,
+        key_specs: &[KeySpec::range(READS, 2, 0, 1)],
+        ..command(("ft.get", 3, "Returns a hash of an index.", &[INDEX, KEY]), Handler::Data(legacy::get), READS_VALUES)
+    },
+    CommandSpec {
+        keys: Keys::Range { first: 2, last: -1, step: 1 },
+        key_specs: &[KeySpec::range(READS, 2, -1, 1)],
+        ..command(("ft.mget", -3, "Returns hashes of an index.", &[INDEX, KEY.flagged(&["multiple"])]), Handler::Data(legacy::get_many), READS_VALUES)
+    },
+    CommandSpec {
+        keys: Keys::SECOND,
+        key_specs: &[KeySpec::range(KeyFlags::RM.union(KeyFlags::DELETE), 2, 0, 1)],
+        ..command(("ft.del", -3, "Deletes a document of an index.", &[INDEX, KEY, Argument::word("dd", "DD").optional()]), Handler::Data(legacy::delete), Flags::WRITE)
+    },
+    CommandSpec {
+        handler: Handler::Control(|_| Err(CommandError::line("ERR FT.ADD is not supported: write the document with HSET"))),
+        ..unsupported("ft.add")
+    },
     unsupported("ft.dictadd"),
     unsupported("ft.dictdel"),
     unsupported("ft.dictdump"),
-    unsupported("ft.get"),
-    unsupported("ft.mget"),
     unsupported("ft.profile"),
     unsupported("ft.spellcheck"),
     unsupported("ft.sugadd"),
@@ -161,6 +182,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         (inbound::indexes::ADOPT, -2, "Creates an index that a replication source has described.", &[]),
         Handler::Agreed(manage::adopt),
         Flags::WRITE.union(Flags::INTERNAL).union(Flags::NOSCRIPT),
+    ),
+    command(
+        (temporary::ACTIVITY, 1, "Tells another node how much the temporary indexes were used here.", &[]),
+        Handler::Control(temporary::report),
+        Flags::INTERNAL.union(Flags::NOSCRIPT).union(Flags::SKIP_MONITOR).union(Flags::SKIP_SLOWLOG),
     ),
     command(
         (cluster::SHARE, -4, "Answers another node's query for some partitions.", &[]),

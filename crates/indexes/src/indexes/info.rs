@@ -25,7 +25,15 @@ pub fn reply(
     let status = Status {
         indexing: count.unscanned > 0,
         percent_indexed: 1.0 - count.unscanned as f64 / partitions,
-        uses: index.uses.load(Relaxed),
+        queries: index.usage.queries(),
+        indexing_time: index.usage.indexing_time(),
+        all_cursors: Search::of(node)
+            .indexes
+            .load()
+            .iter()
+            .map(|it| it.cursors.len())
+            .sum(),
+        cursors_max: super::cursors::CURSORS_MAX,
         cursors: index.cursors.len(),
         documents: Some(count.documents),
     };

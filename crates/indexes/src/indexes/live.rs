@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::contents::{Batch, Contents};
 use super::cursors::Cursors;
 use super::pace::{Interrupt, MOMENT, Pace};
+use super::usage::Usage;
 use crate::executor::CommandError;
 use crate::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
 use crate::node::Node;
@@ -38,8 +39,7 @@ pub struct LiveIndex {
     /// Whether some thread is applying a batch.
     pub is_applying: AtomicBool,
     pub cursors: Cursors,
-    /// Number of queries that clients of this node have sent.
-    pub uses: AtomicU64,
+    pub usage: Usage,
     pub sizes: Sizes,
     /// Wakes the indexer.
     pub work: Arc<Notify>,
@@ -105,7 +105,7 @@ impl LiveIndex {
             definition,
             is_applying: AtomicBool::new(false),
             cursors: Cursors::default(),
-            uses: AtomicU64::new(0),
+            usage: Usage::default(),
             sizes: Sizes::default(),
             work,
         }
@@ -154,7 +154,9 @@ impl LiveIndex {
         };
         drop(queue);
         self.is_applying.store(true, Relaxed);
+        let (documents, began) = (batch.documents.len(), std::time::Instant::now());
         contents.apply(node.engine.store(), batch);
+        self.usage.count_changes(documents, began.elapsed());
         self.is_applying.store(false, Relaxed);
         self.note_sizes(&contents.index);
         if contents.index.needs_maintenance() {

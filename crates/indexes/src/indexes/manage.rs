@@ -6,8 +6,9 @@ use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_search::{Definition, InfoValue, Source};
 
 use super::access::{Permissions, READ};
+use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
-use super::{defer, no_such_index, parse_stored, refusal};
+use super::{defer, find, no_such_index, parse_stored, refusal};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
@@ -167,7 +168,9 @@ fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
     if definition.source() == Source::Item {
         return Err(CommandError::line("ERR ON ITEM is not supported"));
     }
-    (draft.change.permissions).admit(draft.node, definition, READ)?;
+    // A temporary index deletes its documents in the end.
+    let needed = definition.max_idle().map_or(READ, |_| Access::FULL);
+    (draft.change.permissions).admit(draft.node, definition, needed)?;
     let (database, name) = (draft.change.database, definition.name());
     if draft.catalog.find(database, name).is_some() {
         return draft.change.if_done.refuse(EXISTS);
@@ -248,6 +251,28 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
         Err(error) => return change.if_done.refuse(error),
     };
     (change.permissions).admit(node, &index.definition, Access::FULL)?;
+    delete_all(node, origin, index).await
+}
+
+/// Drops a temporary index with its documents. It goes by the id, because a client may reuse the name meanwhile.
+pub(super) async fn expire(
+    node: &Arc<Node>,
+    mut origin: Origin,
+    index: Arc<LiveIndex>,
+) -> CommandResult {
+    let (id, gone) = (index.id, (index.database, index.definition.name().to_vec()));
+    origin.database = index.database;
+    delete_all(node, origin, index).await?;
+    let remove = move |node: &Node, catalog: &mut Catalog| {
+        if catalog.indexes.get(&gone).is_some_and(|it| it.id == id) {
+            catalog.retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
+        }
+        check_primary(node)
+    };
+    catalog::change(node, remove).await
+}
+
+async fn delete_all(node: &Arc<Node>, origin: Origin, index: Arc<LiveIndex>) -> CommandResult {
     let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
     let keys = inquiry.ask(node, &origin).await?.whole()?.names;
     let mut session = Session::of(origin.internal());
@@ -309,4 +334,19 @@ pub fn delete_alias(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
         draft.catalog.aliases.remove(&alias);
         Ok(())
     })
+}
+
+/// `FT.ALIASLIST index`
+pub fn list_aliases(call: &mut Control<'_, '_>) -> CommandResult {
+    let index = find(call.node, call.session.origin.database, call.request.arg(1))?;
+    Permissions::of(call).admit(call.node, &index.definition, READ)?;
+    let catalog = call.node.indexes.catalog();
+    let aliases = Vec::from_iter(catalog.aliases.iter().filter(|((database, _), name)| {
+        *database == index.database && *name == index.definition.name()
+    }));
+    call.reply.set(aliases.len());
+    for ((_, alias), _) in aliases {
+        call.reply.bulk(alias);
+    }
+    Ok(())
 }

@@ -11,6 +11,7 @@ mod document;
 mod drain;
 mod indexer;
 pub mod info;
+pub mod legacy;
 mod live;
 mod load;
 mod local;
@@ -19,6 +20,8 @@ mod pace;
 pub mod query;
 mod question;
 pub mod settings;
+pub mod temporary;
+mod usage;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -2,7 +2,6 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use coterie_protocol::{OwnedRequest, RespVersion};
@@ -214,7 +213,7 @@ impl Finish {
     }
 
     fn rows(&self, query: &Query, mut answers: Answers) -> Result<Vec<u8>, CommandError> {
-        self.index.uses.fetch_add(1, Relaxed);
+        self.index.usage.count_query(query);
         query.check_protocol(self.resp).map_err(refusal)?;
         if !self.may_be_partial() {
             answers = answers.whole()?;

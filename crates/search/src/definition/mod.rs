@@ -5,6 +5,7 @@ mod import;
 mod vector;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hashbrown::HashMap;
 
@@ -14,7 +15,7 @@ pub(crate) use vector::{Algorithm, VectorOptions};
 
 use crate::args::{self, Args};
 use crate::content::Selector;
-use crate::error::{Error, Result, at_most, invalid, shown};
+use crate::error::{Result, at_most, invalid, shown};
 use crate::expression::{Expression, MATCHED_TERMS};
 use crate::text::{Language, StopWords};
 
@@ -64,6 +65,7 @@ pub struct Definition {
     source: Source,
     prefixes: Vec<Vec<u8>>,
     skips_initial_scan: bool,
+    max_idle: Option<Duration>,
     places: HashMap<Vec<u8>, usize>,
     pub(crate) fields: Vec<Field>,
     pub(crate) filter: Option<Arc<Filter>>,
@@ -94,6 +96,7 @@ impl Definition {
             source: Source::Hash,
             prefixes: Vec::new(),
             skips_initial_scan: false,
+            max_idle: None,
             places: HashMap::new(),
             fields: Vec::new(),
             filter: None,
@@ -160,7 +163,12 @@ impl Definition {
             "STOPWORDS" => self.stop_words = StopWords::listed(args.list(&option)?),
             "NOSTOPWORDS" => self.stop_words = StopWords::listed(&[]),
             "SKIPINITIALSCAN" => self.skips_initial_scan = true,
-            "TEMPORARY" => return Err(Error::Unsupported("TEMPORARY")),
+            "TEMPORARY" => match args.count(&option)? {
+                0 => return Err(invalid!("TEMPORARY needs a positive number of seconds")),
+                seconds => self.max_idle = Some(Duration::from_secs(seconds as u64)),
+            },
+            // An index always has the list of all its documents.
+            "INDEXALL" if args.eat("ENABLE") || args.eat("DISABLE") => {}
             "ASYNC" | "WITHOFFSETS" => {}
             other => {
                 let hint = HINTS
@@ -250,6 +258,9 @@ impl Definition {
             args.extend(list("STOPWORDS", words));
         }
         args.extend(self.skips_initial_scan.then(|| "SKIPINITIALSCAN".into()));
+        if let Some(time) = self.max_idle {
+            args.extend(["TEMPORARY".into(), time.as_secs().to_string().into()]);
+        }
         args.push("SCHEMA".into());
         self.fields
             .iter()
@@ -313,6 +324,11 @@ impl Definition {
     /// Returns whether `FT.CREATE` had `SKIPINITIALSCAN`.
     pub fn skips_initial_scan(&self) -> bool {
         self.skips_initial_scan
+    }
+
+    /// Returns the time without use after which a `TEMPORARY` index ends.
+    pub fn max_idle(&self) -> Option<Duration> {
+        self.max_idle
     }
 
     /// Returns whether indexing reads this field of a hash.

@@ -17,10 +17,16 @@ pub struct Status {
     pub indexing: bool,
     /// Its progress, from 0 to 1.
     pub percent_indexed: f64,
-    /// The number of queries so far.
-    pub uses: u64,
+    /// The number of queries so far, in the dialects 1 to 4.
+    pub queries: [u64; 4],
+    /// The time that indexing has taken.
+    pub indexing_time: std::time::Duration,
     /// The number of open cursors.
     pub cursors: usize,
+    /// The most that may be open.
+    pub cursors_max: usize,
+    /// The number of open cursors of all indexes.
+    pub all_cursors: usize,
     /// The number of documents, if it is not that of this index.
     pub documents: Option<usize>,
 }
@@ -111,6 +117,10 @@ impl Index {
         pairs.extend(self.sizes());
         pairs.extend([
             ("hash_indexing_failures", Count(failures)),
+            (
+                "total_indexing_time",
+                Number(status.indexing_time.as_secs_f64() * 1000.0),
+            ),
             ("indexing", Count(status.indexing.into())),
             (
                 "percent_indexed",
@@ -120,12 +130,13 @@ impl Index {
                     1.0
                 }),
             ),
-            ("number_of_uses", Count(status.uses as usize)),
-            ("cleaning", Count(self.dictionary.needs_compaction().into())),
             (
-                "cursor_stats",
-                Map(vec![("index_total", Count(status.cursors))]),
+                "number_of_uses",
+                Count(status.queries.iter().sum::<u64>() as usize),
             ),
+            ("cleaning", Count(self.dictionary.needs_compaction().into())),
+            ("cursor_stats", cursors(status)),
+            ("dialect_stats", dialects(status)),
         ]);
         if let StopWords::Listed(words) = &definition.stop_words {
             pairs.push(("stopwords_list", List(words.iter().map(text).collect())));
@@ -140,7 +151,7 @@ impl Index {
         Map(pairs).write(reply);
     }
 
-    fn sizes(&self) -> [(&'static str, Item); 14] {
+    fn sizes(&self) -> [(&'static str, Item); 17] {
         let (entries, lists) = (self.dictionary.entries(), self.dictionary.memory());
         let words = self.total_length as usize;
         [
@@ -156,6 +167,10 @@ impl Index {
                 megabytes(self.points.values().map(super::Points::memory).sum()),
             ),
             ("key_table_size_mb", megabytes(self.slots.allocation_size())),
+            // Redis counts suffix tries and shapes in these three.
+            ("tag_overhead_sz_mb", megabytes(0)),
+            ("text_overhead_sz_mb", megabytes(0)),
+            ("geoshapes_sz_mb", megabytes(0)),
             ("total_index_memory_sz_mb", megabytes(self.memory())),
             ("records_per_doc_avg", ratio(entries, self.len())),
             ("bytes_per_record_avg", ratio(lists, entries)),
@@ -193,6 +208,22 @@ impl Index {
         }
         Ok(tags)
     }
+}
+
+fn cursors(status: &Status) -> Item {
+    // A cursor is not counted while it is read.
+    Map(vec![
+        ("global_idle", Count(status.all_cursors)),
+        ("global_total", Count(status.all_cursors)),
+        ("index_capacity", Count(status.cursors_max)),
+        ("index_total", Count(status.cursors)),
+    ])
+}
+
+fn dialects(status: &Status) -> Item {
+    let names = ["dialect_1", "dialect_2", "dialect_3", "dialect_4"];
+    let counts = status.queries.map(|count| Count(count as usize));
+    Map(names.into_iter().zip(counts).collect())
 }
 
 fn rule(definition: &Definition) -> Item {

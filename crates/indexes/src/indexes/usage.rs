@@ -1,0 +1,39 @@
+//! Counts the queries and the changes of an index on this node.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use coterie_search::Query;
+
+#[derive(Default)]
+pub struct Usage {
+    /// The queries of this node's clients, by dialect.
+    queries: [AtomicU64; 4],
+    changes: AtomicU64,
+    indexing_ns: AtomicU64,
+}
+
+impl Usage {
+    pub fn count_query(&self, query: &Query) {
+        self.queries[usize::from(query.dialect()) - 1].fetch_add(1, Relaxed);
+    }
+
+    pub fn count_changes(&self, documents: usize, time: Duration) {
+        self.changes.fetch_add(documents as u64, Relaxed);
+        self.indexing_ns.fetch_add(time.as_nanos() as u64, Relaxed);
+    }
+
+    pub fn queries(&self) -> [u64; 4] {
+        self.queries.each_ref().map(|it| it.load(Relaxed))
+    }
+
+    pub fn indexing_time(&self) -> Duration {
+        Duration::from_nanos(self.indexing_ns.load(Relaxed))
+    }
+
+    /// Returns a number that grows with each query and each change.
+    pub fn total(&self) -> u64 {
+        self.queries().iter().sum::<u64>() + self.changes.load(Relaxed)
+    }
+}
