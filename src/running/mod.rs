@@ -236,6 +236,11 @@ impl Prepared {
         running.keep("index", coterie_indexes::indexes::keep_indexing);
         #[cfg(feature = "search")]
         running.keep("save-indexes", coterie_indexes::indexes::keep_saving);
+        #[cfg(feature = "search")]
+        running.keep(
+            "index-expiry",
+            coterie_indexes::indexes::temporary::drop_idle,
+        );
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("region-poll", control::upkeep::poll);
         running.keep("region-resume", control::upkeep::resume);

@@ -9,8 +9,11 @@ mod copies;
 mod doctor;
 mod failover;
 mod items;
+mod legacy;
 mod limits;
+mod queued;
 mod restart;
+mod temporary;
 mod transactions;
 mod writes;
 

@@ -14,6 +14,7 @@ mod expiries;
 mod indexer;
 pub mod info;
 mod items;
+pub mod legacy;
 mod live;
 mod load;
 mod local;
@@ -22,6 +23,8 @@ mod pace;
 pub mod query;
 mod question;
 pub mod settings;
+pub mod temporary;
+mod usage;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -2,6 +2,7 @@
 
 mod estimate;
 mod evaluate;
+mod explain;
 mod intersection;
 mod plan;
 mod positions;
@@ -135,6 +136,7 @@ impl Index {
                 meter.tick(16 + query.origins.len())?;
                 matches.hits.push(search.hit(query, place, found));
             }
+            search.explain(query, ranked, &mut matches.hits)?;
         }
         let cuts = |it: &Window| it.offset > 0 || (1..matches.hits.len()).contains(&it.end());
         matches.may_cut_ties |= query
@@ -340,7 +342,7 @@ impl Search<'_> {
             Origin::Score => Some(Value::Number(found.score)),
             Origin::Distance(place) => self.distance(*place, found.slot),
             Origin::Stored(field) => self.index.stored(*field, found.slot),
-            Origin::Loaded(..) | Origin::Computed => None,
+            Origin::Loaded(..) | Origin::Computed | Origin::Explanation | Origin::Terms => None,
         });
         let (key, rank) = (record.key.clone(), self.sort_key(found));
         Hit {

@@ -6,6 +6,7 @@ mod definitions;
 mod fuzz;
 mod maintenance;
 mod matching;
+mod options;
 mod recorded;
 mod saving;
 mod scan;
