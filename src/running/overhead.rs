@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::config::Config;
 use crate::node::Node;
 
-/// Number of measurements for which memory has to last before it counts.
+/// Number of recent measurements, of which the lowest counts. This ignores short peaks, such as the copies of a large
+/// value while it is written.
 const LOOKS: usize = 5;
 
 #[derive(Default)]

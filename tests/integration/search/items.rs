@@ -91,7 +91,9 @@ fn so_it_is_in_an_eventually_consistent_database() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback));
     cluster.set_policy("0", "consistency available");
     cluster.wait_until_merging(true);
-    follows_random_changes(&mut cluster.client(1), 100, |_| ());
+    let client = &mut cluster.client(1);
+    client.expect_ok("COTERIE.CONSISTENCY WRITE all");
+    follows_random_changes(client, 100, |_| ());
 }
 
 #[test]

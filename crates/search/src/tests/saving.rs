@@ -133,7 +133,8 @@ proptest! {
         let intact = save(&mut store, 200, &[]).unwrap();
         for (block, place, byte) in damages {
             let mut blocks = intact.clone();
-            *place.get_mut(block.get_mut(&mut blocks)) = byte;
+            let block: &mut Vec<u8> = block.get_mut(&mut blocks);
+            *place.get_mut(block) = byte;
             let Ok(mut index) = load(&store, &blocks) else { continue };
             while index.maintain() {}
             index.remove_unconfirmed();
