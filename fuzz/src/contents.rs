@@ -11,6 +11,7 @@ use coterie_protocol::DatabaseId;
 pub struct Value {
     kind: Kind,
     expire_at: Option<u64>,
+    /// A string, or the encoding of a module value.
     string: Vec<u8>,
     elements: BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>,
     attributes: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -76,10 +77,11 @@ pub fn value(entry: &Entry, now_ms: u64) -> Value {
         );
     }
     elements.retain(|_, (_, at)| at.is_none_or(|at| at > now_ms));
+    let module = (!entry.is_damaged()).then(|| entry.module()).flatten();
     Value {
         kind: entry.kind(),
         expire_at: entry.expire_at(),
-        string: entry.value().into(),
+        string: module.map_or_else(|| entry.value().into(), |it| it.encoded()),
         elements,
         attributes: entry
             .attributes()

@@ -5,9 +5,11 @@ mod contents;
 mod effects;
 mod files;
 mod internal;
+mod json;
 mod messages;
 mod node;
 mod resp;
+mod search;
 mod settings;
 mod values;
 
@@ -18,8 +20,10 @@ pub use commands::{COMMANDS, RDB, SCRIPTS};
 pub use effects::EFFECTS;
 pub use files::{CHECKPOINT, LOG};
 pub use internal::{DATAGRAMS, FRAMES};
+pub use json::{JSON, PACKED};
 pub use messages::MESSAGES;
 pub use resp::{REPLIES, REQUESTS};
+pub use search::{PARTIALS, SEARCH};
 pub use settings::{ACL, CONFIG};
 pub use values::VALUES;
 
