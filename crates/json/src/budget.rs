@@ -1,13 +1,20 @@
 //! Limits the work of a request, so that a path which explodes fails quickly.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+
+use crate::document::Document;
+use crate::path::Patterns;
 
 /// The steps that any request may take, which last some tens of milliseconds.
 const STEPS_MIN: usize = 1 << 20;
 /// The further steps for each byte of the input. They let a request pass over its documents several times.
 const STEPS_PER_INPUT_BYTE: usize = 16;
+/// A document counts as at least this many bytes for each value, although a value may take only one.
+const BYTES_PER_VALUE_MIN: usize = 4;
 /// The steps that last about a millisecond.
 const STEPS_SHORT: usize = 1 << 15;
+/// The bytes that the edits of a long request may write for no steps, as when one value goes to many places.
+const FREE_WRITTEN_BYTES: usize = 64 << 20;
 /// A step visits one value, or goes through this many bytes.
 const BYTES_PER_STEP: usize = 16;
 const TEXT_BYTES_PER_STEP: usize = 8;
@@ -23,12 +30,21 @@ pub struct Exhausted;
 pub struct Budget {
     steps: Cell<usize>,
     is_short: bool,
+    text_bytes_max: usize,
+    free_written_bytes: Cell<usize>,
+    /// The last admitted document. Counting its values takes a pass over it, so that waits until the steps run out.
+    uncounted: RefCell<Option<Document>>,
+    /// The regular expressions that have been paid for.
+    pub(crate) patterns: RefCell<Patterns>,
 }
 
 impl Budget {
     /// Returns a budget that grows with the input.
     pub fn full() -> Budget {
-        Budget::of(STEPS_MIN)
+        Budget {
+            free_written_bytes: Cell::new(FREE_WRITTEN_BYTES),
+            ..Budget::of(STEPS_MIN)
+        }
     }
 
     /// Returns a budget that begins with this many steps.
@@ -36,18 +52,46 @@ impl Budget {
         Budget {
             steps: Cell::new(steps),
             is_short: false,
+            text_bytes_max: usize::MAX,
+            free_written_bytes: Cell::new(0),
+            uncounted: RefCell::default(),
+            patterns: RefCell::default(),
         }
     }
 
     /// Returns the budget for a thread that other clients share.
     pub fn short() -> Budget {
         Budget {
-            steps: Cell::new(STEPS_SHORT),
             is_short: true,
+            ..Budget::of(STEPS_SHORT)
         }
     }
 
-    /// Allows for a document or an argument of this size.
+    /// Also limits each JSON text that is printed, which is in memory before a reply can refuse it.
+    #[must_use]
+    pub fn with_text_limit(self, text_bytes_max: usize) -> Budget {
+        Budget {
+            text_bytes_max,
+            ..self
+        }
+    }
+
+    pub(crate) fn admit_document(&self, document: &Document) {
+        if !self.is_short {
+            self.admit(document.root().encoded_bytes_max());
+            self.uncounted.replace(Some(document.clone()));
+        }
+    }
+
+    #[cold]
+    fn admit_values(&self) {
+        if let Some(document) = self.uncounted.take() {
+            let bytes = document.root().count_values() * BYTES_PER_VALUE_MIN;
+            self.admit(bytes.saturating_sub(document.root().encoded_bytes_max()));
+        }
+    }
+
+    /// Allows for input of this size.
     pub(crate) fn admit(&self, bytes: usize) {
         self.grant(bytes * STEPS_PER_INPUT_BYTE);
     }
@@ -61,6 +105,9 @@ impl Budget {
 
     #[inline]
     pub fn spend(&self, steps: usize) -> Result<(), Exhausted> {
+        if steps > self.steps.get() {
+            self.admit_values();
+        }
         self.steps
             .set(self.steps.get().checked_sub(steps).ok_or(Exhausted)?);
         Ok(())
@@ -83,8 +130,24 @@ impl Budget {
         self.spend(bytes / TEXT_BYTES_PER_STEP)
     }
 
+    /// Pays for the values that an edit writes.
+    pub(crate) fn spend_written(&self, bytes: usize) -> Result<(), Exhausted> {
+        let free = self.free_written_bytes.get().min(bytes);
+        self.free_written_bytes.update(|left| left - free);
+        self.spend_text(bytes - free)
+    }
+
     pub(crate) fn text_bytes_left(&self) -> usize {
-        self.steps.get().saturating_mul(TEXT_BYTES_PER_STEP)
+        let may_run_out = |it: &Document| it.root().encoded_bytes_max() > self.steps.get();
+        if self.uncounted.borrow().as_ref().is_some_and(may_run_out) {
+            self.admit_values();
+        }
+        (self.steps.get().saturating_mul(TEXT_BYTES_PER_STEP)).min(self.text_bytes_max)
+    }
+
+    /// Asks for work on at most this many bytes. It is often far less, so only a short budget pays.
+    pub(crate) fn allow_bytes(&self, bytes: usize) -> Result<(), Exhausted> {
+        self.spend_bytes(if self.is_short { bytes } else { 0 })
     }
 
     /// Asks for work whose cost is known only afterwards.

@@ -32,5 +32,5 @@ pub use path::{Path, PathError};
 /// The most levels of arrays and objects in a document, and of filters and parentheses in a path.
 pub const LEVELS_MAX: usize = 128;
 
-/// The most bytes in the encoding of a document, or of an edit.
-pub const DOCUMENT_BYTES_MAX: usize = 512 << 20;
+/// The most bytes in the encoding of a document, or of an edit. Unit tests reach it early.
+pub const DOCUMENT_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 512 << 20 };

@@ -133,6 +133,15 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// Counts it and all values in it.
+    pub(crate) fn count_values(self) -> usize {
+        1 + match self {
+            Node::Array(array) => array.iter().map(Node::count_values).sum(),
+            Node::Object(object) => object.iter().map(|(_, it)| it.count_values()).sum(),
+            _ => 0,
+        }
+    }
+
     /// Returns the number of levels of containers, which is 0 for a scalar.
     pub(crate) fn levels(self) -> usize {
         let below = match self {

@@ -17,6 +17,10 @@ use crate::{DOCUMENT_BYTES_MAX, LEVELS_MAX};
 /// The steps for applying an operation in a batch, and for applying a batch.
 const OPERATION_STEPS: usize = 4;
 const EDIT_STEPS: usize = 128;
+/// The further steps for each level that a batch rewrites only because its matches overlap.
+const LEVEL_STEPS: usize = 16;
+/// An operation rewrites up to about this many bytes at each level of the document.
+const LEVEL_BYTES: usize = 4096;
 
 pub struct Editor<'b> {
     edit: Vec<u8>,
@@ -56,7 +60,7 @@ impl<'b> Editor<'b> {
             Action::Splice { .. } | Action::Remove => (Node::Null, 0),
         };
         self.budget.spend(OPERATION_STEPS)?;
-        self.budget.spend_text(bytes)?;
+        self.budget.spend_written(bytes)?;
         self.budget.spend_bytes(location.0.len())?;
         self.document_bytes += bytes;
         if bytes > 0 && self.document_bytes > DOCUMENT_BYTES_MAX
@@ -64,7 +68,10 @@ impl<'b> Editor<'b> {
         {
             return Err(Error::TooLarge);
         }
-        if location.steps().count() + value.levels() > LEVELS_MAX {
+        let depth = location.steps().count();
+        self.budget
+            .allow_bytes(self.document_bytes.min(depth * LEVEL_BYTES))?;
+        if depth + value.levels() > LEVELS_MAX {
             return Err(Error::TooDeep);
         }
         Operation { location, action }.encode(&mut self.edit);
@@ -142,6 +149,7 @@ pub fn edit_matches<T>(
     for (turn, (position, found)) in turns.into_iter().enumerate() {
         let (location, start) = (found.location(), editor.edit.len());
         if may_overlap && overlaps(location, &unapplied) {
+            budget.spend(location.steps().count() * LEVEL_STEPS)?;
             apply(
                 copy.get_or_insert_with(|| document.clone()),
                 &editor.edit[applied_bytes..],

@@ -77,9 +77,7 @@ impl<'a, 'd> Call<'a, 'd, '_> {
 
     fn document_of(&self, key: &[u8]) -> Result<Option<&'d Document>, Error> {
         let document = self.documents.get(key)?;
-        self.budget
-            .admit(document.map_or(0, |it| it.root().encoded_bytes_max()));
-        Ok(document)
+        Ok(document.inspect(|it| self.budget.admit_document(it)))
     }
 
     fn document(&self) -> Result<Option<&'d Document>, Error> {

@@ -1,6 +1,7 @@
 //! The option `FPHA` of `JSON.SET`, which rounds arrays of numbers to a floating-point type.
 
 use super::Error;
+use crate::DOCUMENT_BYTES_MAX;
 use crate::node::Node;
 use crate::number::Number;
 use crate::packed::{self, Open};
@@ -70,7 +71,11 @@ impl Precision {
     /// Returns the encoding of a value in which each array of numbers is rounded.
     pub fn round_arrays(self, value: Node<'_>) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(value.encoded_bytes_max());
-        self.encode(value, &mut out).map(|()| out)
+        self.encode(value, &mut out)?;
+        // Small integers grow when they become floats.
+        (out.len() <= DOCUMENT_BYTES_MAX)
+            .then_some(out)
+            .ok_or(Error::TooLarge)
     }
 
     fn encode(self, value: Node<'_>, out: &mut Vec<u8>) -> Result<(), Error> {

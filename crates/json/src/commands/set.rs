@@ -211,7 +211,7 @@ fn merge_at(
     }
     let mut new = Vec::new();
     encode_without_nulls(patch, &mut new);
-    editor.budget.spend_text(patch.encoded_bytes_max())?;
+    editor.budget.spend_written(patch.encoded_bytes_max())?;
     editor.replace(
         Location(location),
         old.unwrap_or(Node::Null),

@@ -62,7 +62,11 @@ fn edit_array(array: Array<'_>, operations: &[Operation<'_>]) -> Result<(Owned, 
             ) => (offset, removed, Some(inserted)),
             (Some((Step::Index(index), inner)), _) if inner.removes_root() => (index, 1, None),
             (Some((Step::Index(index), inner)), _) if index < unmoved => {
-                of_elements.entry(index).or_default().push(inner);
+                // Most elements have one operation, and a growing vector would begin with room for four.
+                let of_element = of_elements
+                    .entry(index)
+                    .or_insert_with(|| Vec::with_capacity(1));
+                of_element.push(inner);
                 applied += 1;
                 continue;
             }

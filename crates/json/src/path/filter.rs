@@ -76,7 +76,7 @@ impl<'a> Selection<'_, 'a> {
             (Operator::GreaterOrEqual, ..) => is(Ordering::is_ge),
             (Operator::Matches, Node::String(text), Node::String(pattern)) => {
                 self.budget.spend_bytes(text.len() + pattern.len())?;
-                (self.patterns.borrow_mut()).is_match(
+                (self.budget.patterns.borrow_mut()).is_match(
                     &pattern.to_str(),
                     &text.to_bytes(),
                     self.budget,

@@ -10,6 +10,7 @@ use crate::document::Document;
 use crate::node::Node;
 pub use filter::equal;
 pub use parse::{PathError, is_legacy};
+pub use pattern::Patterns;
 pub use select::{Match, position};
 
 /// A parsed path.

@@ -1,11 +1,13 @@
 //! The regular expressions of `=~`, whose compilation and matching are both paid from the budget.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use regex_automata::Input;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{NFA, WhichCaptures};
+use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag};
 
 use crate::budget::{Budget, Exhausted};
 
@@ -13,8 +15,12 @@ use crate::budget::{Budget, Exhausted};
 const AUTOMATON_BYTES_MAX: usize = 1 << 20;
 /// The steps for each byte of an expression. Folding the case of a Unicode class is slow.
 const STEPS_PER_PATTERN_BYTE: usize = 128;
+/// The further steps for a class that may span all of Unicode, whose case is folded one character at a time.
+const STEPS_PER_WIDE_FOLD: usize = 1 << 15;
+/// The most characters in a range that does not count as wide.
+const NARROW_RANGE_MAX: u32 = 1 << 15;
 
-/// The expressions that a selection has met. An invalid one has no automaton, and matches nothing.
+/// The expressions that a request has met. An invalid one has no automaton, and matches nothing.
 #[derive(Default)]
 pub struct Patterns(BTreeMap<String, Option<Box<Automaton>>>);
 
@@ -46,6 +52,11 @@ impl Automaton {
     fn new(pattern: &str, budget: &Budget) -> Result<Option<Box<Automaton>>, Exhausted> {
         budget.allow_long()?;
         budget.spend((pattern.len() + 1) * STEPS_PER_PATTERN_BYTE)?;
+        let Ok(syntax) = ast::parse::Parser::new().parse(pattern) else {
+            return Ok(None);
+        };
+        let Ok(folds) = ast::visit(&syntax, WideFolds::default());
+        budget.spend(folds * STEPS_PER_WIDE_FOLD)?;
         let config = NFA::config()
             .nfa_size_limit(Some(AUTOMATON_BYTES_MAX))
             .which_captures(WhichCaptures::Implicit);
@@ -81,5 +92,55 @@ impl Automaton {
         budget.spend_bytes((text.len() + 1).saturating_mul(self.nfa.states().len()))?;
         let machine = PikeVM::new_from_nfa(self.nfa.clone()).map_err(|_| Exhausted)?;
         Ok(machine.is_match(&mut machine.create_cache(), input))
+    }
+}
+
+/// Counts the wide classes that follow the flag `i`.
+#[derive(Default)]
+struct WideFolds {
+    ignores_case: bool,
+    count: usize,
+}
+
+impl WideFolds {
+    fn note(&mut self, is_wide: bool) -> Result<(), Infallible> {
+        self.count += usize::from(is_wide && self.ignores_case);
+        Ok(())
+    }
+}
+
+impl ast::Visitor for WideFolds {
+    type Output = usize;
+    type Err = Infallible;
+
+    fn finish(self) -> Result<usize, Infallible> {
+        Ok(self.count)
+    }
+
+    fn visit_pre(&mut self, node: &Ast) -> Result<(), Infallible> {
+        let flags = match node {
+            Ast::Flags(set) => Some(&set.flags),
+            Ast::Group(group) => group.flags(),
+            _ => None,
+        };
+        self.ignores_case |=
+            flags.and_then(|it| it.flag_state(Flag::CaseInsensitive)) == Some(true);
+        self.note(matches!(node, Ast::ClassUnicode(_)))
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+        self.note(match item {
+            ClassSetItem::Unicode(_) | ClassSetItem::Bracketed(_) => true,
+            ClassSetItem::Ascii(class) => class.negated,
+            ClassSetItem::Perl(class) => class.negated,
+            ClassSetItem::Range(range) => {
+                u32::from(range.end.c).abs_diff(range.start.c.into()) > NARROW_RANGE_MAX
+            }
+            _ => false,
+        })
+    }
+
+    fn visit_class_set_binary_op_pre(&mut self, _: &ClassSetBinaryOp) -> Result<(), Infallible> {
+        self.note(true)
     }
 }

@@ -1,8 +1,7 @@
 //! Finds the values that a path matches.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
-use super::pattern::Patterns;
 use super::{Path, Segment, Selector};
 use crate::LEVELS_MAX;
 use crate::budget::{Budget, Exhausted};
@@ -13,6 +12,9 @@ use crate::node::{Array, Node};
 const DEPTH_MAX: usize = 3 * LEVELS_MAX;
 /// The most matches, which bounds their memory also for the largest documents.
 const MATCHES_MAX: usize = 1 << 24;
+/// Beyond this many matches, the values of the document are counted, and each allows only a few more.
+const MATCHES_UNCOUNTED: usize = 1 << 20;
+const MATCHES_PER_VALUE: usize = 4;
 /// The steps that a match is charged for its memory.
 const MATCH_STEPS: usize = 4;
 
@@ -47,7 +49,6 @@ type Found<'f, 'a> = dyn FnMut(Node<'a>, &Trail<'_>) -> Result<(), Exhausted> + 
 pub(super) struct Selection<'b, 'a> {
     pub root: Node<'a>,
     pub budget: &'b Budget,
-    pub patterns: RefCell<Patterns>,
     depth: Cell<usize>,
 }
 
@@ -95,12 +96,16 @@ impl Path {
         let selection = Selection {
             root,
             budget,
-            patterns: RefCell::default(),
             depth: Cell::new(0),
         };
-        let mut left = MATCHES_MAX;
+        let (mut count, mut most) = (0, MATCHES_MAX);
         selection.walk(root, &Trail(None), &self.segments, &mut |node, trail| {
-            left = left.checked_sub(1).ok_or(Exhausted)?;
+            count += 1;
+            if count == MATCHES_UNCOUNTED {
+                most = most.min(count + root.count_values() * MATCHES_PER_VALUE);
+            } else if count > most {
+                return Err(Exhausted);
+            }
             found(node, trail)
         })
     }

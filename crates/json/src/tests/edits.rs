@@ -160,6 +160,13 @@ proptest! {
             }
         }
         check_lookups(document.root());
+        // Replicas whose trees differ must still agree on whether a document is within an index's budget.
+        let path = Path::parse("$..['a',1,1::2,?@==$[0]||@<'b']").unwrap();
+        let [edited, parsed] = [document, model.document()].map(|it| {
+            let budget = crate::Budget::full();
+            path.select_within(it.root(), &budget).map(|_| budget.text_bytes_left())
+        });
+        prop_assert_eq!(edited, parsed);
     }
 
     #[test]

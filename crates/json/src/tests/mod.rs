@@ -1,5 +1,6 @@
 //! Unit tests, in which even small documents are trees, and what they share.
 
+mod budget;
 mod commands;
 mod database;
 mod edits;
