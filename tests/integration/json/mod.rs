@@ -1,6 +1,7 @@
 //! The JSON commands. `conformance` takes documents through all that stores, copies or moves a value.
 
 mod clusters;
+mod limits;
 mod single;
 
 use coterie_harness::{Connection, Protocol, split_line};

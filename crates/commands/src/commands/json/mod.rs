@@ -8,7 +8,9 @@ use coterie_protocol::DatabaseId;
 
 use super::module_values::{change, value_of};
 use crate::engine::Transaction;
-use crate::executor::{Call, CommandError, CommandResult, Control, Haste, table as command_table};
+use crate::executor::{
+    Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
+};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::module::{self, Value};
@@ -52,7 +54,7 @@ fn run_on(
         budget: &if is_shared {
             Budget::short()
         } else {
-            Budget::full()
+            Budget::full().with_text_limit(reply_limit::of_server(&call.node.config.load()))
         },
     });
     match outcome {
