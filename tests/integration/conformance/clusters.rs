@@ -2,7 +2,7 @@
 
 use coterie_harness::{Cluster, Connection, Setup, wait_until};
 
-use super::{assert_edited, create, edit, for_each_key, run};
+use super::{assert_edited, create, edit, editing, for_each_key, run};
 use crate::backup::tool::server;
 use crate::regions::{self, assert_same, caught_up, follow, side};
 
@@ -46,6 +46,19 @@ fn in_the_sharded_layout() {
 }
 
 #[test]
+fn partitions_move_to_another_node_during_edits() {
+    let mut cluster = Cluster::start(regions::setup(1).sharded().flag("replicas", "1"));
+    create(&mut cluster.client(0));
+    let times = editing(cluster.client(0), || {
+        cluster.add();
+        cluster.wait_until_settled(2);
+        cluster.operate(1, &["node", "drain", &cluster.node_id(0)]);
+    });
+    assert_eq!(cluster.try_holders(1).unwrap(), [[1]; 4]);
+    assert_edited(&mut cluster.client(1), times);
+}
+
+#[test]
 fn replicas_that_merge_keep_the_last_write() {
     let setup = regions::setup(3).flag("anti-entropy-interval", "1");
     let mut cluster = Cluster::start(setup.flag("disk-tier", "yes").flag("maxmemory", "1gb"));
@@ -74,11 +87,11 @@ fn replicas_that_merge_keep_the_last_write() {
 fn a_standby_gets_the_copy_and_the_edits() {
     let (primary, standby) = (side(1), side(1));
     create(&mut primary.client(0));
-    follow(&standby, &primary);
+    let times = editing(primary.client(0), || drop(follow(&standby, &primary)));
     edit(&mut primary.client(0));
     caught_up(&primary);
     assert_same(&primary, &standby);
-    assert_edited(&mut standby.client(0), 1);
+    assert_edited(&mut standby.client(0), times + 1);
 }
 
 /// The replica is a server of this build, which follows as Redis would.

@@ -4,6 +4,8 @@ mod clusters;
 mod samples;
 mod single;
 
+use std::sync::mpsc::{self, TryRecvError};
+
 use coterie_harness::{Connection, Reply};
 
 use self::samples::Sample;
@@ -38,6 +40,21 @@ fn edit(client: &mut Connection) {
             run(client, edit, key);
         }
     });
+}
+
+/// Edits all keys over and over during some work. Returns how often.
+fn editing(mut client: Connection, work: impl FnOnce()) -> usize {
+    /// Bounds the time that [`assert_edited`] takes to repeat them.
+    const TIMES_MAX: usize = 500;
+    let (working, state) = mpsc::channel::<()>();
+    let editor = std::thread::spawn(move || {
+        let rounds = (0..TIMES_MAX)
+            .take_while(|it| *it == 0 || state.try_recv() == Err(TryRecvError::Empty));
+        rounds.map(|_| edit(&mut client)).count()
+    });
+    work();
+    drop(working);
+    editor.join().expect("the edits succeed")
 }
 
 /// Returns the type, the expiry and the value of each key.

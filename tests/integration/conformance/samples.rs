@@ -10,7 +10,7 @@ pub struct Sample {
     pub edits: &'static [&'static str],
     /// Replies with the whole value.
     pub read: &'static str,
-    /// The types of the events that a creation and the edits cause.
+    /// The events of a creation and of the first edits, each as some of its values with spaces between them.
     pub events: &'static [&'static str],
 }
 
@@ -37,6 +37,14 @@ fn json() -> Sample {
             "JSON.DEL @ $.rows[0].new.a",
         ],
         read: "JSON.GET @",
-        events: &["jsonset", "jsonsplice", "jsondel"],
+        events: &[
+            "jsonset $",
+            "jsonset $['n'] 1",
+            r#"jsonsplice $['list'] 2 ["x",2.5]"#,
+            "jsonsplice $['list'] 1 []",
+            r#"jsonsplice $['text'] 2 "+""#,
+            r#"jsonset $['rows'][0]['new'] {"a":null}"#,
+            "jsondel $['rows'][0]['new']['a']",
+        ],
     }
 }

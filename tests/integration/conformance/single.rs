@@ -1,8 +1,8 @@
 //! Module values on one server.
 
-use coterie_harness::{Cluster, Connection, Server, cold, split_line};
+use coterie_harness::{Cluster, Connection, Reply, Server, cold, split_line};
 
-use super::{assert_edited, create, edit, for_each_key, read, run};
+use super::{assert_edited, create, edit, editing, for_each_key, read, run};
 use crate::backup::data::{digest, moment};
 use crate::backup::tool::{Backup, options, server};
 
@@ -26,7 +26,9 @@ fn the_log_and_checkpoints_keep_each_edit_once() {
         if saves {
             client.expect_ok("SAVE");
         }
+        client.expect_ok("MULTI");
         edit(client);
+        client.run("EXEC");
         server.kill();
         server.restart();
         assert_edited(&mut server.connect(), 2 * round + 2);
@@ -57,23 +59,73 @@ fn cold_values_are_read_edited_copied_and_recovered() {
     assert_edited(&mut server.connect(), 2);
 }
 
-/// A script that meets a cold key which it has not declared is rolled back, and runs again.
+/// Runs a command in a script that then asks for too much memory, which it reaches only if the command has succeeded.
+fn roll_back(client: &mut Connection, command: &str, key: &str) {
+    let script = "redis.call(unpack(ARGV)) return string.rep('x', 600000000)";
+    let mut words = ["EVAL", script, "1", key].map(Vec::from).to_vec();
+    words.extend(split_line(&command.replace('@', key)).expect("a command"));
+    let before = digest(client);
+    let reply = client.call(&words);
+    assert!(
+        reply
+            .text()
+            .contains("memory; its changes were rolled back"),
+        "{command:.80}: {reply}"
+    );
+    assert_eq!(digest(client), before, "{command:.80}");
+}
+
 #[test]
-fn an_edit_that_is_rolled_back_leaves_no_trace() {
-    let server = with_disk_tier();
+fn a_change_that_is_rolled_back_leaves_no_trace() {
+    let mut server = with_disk_tier();
     let client = &mut server.connect();
+    for_each_key(|key, _, creation| roll_back(client, creation, key));
     create(client);
-    client.expect_ok(&format!("SET cold {}", "x".repeat(5000)));
-    for_each_key(|key, sample, _| {
+    for_each_key(|key, sample, creation| {
         for edit in sample.edits {
-            spill(client);
-            let script = "redis.call(unpack(ARGV)); return #redis.call('GET', 'cold')";
-            let mut words = ["EVAL", script, "1", key].map(Vec::from).to_vec();
-            words.extend(split_line(&edit.replace('@', key)).expect("a command"));
-            assert_eq!(client.call(&words).integer(), Some(5000));
+            roll_back(client, edit, key);
+            run(client, edit, key);
         }
+        for command in [creation, "DEL @", "SET @ text"] {
+            roll_back(client, command, key);
+        }
+        spill(client);
+        roll_back(client, sample.edits[0], key);
     });
     assert_edited(client, 1);
+    server.kill();
+    server.restart();
+    assert_edited(&mut server.connect(), 1);
+}
+
+/// Such a checkpoint has some of the edits that the log has after it.
+#[test]
+fn edits_during_a_checkpoint_are_kept_once() {
+    let mut server = server();
+    create(&mut server.connect());
+    let times = editing(server.connect(), || server.connect().expect_ok("SAVE"));
+    server.kill();
+    server.restart();
+    assert_edited(&mut server.connect(), times);
+}
+
+#[test]
+fn migrate_moves_the_value() {
+    let (source, target) = (server(), server());
+    let client = &mut source.connect();
+    create(client);
+    edit(client);
+    for_each_key(|key, _, _| {
+        run(
+            client,
+            &format!("MIGRATE 127.0.0.1 {} @ 0 60000", target.port()),
+            key,
+        );
+        // The expiry travels as a duration, so it is not exact.
+        run(&mut target.connect(), "PEXPIREAT @ 9000000000000 XX", key);
+    });
+    assert_eq!(client.run("DBSIZE").integer(), Some(0));
+    assert_edited(&mut target.connect(), 1);
 }
 
 #[test]
@@ -167,12 +219,16 @@ fn a_watch_describes_each_change() {
             run(client, command, key);
         }
         let events = client.run(&format!("COTERIE.WATCH {cursor}")).items()[1].items();
-        let mut types = Vec::from_iter(events.iter().map(|it| it.items()[1].text()));
-        assert_eq!(types.len(), 1 + sample.edits.len(), "{types:?}");
-        types.sort();
-        types.dedup();
-        let mut expected = sample.events.to_vec();
-        expected.sort_unstable();
-        assert_eq!(types, expected);
+        assert_eq!(events.len(), sample.events.len());
+        for (event, expected) in events.iter().zip(sample.events) {
+            let found = Vec::from_iter(event.items().iter().map(Reply::text));
+            for part in expected.split(' ').chain([key]) {
+                assert!(
+                    found.iter().any(|it| it == part),
+                    "no {part} in {:.200}",
+                    found.join(" ")
+                );
+            }
+        }
     });
 }
