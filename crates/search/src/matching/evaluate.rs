@@ -86,8 +86,9 @@ impl Evaluator<'_> {
         out.reserve(term.live as usize);
         let has_dead = term.has_dead_entries();
         for block in term.postings.blocks() {
-            self.meter.tick(block.len())?;
+            let mut work = 0;
             for (doc, occurrences) in block.iter() {
+                work += occurrences.len();
                 if (!has_dead || self.index.is_live(doc))
                     && let Some(score) = score(occurrences, doc.slot)
                 {
@@ -97,6 +98,7 @@ impl Evaluator<'_> {
                     });
                 }
             }
+            self.meter.tick(work)?;
         }
         Ok(())
     }
@@ -204,7 +206,7 @@ impl Evaluator<'_> {
         self.meter.tick(4 * matches.len())?;
         match plan {
             Plan::All => {}
-            Plan::Word(word) => self.retain_words(&[word], matches),
+            Plan::Word(word) => self.retain_words(&[word], matches)?,
             Plan::Exact(term) => {
                 let mut cursor = term.postings.cursor();
                 matches.retain(|found| cursor.find(found.number).is_some());
@@ -229,7 +231,7 @@ impl Evaluator<'_> {
                     keep_scored(matches, lookup(&self.union(children)?));
                 } else if words.len() == children.len() {
                     self.meter.tick(probes)?;
-                    self.retain_words(&words, matches);
+                    self.retain_words(&words, matches)?;
                 } else {
                     self.probe(children, matches, |score| score)?;
                 }
@@ -245,17 +247,19 @@ impl Evaluator<'_> {
     }
 
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
-    fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) {
+    fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<()> {
         let (candidates, mut sums) = (Candidates::new(matches), vec![None; matches.len()]);
         for word in words {
             candidates.intersect(word.term, |at, occurrences| {
                 if let Some(score) = self.score(word, occurrences, matches[at].slot) {
                     sums[at] = Some(sums[at].map_or(score, |sum| self.scoring.either(sum, score)));
                 }
-            });
+                self.meter.tick(occurrences.len())
+            })?;
         }
         let mut sums = sums.into_iter();
         keep_scored(matches, |_| sums.next().flatten());
+        Ok(())
     }
 
     /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.

@@ -1,6 +1,7 @@
 //! Intersects candidates with posting lists, by a scan of short lists and by seeks in long ones.
 
 use super::plan::Match;
+use crate::error::Result;
 use crate::index::{Occurrence, Term};
 
 /// A seek mispredicts branches and waits for memory, so it takes as long as a scan of so many entries.
@@ -24,15 +25,19 @@ impl<'a> Candidates<'a> {
 
     /// Calls `visit` with the place of each candidate that has a term, and the term's occurrences in it.
     #[inline]
-    pub fn intersect(&self, term: &Term, mut visit: impl FnMut(usize, &[Occurrence])) {
+    pub fn intersect(
+        &self,
+        term: &Term,
+        mut visit: impl FnMut(usize, &[Occurrence]) -> Result<()>,
+    ) -> Result<()> {
         if term.live as usize / ENTRIES_PER_SEEK >= self.matches.len() {
             let mut cursor = term.postings.cursor();
             for (at, found) in self.matches.iter().enumerate() {
                 if let Some(occurrences) = cursor.find(found.number) {
-                    visit(at, occurrences);
+                    visit(at, occurrences)?;
                 }
             }
-            return;
+            return Ok(());
         }
         let (filter, mut at) = (&self.filter[..], 0);
         let may_be_candidate = |number| {
@@ -48,10 +53,11 @@ impl<'a> Candidates<'a> {
                     .get(at)
                     .is_some_and(|found| found.number == number)
                 {
-                    visit(at, occurrences);
+                    visit(at, occurrences)?;
                 }
             }
         }
+        Ok(())
     }
 }
 

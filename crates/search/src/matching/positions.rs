@@ -2,11 +2,14 @@
 
 use super::evaluate::Evaluator;
 use super::plan::{Match, Plan};
-use crate::error::Result;
+use crate::error::{Result, at_most};
+use crate::meter::Meter;
 use crate::syntax::Proximity;
 
 /// The positions of so many documents are held at a time.
 const BATCH: usize = 256;
+/// The most positions that a batch may hold. A query that repeats a word multiplies those of long documents.
+const POSITIONS_MAX: usize = 1 << 24;
 
 /// A document's place in its batch, and a position in it.
 type Place = (u32, u32);
@@ -24,11 +27,12 @@ impl Evaluator<'_> {
             verdicts.push(
                 lists.len() < 2
                     || if proximity.in_order {
-                        is_in_order(lists, slop)
+                        is_in_order(lists, slop, self.meter)?
                     } else {
-                        is_near(lists, slop)
+                        is_near(lists, slop, self.meter)?
                     },
             );
+            Ok(())
         })?;
         let mut verdicts = verdicts.into_iter();
         matches.retain(|_| verdicts.next() == Some(true));
@@ -47,6 +51,7 @@ impl Evaluator<'_> {
                 .map(|pair| f64::from(least_distance(pair[0], pair[1])).powi(2))
                 .sum();
             found.score /= squares.sqrt().floor().max(1.0);
+            Ok(())
         })
     }
 
@@ -55,18 +60,19 @@ impl Evaluator<'_> {
         &self,
         children: &[Plan<'_>],
         matches: &mut [Match],
-        mut visit: impl FnMut(&mut Match, &mut [&[Place]]),
+        mut visit: impl FnMut(&mut Match, &mut [&[Place]]) -> Result<()>,
     ) -> Result<()> {
         // A long phrase takes small batches, because each of its words has a list.
         for batch in matches.chunks_mut((BATCH * 8 / children.len()).clamp(1, BATCH)) {
-            let mut all = Vec::with_capacity(children.len());
+            let (mut places, mut ranges) =
+                (Vec::with_capacity(batch.len() * children.len()), Vec::new());
             for child in children {
-                let mut places = Vec::with_capacity(batch.len());
+                let start = places.len();
                 self.positions(child, batch, &mut places)?;
-                places.sort();
-                all.push(places);
+                places[start..].sort();
+                ranges.push(start..places.len());
             }
-            let mut rests: Vec<_> = all.iter().map(|places| &places[..]).collect();
+            let mut rests = Vec::from_iter(ranges.into_iter().map(|range| &places[range]));
             let mut lists = Vec::with_capacity(rests.len());
             for (at, found) in batch.iter_mut().enumerate() {
                 lists.clear();
@@ -77,9 +83,7 @@ impl Evaluator<'_> {
                         .count();
                     lists.extend(rest.split_off(..count).filter(|own| !own.is_empty()));
                 }
-                self.meter
-                    .tick(lists.len() * lists.iter().map(|list| list.len()).sum::<usize>())?;
-                visit(found, &mut lists);
+                visit(found, &mut lists)?;
             }
         }
         Ok(())
@@ -88,14 +92,20 @@ impl Evaluator<'_> {
     fn positions(&self, plan: &Plan<'_>, batch: &[Match], out: &mut Vec<Place>) -> Result<()> {
         match plan {
             Plan::Word(word) => {
-                let (mut cursor, before) = (word.term.postings.cursor(), out.len());
+                let mut cursor = word.term.postings.cursor();
                 for (at, found) in batch.iter().enumerate() {
                     let occurrences = cursor.find(found.number).unwrap_or_default().iter();
+                    self.meter.tick(4 + occurrences.len())?;
+                    at_most(
+                        out.len() + occurrences.len(),
+                        POSITIONS_MAX,
+                        "The number of word positions to compare",
+                    )?;
                     let own =
                         occurrences.filter(|occurrence| word.fields.contains(occurrence.field()));
                     out.extend(own.map(|occurrence| (at as u32, occurrence.position())));
                 }
-                self.meter.tick(4 * batch.len() + out.len() - before)
+                Ok(())
             }
             Plan::And(children, _) => children
                 .iter()
@@ -130,38 +140,40 @@ impl Evaluator<'_> {
 }
 
 /// Returns whether one position of each list follows the one before, with at most `slop` words between them in all.
-fn is_in_order(lists: &mut [&[Place]], slop: usize) -> bool {
+fn is_in_order(lists: &mut [&[Place]], slop: usize, meter: &Meter<'_>) -> Result<bool> {
     let between = lists.len() - 1;
     for &(_, first) in lists[0] {
+        meter.tick(between)?;
         let mut last = first;
         for list in &mut lists[1..] {
             *list = &list[list.iter().take_while(|place| place.1 <= last).count()..];
             let Some(&(_, next)) = list.first() else {
-                return false;
+                return Ok(false);
             };
             last = next;
         }
         if (last - first) as usize - between <= slop {
-            return true;
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
 
 /// Returns whether some window has a position of each list, and at most `slop` other words.
-fn is_near(lists: &mut [&[Place]], slop: usize) -> bool {
+fn is_near(lists: &mut [&[Place]], slop: usize, meter: &Meter<'_>) -> Result<bool> {
     let between = lists.len() - 1;
     loop {
+        meter.tick(between)?;
         let last = lists.iter().map(|list| list[0].1).max().unwrap_or(0);
         let Some(earliest) = lists.iter_mut().min_by_key(|list| list[0].1) else {
-            return false;
+            return Ok(false);
         };
         if ((last - earliest[0].1) as usize).saturating_sub(between) <= slop {
-            return true;
+            return Ok(true);
         }
         *earliest = &earliest[1..];
         if earliest.is_empty() {
-            return false;
+            return Ok(false);
         }
     }
 }

@@ -44,3 +44,17 @@ fn counting_many_ranges_can_be_stopped() {
     };
     assert_eq!(store.index.find(&query, &scope).err(), Some(Error::Timeout));
 }
+
+#[test]
+fn the_occurrences_in_one_long_document_count_as_work() {
+    let document = format!("long tag one t `{}`", "x ".repeat(10_000));
+    let store = Store::with("SCHEMA t TEXT tag TAG", &[&document, "short t x"]);
+    for line in ["x", "`@tag:{one} x`"] {
+        let query = store.parse(Search, &split(line)).unwrap();
+        let scope = Scope {
+            stop: &|| true,
+            ..Scope::all(0)
+        };
+        assert_eq!(store.index.find(&query, &scope).err(), Some(Error::Timeout));
+    }
+}
