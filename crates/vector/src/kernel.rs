@@ -102,17 +102,17 @@ where
     total
 }
 
-/// Asks the processor to load the first cache lines of a blob.
+/// Asks the processor to load the first cache lines of a slice.
 #[inline]
-pub(crate) fn prefetch(blob: &[u8], lines: usize) {
+pub(crate) fn prefetch<T>(items: &[T], lines: usize) {
     #[cfg(target_arch = "x86_64")]
-    for line in blob.chunks(64).take(lines) {
+    for line in 0..size_of_val(items).div_ceil(64).min(lines) {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: Every x86-64 processor has SSE, and the address is within the blob.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
+        // SAFETY: Every x86-64 processor has SSE, and the address is within the slice.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(items.as_ptr().byte_add(64 * line).cast()) };
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = (blob, lines);
+    let _ = (items, lines);
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Candidate, Distances, Graph, Node};
+use crate::kernel::prefetch;
 
 /// The extent of a search.
 #[derive(Clone, Copy)]
@@ -28,9 +29,29 @@ struct Kept {
     beam: Beam,
     inside: Vec<Candidate>,
     outside: BinaryHeap<Candidate>,
+    /// The nodes whose neighbors are yet to be measured, whether they are results or not.
+    frontier: BinaryHeap<Reverse<Candidate>>,
 }
 
 impl Kept {
+    fn new(beam: Beam) -> Self {
+        let capacity = beam.width.min(256);
+        Self {
+            beam,
+            inside: Vec::new(),
+            outside: BinaryHeap::with_capacity(capacity),
+            frontier: BinaryHeap::with_capacity(2 * capacity),
+        }
+    }
+
+    /// Takes the nearest node of the frontier, and returns it unless it lies beyond the bound.
+    fn next(&mut self) -> Option<Candidate> {
+        let Reverse(nearest) = self.frontier.pop()?;
+        self.bound()
+            .is_none_or(|bound| nearest.distance <= bound)
+            .then_some(nearest)
+    }
+
     /// Returns the distance that a node must beat, once the beam is full.
     fn bound(&self) -> Option<f64> {
         let farthest = self.outside.peek()?;
@@ -59,6 +80,17 @@ impl Visited {
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
+    }
+
+    /// Inserts nodes and keeps the new ones, without the branch that `Vec::retain` would mispredict.
+    fn retain_new(&mut self, nodes: &mut Vec<Node>) {
+        let mut kept = 0;
+        for at in 0..nodes.len() {
+            let node = nodes[at];
+            nodes[kept] = node;
+            kept += usize::from(self.insert(node));
+        }
+        nodes.truncate(kept);
     }
 }
 
@@ -103,37 +135,43 @@ impl Graph {
         accept: impl Fn(Node) -> bool,
         mut proceed: impl FnMut(usize) -> bool,
     ) -> Vec<Candidate> {
-        let is_result = |node| self.is_live(node) && accept(node);
-        let mut kept = Kept {
-            beam,
-            inside: Vec::new(),
-            outside: BinaryHeap::new(),
+        let offer = |kept: &mut Kept, candidate: Candidate| {
+            if kept.bound().is_none_or(|bound| candidate.distance < bound) {
+                prefetch(std::slice::from_ref(self.links(candidate.id)), 1);
+                kept.frontier.push(Reverse(candidate));
+                if self.is_live(candidate.id) && accept(candidate.id) {
+                    kept.add(candidate);
+                }
+            }
         };
+        let mut kept = Kept::new(beam);
         let mut visited = Visited(vec![0; self.links.len().div_ceil(64)]);
-        let mut frontier = BinaryHeap::from([Reverse(start)]);
         let mut unvisited = Vec::with_capacity(self.capacity(layer) + 1);
         visited.insert(start.id);
-        if is_result(start.id) {
-            kept.add(start);
-        }
-        while let Some(Reverse(nearest)) = frontier.pop() {
-            if kept.bound().is_some_and(|bound| nearest.distance > bound) {
-                break;
+        offer(&mut kept, start);
+        // Copies of one vector would fill the beam and end the search early, so ties wait until it has converged.
+        let mut ties = Some(Vec::new());
+        loop {
+            let Some(nearest) = kept.next() else {
+                let Some(ties) = ties.take() else { break };
+                ties.into_iter().for_each(|tie| offer(&mut kept, tie));
+                continue;
+            };
+            if let Some(Reverse(likely_next)) = kept.frontier.peek() {
+                prefetch(self.links(likely_next.id).layer(layer), 2);
             }
             let links = self.links(nearest.id);
-            let ring = (layer == 0).then_some(&links.next);
-            let neighbors = links.layer(layer).iter().chain(ring).copied();
             unvisited.clear();
-            unvisited.extend(neighbors.filter(|&node| visited.insert(node)));
+            unvisited.extend(links.layer(layer));
+            unvisited.extend((layer == 0).then_some(links.next));
+            visited.retain_new(&mut unvisited);
             if !proceed(unvisited.len()) {
                 break;
             }
             for candidate in distances.to_each(&unvisited) {
-                if kept.bound().is_none_or(|bound| candidate.distance < bound) {
-                    frontier.push(Reverse(candidate));
-                    if is_result(candidate.id) {
-                        kept.add(candidate);
-                    }
+                match &mut ties {
+                    Some(ties) if candidate.distance == nearest.distance => ties.push(candidate),
+                    _ => offer(&mut kept, candidate),
                 }
             }
         }

@@ -125,15 +125,9 @@ impl Distances for StoredDistances<'_> {
     /// Waiting for memory takes longer than the arithmetic, so the next vectors load meanwhile.
     fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate> {
         let prefetch = |node, lines| kernel::prefetch(self.storage.vector(node).blob(), lines);
-        for (position, &node) in nodes.iter().enumerate() {
-            prefetch(
-                node,
-                if position < LOOKAHEAD {
-                    PREFETCHED_LINES
-                } else {
-                    1
-                },
-            );
+        nodes.iter().for_each(|&node| prefetch(node, 1));
+        for &node in nodes.iter().take(LOOKAHEAD) {
+            prefetch(node, PREFETCHED_LINES);
         }
         nodes.iter().enumerate().map(move |(position, &id)| {
             if let Some(&node) = nodes.get(position + LOOKAHEAD) {

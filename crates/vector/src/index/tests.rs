@@ -212,6 +212,19 @@ fn copies_of_one_vector_are_found_and_hide_no_others() {
     assert!(recall > 0.9, "{recall}");
 }
 
+#[test]
+fn copies_do_not_crowd_other_vectors_out_of_the_beam() {
+    let mut source = Source::new(Metric::Cosine);
+    let mut index = hnsw(source.space, 8, 60);
+    let distinct = Vec::from_iter((0..300).map(|_| source.vector()));
+    for (document, vector) in (0..6000).zip(distinct.iter().cycle()) {
+        index.insert(document, vec![vector.clone()]);
+    }
+    settle(&mut index);
+    let recall = source.recall(&index, None);
+    assert!(recall > 0.95, "{recall}");
+}
+
 /// A filter that notes whether a query has listed it.
 struct Observed(BTreeSet<u32>, Cell<bool>);
 
