@@ -98,6 +98,12 @@ pub fn string(value: &[u8]) -> &[u8] {
     &value[if value[0] == LONG_STRING { 5 } else { 1 }..]
 }
 
+/// Returns the length of a string whose tag has it.
+#[inline]
+pub fn short_string_length(tag: u8) -> Option<u8> {
+    tag.checked_sub(SHORT_STRING)
+}
+
 /// Reads a number from the first bytes.
 #[inline]
 fn number(tag: u8, bytes: &[u8]) -> Number {

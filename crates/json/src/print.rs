@@ -1,7 +1,11 @@
 //! Writes values as JSON text.
 
 use crate::budget::Exhausted;
-use crate::node::Node;
+use crate::node::{Array, Layout, Node, Object};
+use crate::packed::{self, Values};
+
+/// A string up to this length is checked and copied as one block, together with the bytes behind it.
+const BLOCK: usize = 32;
 
 /// The white space that `JSON.GET` is asked for. The default is none.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -40,11 +44,45 @@ impl<'a> Printer<'a> {
                 self.allow(text.len())?;
                 print_string(&text.to_bytes(), self.out);
             }
+            Node::Array(Array(Layout::Packed(encoding)))
+            | Node::Object(Object(Layout::Packed(encoding)))
+                if self.style.is_none() =>
+            {
+                self.packed(encoding, matches!(node, Node::Object(_)))?
+            }
             Node::Array(array) => self.array(array.iter())?,
             Node::Object(object) => {
                 self.object(object.iter(), |printer, value| printer.value(value))?
             }
         }
+        Ok(())
+    }
+
+    /// Writes the container with which some bytes begin, without white space.
+    fn packed(&mut self, bytes: &[u8], is_object: bool) -> Result<(), Exhausted> {
+        let mut values = Values::of(bytes);
+        if values.dense.is_some() {
+            return self.array(values);
+        }
+        let [open, after_even, close] = if is_object { *b"{:}" } else { *b"[,]" };
+        self.out.push(open);
+        for at in 0..values.count {
+            if at > 0 {
+                self.out.push(if at % 2 == 1 { after_even } else { b',' });
+            }
+            let rest = values.body;
+            if let Some(length) = print_block(rest, self.out) {
+                values.body = &rest[length..];
+            } else if let Some(encoding) = packed::take(&mut values.body) {
+                match packed::read(encoding) {
+                    Node::Array(_) => self.packed(rest, false)?,
+                    Node::Object(_) => self.packed(rest, true)?,
+                    scalar => self.value(scalar)?,
+                }
+            }
+            self.allow(0)?;
+        }
+        self.out.push(close);
         Ok(())
     }
 
@@ -156,6 +194,27 @@ pub fn plain_length(text: &[u8]) -> usize {
             .count()
 }
 
+/// Appends the first value if it is a short string without escapes, and returns the length of its encoding. Loops of
+/// fixed length become vector instructions, and no branch depends on the string's length.
+#[inline(always)]
+fn print_block(bytes: &[u8], out: &mut Vec<u8>) -> Option<usize> {
+    let block = bytes.first_chunk::<{ BLOCK + 2 }>()?;
+    let length = packed::short_string_length(block[0]).filter(|&it| usize::from(it) <= BLOCK)?;
+    let mut escapes = 0;
+    for (at, &byte) in block[1..=BLOCK].iter().enumerate() {
+        let is_special = (byte < 0x20) | (byte == b'"') | (byte == b'\\');
+        escapes |= u8::from(is_special & ((at as u8) < length));
+    }
+    if escapes != 0 {
+        return None;
+    }
+    let (start, length) = (out.len(), usize::from(length));
+    out.extend_from_slice(block);
+    (out[start], out[start + 1 + length]) = (b'"', b'"');
+    out.truncate(start + length + 2);
+    Some(1 + length)
+}
+
 /// Appends a string with its quotes.
 #[inline]
 pub fn print_string(mut text: &[u8], out: &mut Vec<u8>) {
@@ -193,4 +252,26 @@ pub fn print_escape(byte: u8, out: &mut Vec<u8>) {
         }
     };
     out.extend_from_slice(&[b'\\', letter]);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn strings_around_the_size_of_a_block_keep_their_escapes() {
+        for length in 0..BLOCK + 4 {
+            for last in ["", "\"", "\\", "\u{1f}", "é"] {
+                let text = "x".repeat(length) + last;
+                let value = json!([text, { text.as_str(): text, "~": [[], {}, [1, 2], 0.5] }, "y".repeat(length)]);
+                let encoding = crate::parse::parse(&value.to_string()).unwrap();
+                assert_eq!(
+                    packed::read(&encoding).to_json(),
+                    value.to_string().as_bytes()
+                );
+            }
+        }
+    }
 }
