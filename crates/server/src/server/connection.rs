@@ -41,6 +41,8 @@ pub use dormant::Dormant;
 
 /// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
+/// For so long, the replies of pipelined search queries gather. Sending each alone takes a quarter of a query's time.
+const GATHER_FOR: Duration = Duration::from_micros(500);
 
 /// A byte stream to a client: TCP, TLS or a Unix socket.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
@@ -226,6 +228,7 @@ impl<S: Stream> Connection<S> {
         if self.session.is_subscriber() && !self.input.is_empty() {
             Box::pin(self.await_earlier_messages()).await;
         }
+        let mut gathers_since = None;
         while !self.input.is_empty() {
             if self.node.messages.is_backlogged() {
                 Box::pin(self.node.messages.room()).await;
@@ -240,6 +243,13 @@ impl<S: Stream> Connection<S> {
                 Progress::Yield => {
                     self.flush().await?;
                     tokio::task::yield_now().await;
+                }
+                Progress::Suspended(query @ Outcome::Deferred(_))
+                    if self.may_gather(&mut gathers_since) =>
+                {
+                    // The earlier replies are still sent if the query has to wait.
+                    self.settle().await;
+                    self.resume(query).await?;
                 }
                 Progress::Suspended(outcome) => self.suspend(outcome).await?,
                 Progress::Aside(needs, bytes) => {
@@ -297,6 +307,18 @@ impl<S: Stream> Connection<S> {
         }
     }
 
+    /// Returns whether the deferred command is a search query that may run before the earlier replies are sent.
+    fn may_gather(&self, since: &mut Option<Instant>) -> bool {
+        let may = matches!(
+            self.session.last_command,
+            "ft.search" | "ft.aggregate" | "ft.hybrid"
+        ) && !self.is_listening()
+            && self.output.unsent() < FLUSH_BYTES
+            && since.get_or_insert_with(Instant::now).elapsed() < GATHER_FOR;
+        *since = since.filter(|_| may);
+        may
+    }
+
     /// Sends the earlier replies, and then waits for a request.
     async fn suspend(&mut self, outcome: Outcome) -> Result<(), End> {
         self.defer_segment(&outcome);
@@ -338,6 +360,7 @@ impl<S: Stream> Connection<S> {
     ) -> Result<T, End> {
         if !self.output.bytes.is_empty() {
             tokio::select! {
+                biased;
                 done = &mut wait => return Ok(done),
                 sent = poll_fn(|context| self.poll_send(context)) => sent?,
             }
