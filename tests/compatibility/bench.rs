@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::clients::packages::node_packages;
 
 /// Runs one round, unless the arguments ask for more.
-fn bench(dir: &Path, args: &[&str]) -> Command {
+pub fn bench(dir: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(built("coterie-bench"));
     command.args(["--quick", "--no-pin", "--dir"]).arg(dir);
     if !args.contains(&"--rounds") {
@@ -24,18 +24,18 @@ fn bench(dir: &Path, args: &[&str]) -> Command {
     command
 }
 
-fn text(output: &Output) -> String {
+pub fn text(output: &Output) -> String {
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     format!("{out}\n{err}")
 }
 
-fn is_empty(dir: &Path) -> bool {
+pub fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).unwrap().next().is_none()
 }
 
 /// Returns the cells of all Markdown table rows, without separator rows.
-fn rows(markdown: &str) -> Vec<Vec<&str>> {
+pub fn rows(markdown: &str) -> Vec<Vec<&str>> {
     markdown
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"))
@@ -44,7 +44,7 @@ fn rows(markdown: &str) -> Vec<Vec<&str>> {
         .collect()
 }
 
-fn number(cell: &str) -> f64 {
+pub fn number(cell: &str) -> f64 {
     cell.replace(',', "")
         .parse()
         .unwrap_or_else(|_| panic!("{cell:?} is no number"))
@@ -277,7 +277,7 @@ fn a_failover_is_measured_although_the_load_waits_for_a_frozen_leader() {
     assert!(is_empty(dir.path()));
 }
 
-const PAGE: &str = "docs/reference/benchmarks.md";
+pub const PAGE: &str = "docs/reference/benchmarks.md";
 const README: &str = "before
 <!-- coterie-bench --write-page: begin -->
 old figures
@@ -304,6 +304,8 @@ fn page_writer(dir: &Path) -> (tempfile::TempDir, Command) {
 fn one_command_writes_the_page_and_the_figures_of_the_readme() {
     let dir = tempfile::tempdir().unwrap();
     let (root, mut command) = page_writer(dir.path());
+    let search = "\n## JSON and search\n\nAnother run wrote this.\n";
+    fs::write(root.path().join(PAGE), search).unwrap();
     for flag in [
         "log-segment-size=4mb",
         "write-timeout-ms=10000",
@@ -318,6 +320,7 @@ fn one_command_writes_the_page_and_the_figures_of_the_readme() {
     let version = Command::new(built("coterie")).arg("--version").output();
     let version = String::from_utf8(version.unwrap().stdout).unwrap();
     assert!(page.contains(&format!("- coterie: {version}")), "{page}");
+    assert!(page.ends_with(search), "{page}");
     assert!(page.contains("trial run"), "{page}");
     assert!(!page.contains(dir.path().to_str().unwrap()), "{page}");
     let measured = rows(&page);

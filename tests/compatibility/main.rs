@@ -4,6 +4,7 @@
 
 mod backup;
 mod bench;
+mod bench_search;
 mod browser;
 mod clients;
 mod cluster_setup;

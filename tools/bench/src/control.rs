@@ -9,7 +9,7 @@ use std::{
 use crate::{
     error::{Context, Error, Result},
     interrupt,
-    resp::{Reply, scan, write_command},
+    resp::{Reply, flatten, scan, write_command},
 };
 
 /// Time without an answer after which a server is considered dead.
@@ -36,13 +36,8 @@ impl Control {
     fn call<T>(&mut self, args: &[&[u8]], read: impl FnOnce(&Reply<'_>) -> Option<T>) -> Result<T> {
         self.send(args)?;
         self.buffer.clear();
-        let mut chunk = [0; 4096];
         loop {
-            let n = self.stream.read(&mut chunk).context("receiving")?;
-            if n == 0 {
-                return Err(Error::Closed);
-            }
-            self.buffer.extend_from_slice(&chunk[..n]);
+            self.receive()?;
             if let Some((reply, _)) = scan(&self.buffer)? {
                 if let Reply::Error(text) = reply {
                     return Err(Error::Refused(String::from_utf8_lossy(text).into_owned()));
@@ -54,6 +49,32 @@ impl Control {
                 return read(&reply).ok_or_else(wrong);
             }
         }
+    }
+
+    fn receive(&mut self) -> Result<()> {
+        let mut chunk = [0; 4096];
+        let n = self.stream.read(&mut chunk).context("receiving")?;
+        if n == 0 {
+            return Err(Error::Closed);
+        }
+        self.buffer.extend_from_slice(&chunk[..n]);
+        Ok(())
+    }
+
+    /// Sends a few encoded requests together, and returns the strings and numbers in each reply.
+    pub fn pipeline(&mut self, requests: &[Vec<u8>]) -> Result<Vec<Vec<String>>> {
+        self.stream
+            .write_all(&requests.concat())
+            .context("sending")?;
+        self.buffer.clear();
+        let mut replies = Vec::new();
+        while replies.len() < requests.len() {
+            match scan(&self.buffer)? {
+                Some((_, len)) => replies.push(flatten(self.buffer.drain(..len).as_slice())),
+                None => self.receive()?,
+            }
+        }
+        replies.into_iter().collect()
     }
 
     /// Sends a command without waiting for its reply.

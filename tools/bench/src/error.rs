@@ -48,6 +48,12 @@ pub enum Error {
     ExampleMissing(PathBuf),
     #[error("the example embedded_speed failed: {0}")]
     Example(String),
+    #[error(
+        "tantivy and faiss not found: run `python3 -m venv DIR` and `DIR/bin/pip install -r tools/bench/requirements.txt`, and give --search-peers DIR"
+    )]
+    PeersMissing,
+    #[error("the program with tantivy and faiss {0}")]
+    Peers(String),
     #[error("fio failed: {0}")]
     Fio(String),
     #[error("making a certificate: {0}")]

@@ -11,7 +11,7 @@ use crate::{
     control::{PATIENCE, POLL},
     error::{Error, Result},
     interrupt,
-    proc::CpuTime,
+    proc::{CpuTime, is_runnable},
     server::{Contender, Launcher, Product, Role, Server},
     sockets::{Traffic, dialled_traffic},
     workload::{Words, key_name, value},
@@ -146,6 +146,23 @@ impl Group {
             return Err(Error::WrongReply(format!(
                 "{have} of {others} servers have a write after a minute"
             )));
+        }
+        Ok(())
+    }
+
+    /// Waits until background work has ended, during which a server always has a runnable thread. CPU time would not
+    /// tell that on a busy machine.
+    pub fn wait_until_idle(&self) -> Result<()> {
+        /// A server is idle once it has slept at so many of the last eight looks.
+        const ASLEEP: u32 = 4;
+        let mut busy = Vec::from_iter(self.pids().into_iter().map(|pid| (pid, 0u8)));
+        while !busy.is_empty() {
+            interrupt::check()?;
+            std::thread::sleep(POLL);
+            busy.retain_mut(|(pid, looks)| {
+                *looks = *looks << 1 | u8::from(!is_runnable(*pid));
+                looks.count_ones() < ASLEEP
+            });
         }
         Ok(())
     }

@@ -21,17 +21,12 @@ mod tls;
 mod wire;
 mod workload;
 
-use std::{
-    ffi::OsString,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Instant,
-};
+use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Instant};
 
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Entry, Settings, bullmq, embedded, regions, tier},
+    cases::{Entry, Settings, bullmq, embedded, regions, search, tier},
     error::{Context, Error, Result},
     report::{Outcome, combined},
     server::{Launcher, Product},
@@ -62,6 +57,10 @@ struct Args {
     #[arg(long, value_name = "DIR", requires_all = ["valkey_server", "bullmq"])]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject"])]
     write_page: Option<PathBuf>,
+    /// Measure the cases search-*, and write only their section of that page. Each --search-scale has its own.
+    #[arg(long, value_name = "DIR", requires = "search_peers")]
+    #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page"])]
+    write_search: Option<PathBuf>,
     /// Leave a section out of the page (repeat as needed).
     #[arg(long, value_name = "SECTION", requires = "write_page")]
     without: Vec<page::Section>,
@@ -71,7 +70,7 @@ struct Args {
     /// Rounds of each case; the figures are medians over them.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Length of each measured run in seconds [default: 4; with --write-page 0.6; with --quick 0.5].
+    /// Length of each measured run in seconds [default: 4; with --write-page or --write-search 0.6; with --quick 0.5].
     #[arg(long)]
     seconds: Option<f64>,
     /// Keys or elements in the cases with one server [default: 1000000; with --quick 50000].
@@ -131,6 +130,8 @@ struct Args {
     /// The binary of Kvrocks, as a further contender in the cases tier-read-*.
     #[arg(long, value_name = "PATH")]
     kvrocks: Option<PathBuf>,
+    #[command(flatten)]
+    search: search::Options,
     /// Server to compare with redis-server.
     #[arg(long, value_enum, default_value = "coterie", hide = true)]
     subject: Subject,
@@ -168,6 +169,7 @@ fn run(args: &Args) -> Result<()> {
     }
     let mut cases = match args.write_page {
         Some(_) => cases::select(&page::cases(&args.without))?,
+        None if args.write_search.is_some() => cases::select(&[format!("{}*", search::PREFIX)])?,
         None => cases::select(&args.cases)?,
     };
     if args.list {
@@ -179,11 +181,17 @@ fn run(args: &Args) -> Result<()> {
     interrupt::install()?;
     let settings = settings(args)?;
     if let Some(root) = &args.write_page {
-        return write_page(args, &settings, &cases, root);
+        page::check(root, &settings, &args.without, is_trial(args))?;
+        return page::write(root, &measure_for_page(args, &settings, &cases)?);
     }
     cases.retain(|case| is_wanted(args, &settings, &case.name));
-    let has_redis = !cases.iter().all(|it| it.name.starts_with(regions::PREFIX));
-    let facts = facts(args, &settings, has_redis)?;
+    if let Some(root) = &args.write_search {
+        // A wrong directory must not show only after minutes.
+        page::search::read(root)?;
+        let run = measure_for_page(args, &settings, &cases)?;
+        return page::search::write(root, &run, &args.search);
+    }
+    let facts = facts(args, &settings, &cases)?;
     let outcomes = measure(args, &facts, &cases, |_| settings.clone())?;
     if args.markdown {
         print_markdown(&facts, &outcomes);
@@ -196,6 +204,8 @@ fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
     match name {
         _ if args.cases.iter().any(|it| it == name) => true,
         _ if name.starts_with(bullmq::NAME) => args.bullmq.is_some(),
+        search::FAILOVER if args.search.search_one_node => false,
+        _ if name.starts_with(search::PREFIX) => args.search.search_peers.is_some(),
         embedded::NAME => embedded::program(settings).exists(),
         _ if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
             !args.cases.is_empty()
@@ -204,15 +214,18 @@ fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
     }
 }
 
-fn write_page(args: &Args, settings: &Settings, cases: &[Entry], root: &Path) -> Result<()> {
-    let is_trial = args.quick || cfg!(debug_assertions);
-    page::check(root, settings, &args.without, is_trial)?;
-    let mut facts = facts(args, settings, true)?;
+/// The sections on search have no rates, so a debug build of the bench can measure another build of the server.
+fn is_trial(args: &Args) -> bool {
+    args.quick || cfg!(debug_assertions) && (args.write_page.is_some() || args.coterie.is_none())
+}
+
+fn measure_for_page(args: &Args, settings: &Settings, cases: &[Entry]) -> Result<page::Run> {
+    let mut facts = facts(args, settings, cases)?;
     facts.insert(0, ("date".into(), page::today()?));
     let outcomes = measure(args, &facts, cases, |case| {
         page::settings_of(case, settings)
     })?;
-    let run = page::Run {
+    Ok(page::Run {
         command: page::command(std::env::args_os().skip(1)),
         facts,
         outcomes,
@@ -220,9 +233,8 @@ fn write_page(args: &Args, settings: &Settings, cases: &[Entry], root: &Path) ->
         tier_mib: settings.tier_mib,
         tier_memory_mib: tier::memory_mib_of_4k(settings),
         keys: settings.many_keys,
-        is_trial,
-    };
-    page::write(root, &run)
+        is_trial: is_trial(args),
+    })
 }
 
 /// Runs the cases, and prints the table of each as it ends.
@@ -270,7 +282,10 @@ fn settings(args: &Args) -> Result<Settings> {
         let own = std::env::current_exe().context("finding this program")?;
         Ok(own.with_file_name("coterie"))
     };
-    let (seconds, tier_mib) = match (args.quick, &args.write_page) {
+    let (seconds, tier_mib) = match (
+        args.quick,
+        args.write_page.as_ref().or(args.write_search.as_ref()),
+    ) {
         (true, _) => (0.5, 512),
         (false, Some(_)) => (0.6, 1280),
         (false, None) => (4.0, 10_240),
@@ -307,14 +322,24 @@ fn settings(args: &Args) -> Result<Settings> {
         picture: args.picture.clone(),
         scenarios: args.scenarios.clone(),
         bullmq: args.bullmq.clone(),
+        search: args.search.clone(),
     })
 }
 
 /// Returns the machine, the versions and the settings that the figures depend on.
-fn facts(args: &Args, settings: &Settings, has_redis: bool) -> Result<Vec<(String, String)>> {
+fn facts(args: &Args, settings: &Settings, cases: &[Entry]) -> Result<Vec<(String, String)>> {
     let launcher = &settings.launcher;
     let mut facts = proc::machine_facts();
-    if has_redis {
+    let count = |prefix| {
+        cases
+            .iter()
+            .filter(|it| it.name.starts_with(prefix))
+            .count()
+    };
+    if count(search::PREFIX) > 0 {
+        facts.push(("libraries".into(), search::versions(settings)?));
+    }
+    if count(regions::PREFIX) + count(search::PREFIX) < cases.len() {
         facts.push(("redis-server".into(), launcher.version(Product::Redis)?));
     }
     if launcher.valkey.is_some() {
@@ -335,9 +360,10 @@ fn facts(args: &Args, settings: &Settings, has_redis: bool) -> Result<Vec<(Strin
     };
     facts.push(("processors".into(), cpus));
     let (rounds, seconds, keys) = (settings.rounds, settings.seconds, settings.many_keys);
-    let runs = format!(
-        "median of {rounds} interleaved rounds of {seconds} s; {keys} keys in the cases with one server"
-    );
+    let mut runs = format!("median of {rounds} interleaved rounds of {seconds} s");
+    if count(search::PREFIX) < cases.len() {
+        runs += &format!("; {keys} keys in the cases with one server");
+    }
     facts.push(("runs".into(), runs));
     if !settings.tick.is_zero() {
         facts.push(("tick".into(), format!("{:?}", settings.tick)));

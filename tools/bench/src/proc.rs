@@ -42,6 +42,11 @@ pub fn count_threads(pid: u32) -> impl Fn() -> Vec<Thread> {
     move || tasks(pid).map(&since).collect()
 }
 
+/// Returns whether a thread of a process runs, or waits for a processor.
+pub fn is_runnable(pid: u32) -> bool {
+    tasks(pid).any(|task| fs::read_to_string(task.join("stat")).is_ok_and(|it| it.contains(") R ")))
+}
+
 /// Returns the directory of each thread of a process.
 fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(format!("/proc/{pid}/task"));

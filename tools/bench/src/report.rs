@@ -169,7 +169,7 @@ fn ratio_row(label: String, ratios: &[Option<f64>]) -> Vec<String> {
     std::iter::once(label).chain(cells).collect()
 }
 
-fn medians(samples: &[Sample]) -> Vec<f64> {
+pub fn medians(samples: &[Sample]) -> Vec<f64> {
     let columns = samples.first().map_or(0, Vec::len);
     (0..columns)
         .map(|column| median(samples.iter().map(|sample| sample[column]).collect()))

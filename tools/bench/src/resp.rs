@@ -54,6 +54,22 @@ pub fn scan(buf: &[u8]) -> Result<Option<(Reply<'_>, usize)>> {
     Ok(Some((first, end)))
 }
 
+/// Returns the strings and numbers in a whole reply. An error reply becomes an error.
+pub fn flatten(mut reply: &[u8]) -> Result<Vec<String>> {
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let mut parts = Vec::new();
+    while let Some((part, len)) = element(reply)? {
+        match part {
+            Reply::Error(bytes) => return Err(Error::Refused(text(bytes))),
+            Reply::Status(bytes) | Reply::Bulk(bytes) => parts.push(text(bytes)),
+            Reply::Integer(n) => parts.push(n.to_string()),
+            Reply::Null | Reply::Array(_) => {}
+        }
+        reply = &reply[len..];
+    }
+    Ok(parts)
+}
+
 fn elements_of(reply: &Reply<'_>) -> usize {
     match reply {
         Reply::Array(n) => *n,

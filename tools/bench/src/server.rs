@@ -123,7 +123,7 @@ pub struct Server {
 }
 
 /// A child process that is killed when dropped.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Process {
     /// Kills the process (SIGKILL), and waits for its end. Both calls fail only if it has already

@@ -75,6 +75,16 @@ pub trait Workload {
     fn turn_to(&mut self, _connection: usize) {}
 }
 
+/// Requests that are already encoded.
+pub struct Listed<I>(pub I);
+
+impl<'a, I: Iterator<Item = &'a Vec<u8>>> Workload for Listed<I> {
+    fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
+        out.extend_from_slice(self.0.next()?);
+        Some(Expected::Answer)
+    }
+}
+
 /// A prebuilt request in which only the key's digits change.
 #[derive(Debug, Clone)]
 pub struct Template {

@@ -13,6 +13,7 @@ mod memory;
 pub mod regions;
 mod restart;
 mod scenarios;
+pub mod search;
 mod serial;
 mod sizes;
 mod stalls;
@@ -59,6 +60,7 @@ pub struct Settings {
     pub scenarios: PathBuf,
     /// Directory in which BullMQ is installed.
     pub bullmq: Option<PathBuf>,
+    pub search: search::Options,
 }
 
 impl Settings {
@@ -201,6 +203,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(timeline::entries());
     cases.extend(failover::entries());
     cases.extend(scenarios::entries());
+    cases.extend(search::entries());
     cases.extend(tier::entries());
     cases.extend(regions::entries());
     cases

@@ -15,7 +15,7 @@ const SERVER_CPU: &str = "server CPU us/op";
 const GROUP_CPU: &str = "CPU us/op";
 
 impl Run {
-    fn figure(&self, case: &str, label: &str, metric: &str) -> Result<f64> {
+    pub(super) fn figure(&self, case: &str, label: &str, metric: &str) -> Result<f64> {
         let outcome = self.outcomes.iter().find(|it| it.case == case);
         outcome
             .and_then(|it| it.median(label, metric))

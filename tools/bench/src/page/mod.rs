@@ -2,6 +2,7 @@
 
 mod figures;
 mod prerequisites;
+pub mod search;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -114,10 +115,10 @@ pub fn settings_of(case: &str, settings: &Settings) -> Settings {
 /// Returns the command line with placeholders for its paths, which mean nothing on another machine.
 pub fn command(arguments: impl Iterator<Item = OsString>) -> String {
     let placeholder = |option: &str| match option {
-        "--coterie" | "--redis-server" | "--valkey-server" | "--kvrocks" | "--picture" => {
-            Some("PATH")
-        }
-        "--write-page" | "--bullmq" | "--dir" | "--scenarios" => Some("DIR"),
+        "--coterie" | "--redis-server" | "--valkey-server" | "--kvrocks" | "--picture"
+        | "--valkey-json" => Some("PATH"),
+        "--write-page" | "--bullmq" | "--dir" | "--scenarios" | "--write-search"
+        | "--search-peers" | "--wordnet" => Some("DIR"),
         _ => None,
     };
     let mut words = vec!["coterie-bench".to_owned()];
@@ -145,7 +146,7 @@ pub fn today() -> Result<String> {
 
 /// Writes the page and the README's figures, or neither if a figure is missing.
 pub fn write(root: &Path, run: &Run) -> Result<()> {
-    let page = text::page(run)?;
+    let page = text::page(run)? + search::sections(&search::read(root).unwrap_or_default());
     let readme = with_headline(root, &text::headline(run)?)?;
     for (file, text) in [(PAGE, page), (README, readme)] {
         let path = root.join(file);

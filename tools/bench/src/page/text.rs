@@ -12,6 +12,12 @@ use crate::{
 
 const PER_KEY: &str = "RSS bytes/key";
 const TRIAL: &str = "**These figures come from a trial run, and are not meaningful.**\n\n";
+const INTRODUCTION: &str = "\
+# Benchmarks
+
+This command measured the figures in one run and wrote this page, except for JSON and search, which name their own.
+[Performance](../internals/performance.md) explains how to repeat it, and lists further cases and the known slow paths.
+";
 const METHOD: &str = "\
 ## Method
 
@@ -26,7 +32,8 @@ On a shared virtual machine, ratios can vary by tens of percent between runs. Re
 
 pub fn page(run: &Run) -> Result<String> {
     let mut parts = vec![
-        introduction(run),
+        INTRODUCTION.to_owned(),
+        provenance(run),
         METHOD.to_owned(),
         one_node(run)?,
         three_nodes(run)?,
@@ -78,7 +85,8 @@ while Coterie waits for a majority. A small key takes {coterie} bytes (Redis: {r
     ))
 }
 
-fn introduction(run: &Run) -> String {
+/// Returns the command, the machine and the versions of a run.
+pub fn provenance(run: &Run) -> String {
     let command = &run.command;
     let trial = if run.is_trial { TRIAL } else { "" };
     let facts = run
@@ -88,12 +96,7 @@ fn introduction(run: &Run) -> String {
     let facts = String::from_iter(facts);
     format!(
         "\
-# Benchmarks
-
-{trial}This command measured all figures in one run, and wrote this page. [Performance](../internals/performance.md) explains
-how to repeat it, and lists further cases and the known slow paths.
-
-```sh
+{trial}```sh
 {command}
 ```
 
@@ -219,6 +222,6 @@ fn rows(cases: Rows, row: impl Fn(&str, &str) -> Result<Row>) -> Result<Vec<Row>
     cases.iter().map(|(case, title)| row(case, title)).collect()
 }
 
-fn table(header: &[impl AsRef<str>], rows: Vec<Row>) -> String {
+pub fn table(header: &[impl AsRef<str>], rows: Vec<Row>) -> String {
     Table::new(&Vec::from_iter(header.iter().map(AsRef::as_ref)), rows).to_markdown()
 }

@@ -1,0 +1,91 @@
+//! Runs the bench's cases on JSON and search with tantivy and faiss, on a little generated data.
+
+use std::{
+    fs,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use coterie_harness::install::{install_once, run};
+
+use crate::bench::{PAGE, bench, is_empty, number, rows, text};
+
+fn random(seed: u32) -> u8 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(seed) as u8
+}
+
+/// Returns an environment whose cache has random vectors, so that it needs no model.
+fn peers() -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let requirements = root.join("tools/bench/requirements.txt");
+    let pins = fs::read_to_string(&requirements).unwrap();
+    install_once("bench-peers", &pins, |directory| {
+        let mut create = Command::new("python3");
+        run(
+            create.args(["-m", "venv"]).arg(directory),
+            "python3 with venv is needed",
+        );
+        let mut pip = Command::new(directory.join("bin/pip"));
+        pip.args([
+            "install",
+            "--quiet",
+            "--no-compile",
+            "faiss-cpu",
+            "tantivy",
+            "--constraint",
+        ]);
+        run(pip.arg(&requirements), "pip must reach the packages");
+        let mut vectors = Vec::new();
+        for vector in 0..600 {
+            let elements = (0..384).map(|it| f32::from(random(vector * 384 + it) as i8));
+            let norm = elements.clone().map(|it| it * it).sum::<f32>().sqrt();
+            vectors.extend(elements.flat_map(|it| (it / norm).to_le_bytes()));
+        }
+        fs::write(directory.join("embeddings.f32"), vectors).unwrap();
+    })
+}
+
+fn glosses() -> String {
+    let words = ["red", "green", "dog", "cat", "bird", "the", "walk", "run"];
+    let gloss = |number: u32| {
+        let words = [0, 1, 2, 3].map(|it| words[usize::from(random(number * 4 + it) % 8)]);
+        format!("{number} | {}\n", words.join(" "))
+    };
+    (0..10_000).map(gloss).collect()
+}
+
+#[test]
+fn one_command_replaces_only_its_section_of_the_page() {
+    const BEFORE: &str =
+        "# Benchmarks\n\n## JSON and search\n\nkept\n\n## JSON and search at 0.01 times the size\n";
+    const AFTER: &str = "\n## JSON and search at 10 times the size\n\nkept\n";
+    let (dir, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, root) = (dir.path(), root.path());
+    fs::create_dir_all(root.join("docs/reference")).unwrap();
+    fs::write(root.join(PAGE), [BEFORE, "old figures\n", AFTER].concat()).unwrap();
+    fs::write(root.join("data.noun"), glosses()).unwrap();
+    let mut command = bench(dir, &["--search-scale", "0.01", "--seconds", "0.02"]);
+    for flag in [
+        "log-segment-size=4mb",
+        "write-timeout-ms=10000",
+        "partitions=16",
+    ] {
+        command.arg(format!("--coterie-arg=--{flag}"));
+    }
+    command.arg("--write-search").arg(root);
+    command.arg("--wordnet").arg(root);
+    let output = command.arg("--search-peers").arg(peers()).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+
+    let page = fs::read_to_string(root.join(PAGE)).unwrap();
+    assert!(page.starts_with(BEFORE) && page.ends_with(AFTER), "{page}");
+    assert!(!page.contains("old figures"), "{page}");
+    assert!(!page.contains(root.to_str().unwrap()), "{page}");
+    for title in ["A phrase", "KNN", "`HSET`", "One node", "The leader"] {
+        let row = rows(&page).into_iter().find(|it| it[0].starts_with(title));
+        let last = row.expect(title).pop().unwrap();
+        assert!(number(last.split(' ').next().unwrap()) > 0.0, "{page}");
+    }
+    assert!(is_empty(dir));
+}

@@ -1,0 +1,160 @@
+//! Indexing and queries, beside tantivy for text and faiss for vectors.
+
+use std::rc::Rc;
+
+use super::{
+    Side,
+    corpus::{self, Request, TEXT_INDEX, VECTOR_INDEX},
+    peers::Peers,
+    targets::{Target, targets},
+};
+use crate::{
+    cases::Settings,
+    error::{Error, Result},
+    report::{Metric, compared, hint},
+    server::Product,
+};
+
+pub const TEXT: &[Metric] = &[
+    compared("indexing us", 1),
+    compared("term us", 1),
+    hint("term matches", 1),
+    compared("conjunction us", 1),
+    hint("conjunction matches", 1),
+    compared("phrase us", 1),
+    hint("phrase matches", 1),
+];
+pub const VECTORS: &[Metric] = &[
+    compared("linking us", 0),
+    compared("KNN us", 0),
+    hint("recall", 4),
+    hint("width", 0),
+];
+const KINDS: [&str; 3] = ["term", "conjunction", "phrase"];
+const RECALL: f64 = 0.99;
+const WIDTH_MAX: usize = 1 << 14;
+/// The contenders take so many turns at loading, so that other processes disturb them alike.
+const TURNS: usize = 8;
+
+pub fn text(settings: &Settings) -> Result<Vec<Side>> {
+    let peers = Peers::start(settings)?;
+    let writes = corpus::text_writes(&peers)?;
+    let (indexing, loaded) = load(settings, (&peers, "add_texts"), TEXT_INDEX, &writes)?;
+    let mut sides = Vec::new();
+    for (target, indexing) in loaded {
+        let mut kinds = Vec::new();
+        for kind in KINDS {
+            let queries = corpus::text_queries(&peers, kind)?;
+            kinds.push((mean_matches(&target, &queries)?, queries));
+        }
+        sides.push(Side::new(target.label, move || {
+            let mut sample = vec![indexing];
+            for (matches, queries) in &kinds {
+                sample.extend([target.cost_of(queries)?, *matches]);
+            }
+            Ok(sample)
+        }));
+    }
+    let tantivy = Side::new("tantivy", move || {
+        let mut sample = vec![indexing];
+        for kind in KINDS {
+            sample.extend(peers.numbers::<2>(&format!("search {kind}"))?);
+        }
+        Ok(sample)
+    });
+    sides.insert(0, tantivy);
+    Ok(sides)
+}
+
+pub fn vectors(settings: &Settings) -> Result<Vec<Side>> {
+    let peers = Rc::new(Peers::start(settings)?);
+    let writes = corpus::vector_writes(&peers)?;
+    let (linking, loaded) = load(settings, (&peers, "add_vectors"), VECTOR_INDEX, &writes)?;
+    let faiss = peers.clone();
+    let knn = move |width: usize| faiss.numbers::<2>(&format!("knn {width}"));
+    let (width, recall) = narrowest(|width| Ok(knn(width)?[1]))?;
+    let mut sides = vec![Side::new("faiss", move || {
+        Ok(vec![linking, knn(width)?[0], recall, width as f64])
+    })];
+    for (target, linking) in loaded {
+        let (width, recall) = narrowest(|width| recall_at(&target, &peers, width))?;
+        let queries = corpus::vector_queries(&peers, width)?;
+        sides.push(Side::new(target.label, move || {
+            Ok(vec![
+                linking,
+                target.cost_of(&queries)?,
+                recall,
+                width as f64,
+            ])
+        }));
+    }
+    Ok(sides)
+}
+
+/// Loads the peer and new servers. Returns the CPU microseconds for a document of the peer and of each target.
+fn load(
+    settings: &Settings,
+    (peers, method): (&Peers, &str),
+    index: &str,
+    writes: &[Request],
+) -> Result<(f64, Vec<(Target, f64)>)> {
+    let targets = targets(settings, Product::Coterie)?;
+    for target in targets.iter().filter(|it| !it.is_follower) {
+        target.execute(index)?;
+    }
+    let (mut peer, mut sums) = (0.0, vec![(0.0, 0.0); targets.len()]);
+    for turn in 0..TURNS {
+        let [first, end] = [turn, turn + 1].map(|it| writes.len() * it / TURNS);
+        peer += peers.numbers::<1>(&format!("{method} {first} {end}"))?[0];
+        // A leader and its follower share the turns, in an order that favors neither as the index grows.
+        let is_followers = turn.count_ones() % 2 == 1;
+        for (target, (micros, count)) in targets.iter().zip(&mut sums) {
+            if target.group.servers().len() == 1 || target.is_follower == is_followers {
+                *micros += target.load(&writes[first..end])?;
+                *count += (end - first) as f64;
+            }
+        }
+    }
+    let means = sums.into_iter().map(|(micros, count)| micros / count);
+    Ok((
+        peer / writes.len() as f64,
+        targets.into_iter().zip(means).collect(),
+    ))
+}
+
+fn mean_matches(target: &Target, queries: &[Request]) -> Result<f64> {
+    let replies = target.replies(queries)?;
+    let totals = replies.iter().map(|it| it.first()?.parse::<f64>().ok());
+    let sum = totals.sum::<Option<f64>>().filter(|sum| *sum > 0.0);
+    let sum = sum.ok_or_else(|| Error::WrongReply("the queries find nothing".into()))?;
+    Ok(sum / queries.len() as f64)
+}
+
+fn recall_at(target: &Target, peers: &Peers, width: usize) -> Result<f64> {
+    let replies = target.replies(&corpus::vector_queries(peers, width)?)?;
+    let found = replies
+        .iter()
+        .flatten()
+        .filter_map(|it| it.strip_prefix("vector:"));
+    let [recall] = peers.numbers(&format!("recall {}", Vec::from_iter(found).join(" ")))?;
+    Ok(recall)
+}
+
+/// Returns the least width of a search that reaches [`RECALL`], to within 4%, and its recall.
+fn narrowest(recall_at: impl Fn(usize) -> Result<f64>) -> Result<(usize, f64)> {
+    let (mut missed, mut reached, mut width) = (0, None, 64);
+    while width <= WIDTH_MAX {
+        match recall_at(width)? {
+            recall if recall >= RECALL => reached = Some((width, recall)),
+            _ => missed = width,
+        }
+        width = match reached {
+            None => 2 * missed,
+            Some(best) if best.0 - missed <= (best.0 / 25).max(1) => return Ok(best),
+            Some((enough, _)) => missed.midpoint(enough),
+        };
+    }
+    Err(Error::WrongReply(format!(
+        "the recall is below {RECALL} even at width {WIDTH_MAX}"
+    )))
+}

@@ -1,0 +1,107 @@
+//! The servers of the cases search-*, and the CPU time that requests cost them.
+
+use std::{rc::Rc, time::Duration};
+
+use super::corpus::{Request, request};
+use crate::{
+    cases::Settings,
+    control::Control,
+    error::Result,
+    generator::{Generator, Pacing, Until},
+    group::{COPIES, Group},
+    server::{Contender, Durability, Launcher, Product},
+    workload::{Listed, VALUE, Workload},
+};
+
+pub const COTERIE: [&str; 3] = [
+    "Coterie",
+    "Coterie x3, at the leader",
+    "Coterie x3, at a follower",
+];
+pub const VALKEY: [&str; 2] = ["Valkey", "Valkey x3"];
+const CONNECTIONS: usize = 4;
+const PIPELINE: usize = 30;
+
+/// A group of servers, and the one to which clients connect.
+pub struct Target {
+    pub label: &'static str,
+    pub group: Rc<Group>,
+    pub is_follower: bool,
+}
+
+pub fn start(launcher: &Launcher, product: Product, nodes: usize) -> Result<Group> {
+    let contender = Contender {
+        product,
+        durability: Durability::Everysec,
+    };
+    Group::start(&launcher.with_default_layout(), contender, nodes)
+}
+
+/// Starts one server and three. A follower's target comes last, and shares its group with the leader's.
+pub fn targets(settings: &Settings, product: Product) -> Result<Vec<Target>> {
+    let labels: &[_] = match product {
+        Product::Coterie => &COTERIE,
+        _ => &VALKEY,
+    };
+    let mut groups = vec![Rc::new(start(&settings.launcher, product, 1)?)];
+    if !settings.search.search_one_node {
+        let three = Rc::new(start(&settings.launcher, product, COPIES)?);
+        groups.extend([three.clone(), three]);
+    }
+    let targets = labels.iter().zip(groups).map(|(&label, group)| Target {
+        label,
+        group,
+        is_follower: label == COTERIE[2],
+    });
+    Ok(targets.collect())
+}
+
+impl Target {
+    fn port(&self) -> Result<u16> {
+        Ok(self.group.leader_first()?[usize::from(self.is_follower)].port())
+    }
+
+    pub fn nodes(&self) -> f64 {
+        self.group.servers().len() as f64
+    }
+
+    pub fn execute(&self, line: &str) -> Result<()> {
+        self.replies(&[request(line, &[])]).map(drop)
+    }
+
+    /// Returns the strings and numbers in the reply to each request.
+    pub fn replies(&self, requests: &[Request]) -> Result<Vec<Vec<String>>> {
+        let (mut control, mut replies) = (Control::connect(self.port()?)?, Vec::new());
+        for batch in requests.chunks(PIPELINE) {
+            replies.extend(control.pipeline(batch)?);
+        }
+        Ok(replies)
+    }
+
+    /// Returns the CPU microseconds of all servers for each request, including its replication.
+    pub fn cost(&self, workload: &mut dyn Workload, until: Until<'_>) -> Result<f64> {
+        let mut generator = Generator::connect(self.port()?, CONNECTIONS)?;
+        let used = self.group.count_cpu();
+        let mut tally = generator.run(workload, Pacing::Closed { pipeline: PIPELINE }, until)?;
+        tally.merge(&generator.drain()?);
+        self.group.settle(VALUE)?;
+        Ok(micros(used()) / tally.operations as f64)
+    }
+
+    /// The same for requests that are each sent once.
+    pub fn cost_of(&self, requests: &[Request]) -> Result<f64> {
+        self.cost(&mut Listed(requests.iter()), Until::Exhausted)
+    }
+
+    /// Returns the CPU microseconds of each node until it has indexed all of the writes.
+    pub fn load(&self, writes: &[Request]) -> Result<f64> {
+        let used = self.group.count_cpu();
+        self.cost_of(writes)?;
+        self.group.wait_until_idle()?;
+        Ok(micros(used()) / self.nodes())
+    }
+}
+
+fn micros(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e6
+}

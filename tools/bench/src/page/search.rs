@@ -1,0 +1,141 @@
+//! `--write-search`: the page's sections on JSON and search, each of which comes from a run of its own.
+
+use std::{fs, path::Path};
+
+use super::{
+    PAGE, Run,
+    figures::{Row, rounded},
+    text::{provenance, table},
+};
+use crate::{
+    cases::search::{COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, UNINDEXED, VALKEY, VECTORS},
+    error::{Context, Result},
+    report::number,
+};
+
+const HEADING: &str = "\n## JSON and search";
+const COLUMNS: [&str; 3] = ["One node", "Three nodes", "Through a follower"];
+/// Each row has a title, a case and a metric.
+const COMPARED: [[&str; 3]; 9] = [
+    ["Indexing a gloss", TEXT, "indexing us"],
+    ["A term", TEXT, "term us"],
+    ["Two terms", TEXT, "conjunction us"],
+    ["A phrase", TEXT, "phrase us"],
+    ["Linking a vector", VECTORS, "linking us"],
+    ["KNN at recall 0.99", VECTORS, "KNN us"],
+    ["`JSON.SET`", JSON, "JSON.SET us"],
+    ["`JSON.GET`", JSON, "JSON.GET us"],
+    ["Resident bytes per document", JSON, "RSS bytes"],
+];
+const METHOD: &str = "\
+The texts are the 117,659 glosses of Princeton's WordNet, with English stemming and stop words. A query takes its words from a
+random gloss, counts its matches and returns the ten best keys. The vectors are 10,000 glosses embedded by all-MiniLM-L6-v2, in
+graphs with `M` 16 and `EF_CONSTRUCTION` 200. Each side uses the least `EF_RUNTIME` that finds 99% of the ten nearest to 500 other
+glosses. The JSON documents are 50,000 generated orders of 1 KB, which are written and read whole.
+
+Four connections send pipelines of 30. Coterie's times include the network, the store and the write-ahead log, while tantivy and faiss
+are libraries, called from Python. Indexing, linking and memory are per node, and are measured once. The factors in parentheses
+are relative to the peer, so below 1 Coterie needs less. For JSON on three nodes, the peer has two asynchronous replicas.
+";
+const SCALED: &str = "\
+The method is the same. Further texts repeat the glosses, and each further vector blends an embedding with two of its 100 nearest.
+";
+
+/// Returns the sections on search, which end the page.
+pub(super) fn sections(page: &str) -> &str {
+    page.find(HEADING).map_or("", |start| &page[start..])
+}
+
+pub fn read(root: &Path) -> Result<String> {
+    let path = root.join(PAGE);
+    fs::read_to_string(&path).context(format!("reading {path:?}"))
+}
+
+/// Replaces or adds the section for the scale of a run.
+pub fn write(root: &Path, run: &Run, options: &Options) -> Result<()> {
+    let (heading, method) = match options.search_scale {
+        1.0 => (format!("{HEADING}\n"), METHOD),
+        scale => (format!("{HEADING} at {scale} times the size\n"), SCALED),
+    };
+    let (costs, waits) = (costs(run, options)?, waits(run, options)?);
+    let (provenance, page) = (provenance(run), read(root)?);
+    let (before, old) = page.split_once(&heading).unwrap_or((&page, ""));
+    let after = sections(old);
+    let page = format!("{before}{heading}\n{method}\n{costs}\n{waits}\n{provenance}{after}");
+    let path = root.join(PAGE);
+    fs::write(&path, page).context(format!("writing {path:?}"))?;
+    println!("wrote {}", path.display());
+    Ok(())
+}
+
+fn costs(run: &Run, options: &Options) -> Result<String> {
+    let columns = if options.search_one_node {
+        1
+    } else {
+        COLUMNS.len()
+    };
+    let (labels, mut rows) = (&COTERIE[..columns], Vec::new());
+    for [title, case, metric] in COMPARED {
+        let (name, peers) = match case {
+            TEXT => ("tantivy", ["tantivy"; 3]),
+            VECTORS => ("faiss", ["faiss"; 3]),
+            _ if options.valkey_json.is_none() => continue,
+            _ => ("valkey-json", [VALKEY[0], VALKEY[1], VALKEY[1]]),
+        };
+        let figure = |label| run.figure(case, label, metric);
+        let mut row = vec![
+            title.to_owned(),
+            format!("{name}: {}", rounded(figure(peers[0])?)),
+        ];
+        for (&label, peer) in labels.iter().zip(peers) {
+            row.push(relative(figure(label)?, figure(peer)?));
+        }
+        rows.push(row);
+    }
+    for command in ["SET", "HSET"] {
+        rows.push(unindexed(run, command, labels)?);
+    }
+    Ok(table(
+        &[&["CPU µs", "Peer"], &COLUMNS[..columns]].concat(),
+        rows,
+    ))
+}
+
+fn unindexed(run: &Run, command: &str, labels: &[&str]) -> Result<Row> {
+    let mut row = vec![
+        format!("`{command}` of an unindexed key"),
+        "without an index".to_owned(),
+    ];
+    for label in labels {
+        let without = run.figure(UNINDEXED, label, &format!("{command} us"))?;
+        let factor = run.figure(UNINDEXED, label, &format!("{command} with an index"))?;
+        row.push(relative(without * factor, without));
+    }
+    Ok(row)
+}
+
+fn waits(run: &Run, options: &Options) -> Result<String> {
+    let row = |title: &str, case| -> Result<Row> {
+        let without = run.figure(case, "without indexes", "wait ms")?;
+        let with = run.figure(case, "with indexes", "wait ms")?;
+        Ok(vec![
+            title.to_owned(),
+            rounded(without),
+            relative(with, without),
+        ])
+    };
+    let mut rows = vec![row("One node restarts from a checkpoint", RESTART)?];
+    if !options.search_one_node {
+        rows.push(row("The leader of three is killed", FAILOVER)?);
+    }
+    let header = [
+        "Wait for a write and two reads, ms",
+        "`HGET` without indexes",
+        "Text and KNN queries",
+    ];
+    Ok(table(&header, rows))
+}
+
+fn relative(ours: f64, theirs: f64) -> String {
+    format!("{} ({})", rounded(ours), number(ours / theirs, 2))
+}
