@@ -145,4 +145,10 @@ fn a_new_index_evicts_only_the_keys_that_it_has_no_room_for() {
     });
     let left = total(client, "*");
     assert!((100..700).contains(&left), "{left} documents are left");
+    let lower = client.info("used_memory") - client.info("search_used_memory_indexes") / 4;
+    let lower = lower.to_string();
+    let mut pipeline = vec![vec!["SET", "other", "1"]; 200];
+    pipeline[0] = vec!["CONFIG", "SET", "maxmemory", &lower];
+    assert!(client.pipeline(&pipeline).iter().all(|it| it.is_ok()));
+    assert!(total(client, "*") > 0);
 }

@@ -96,6 +96,24 @@ impl Node {
         self.overhead_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the memory of the indexes, without what compaction will free.
+    #[doc(hidden)]
+    pub fn index_bytes(&self) -> u64 {
+        self.indexes.live_bytes.load(Ordering::Relaxed) as u64
+    }
+
+    /// Returns the part of `maxmemory` that is kept for the indexes, given the rest of the overhead. An evicted key takes
+    /// its part of them with it, so keys and indexes have to shrink by the same factor.
+    #[doc(hidden)]
+    pub fn index_share(&self, config: &Config, others: u64) -> u64 {
+        let (indexes, room) = (self.index_bytes(), config.maxmemory.saturating_sub(others));
+        let both = indexes + self.engine.store().allocated_bytes() as u64;
+        match both > room && self.eviction(config).is_some_and(|it| it.policy.evicts()) {
+            true => (u128::from(indexes) * u128::from(room) / u128::from(both)) as u64,
+            false => indexes,
+        }
+    }
+
     /// Sets how many bytes of `maxmemory` are not available for data.
     pub fn set_overhead(&self, bytes: u64) {
         self.overhead_bytes.store(bytes, Ordering::Relaxed);

@@ -63,7 +63,8 @@ impl Node {
         }
         self.engine.count_uses(uses_counted(&config));
         self.region.set_max_lag(config.region_max_lag_ms.into());
-        self.set_overhead(self.measure_overhead());
+        let others = self.measure_overhead().saturating_sub(self.index_bytes());
+        self.set_overhead(others + self.index_share(&config, others));
         // In a cluster, the new password comes with the agreed default user.
         if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {
             let password = config.requirepass.expose().as_bytes();

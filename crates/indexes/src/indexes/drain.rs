@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::PartitionId;
 use coterie_search::Source;
@@ -45,10 +44,7 @@ pub fn now_ms(node: &Node) -> u64 {
 /// The limit is well above `maxmemory`, because an index that did fit before a restart must be built again even at that.
 pub fn has_memory_for(node: &Node, bytes: u64) -> bool {
     let limit = node.config.load().maxmemory;
-    let overhead = || {
-        node.measure_overhead()
-            .max(node.indexes.live_bytes.load(Relaxed) as u64)
-    };
+    let overhead = || node.measure_overhead().max(node.index_bytes());
     let used = || node.engine.store().allocated_bytes() as u64 + overhead();
     limit == 0 || used() + bytes <= limit.saturating_add(limit / 4)
 }
