@@ -9,7 +9,7 @@ fn create(name: &str, seconds: u32) -> String {
 }
 
 #[test]
-fn queries_and_writes_at_any_node_keep_an_index() {
+fn commands_and_writes_at_any_node_keep_an_index() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback));
     let client = &mut cluster.client(2);
     run(client, &["SELECT 1", "HSET idle:1 n 1", "HSET read:1 n 1"]);
@@ -22,7 +22,7 @@ fn queries_and_writes_at_any_node_keep_an_index() {
         ],
     );
     wait_until("the idle index is dropped", || {
-        run(client, &["FT.SEARCH read *", "HINCRBY written:1 n 1"]);
+        run(client, &["FT.EXPLAIN read *", "HINCRBY written:1 n 1"]);
         !flat(&client.run("FT._LIST")).contains("idle")
     });
     assert_eq!(flat(&client.run("FT._LIST")), "read written");

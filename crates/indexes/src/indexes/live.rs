@@ -246,9 +246,8 @@ impl LiveIndex {
         drop(queue);
         let began = Instant::now();
         self.is_applying.store(true, Relaxed);
-        let (documents, began) = (batch.documents.len(), std::time::Instant::now());
         contents.apply(node.engine.store(), batch);
-        self.usage.count_changes(documents, began.elapsed());
+        self.usage.count_indexing(began.elapsed());
         self.is_applying.store(false, Relaxed);
         self.note_work(contents, began);
         if contents.index.needs_maintenance() {

@@ -252,18 +252,13 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
         Err(error) => return change.if_done.refuse(error),
     };
     (change.permissions).admit(node, &index.definition, Access::FULL)?;
-    delete_all(node, origin, index).await
+    let names = list_documents(node, &origin, index.clone()).await?;
+    delete_all(node, origin, &index, &names).await
 }
 
-/// Drops a temporary index with its documents. It goes by the id, because a client may reuse the name meanwhile.
-pub(super) async fn expire(
-    node: &Arc<Node>,
-    mut origin: Origin,
-    index: Arc<LiveIndex>,
-) -> CommandResult {
+/// Drops an index, unless a client has reused its name meanwhile.
+pub(super) async fn drop_by_id(node: &Arc<Node>, index: &LiveIndex) -> CommandResult {
     let (id, gone) = (index.id, (index.database, index.definition.name().to_vec()));
-    origin.database = index.database;
-    delete_all(node, origin, index).await?;
     let remove = move |node: &Node, catalog: &mut Catalog| {
         if catalog.indexes.get(&gone).is_some_and(|it| it.id == id) {
             catalog.retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
@@ -273,7 +268,21 @@ pub(super) async fn expire(
     catalog::change(node, remove).await
 }
 
-async fn delete_all(node: &Arc<Node>, origin: Origin, index: Arc<LiveIndex>) -> CommandResult {
+pub(super) async fn list_documents(
+    node: &Arc<Node>,
+    origin: &Origin,
+    index: Arc<LiveIndex>,
+) -> Result<Vec<Vec<u8>>, CommandError> {
+    let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
+    Ok(inquiry.ask(node, origin).await?.whole()?.names)
+}
+
+pub(super) async fn delete_all(
+    node: &Arc<Node>,
+    origin: Origin,
+    index: &LiveIndex,
+    keys: &[Vec<u8>],
+) -> CommandResult {
     let source = index.definition.source();
     let deletion = |name: &Vec<u8>| match source {
         Source::Item => {
@@ -282,8 +291,6 @@ async fn delete_all(node: &Arc<Node>, origin: Origin, index: Arc<LiveIndex>) -> 
         }
         _ => OwnedRequest::new(&[&b"DEL"[..], name]),
     };
-    let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
-    let keys = inquiry.ask(node, &origin).await?.whole()?.names;
     let mut session = Session::of(origin.internal());
     for keys in keys.chunks(DELETED_TOGETHER) {
         let requests = keys.iter().map(deletion);

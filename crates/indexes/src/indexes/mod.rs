@@ -139,7 +139,9 @@ fn find(node: &Node, database: DatabaseId, name: &[u8]) -> Result<Arc<LiveIndex>
         let is_it = |it: &&Arc<LiveIndex>| it.database == database && it.definition.name() == own;
         search.indexes.load().iter().find(is_it).cloned()
     });
-    found.ok_or_else(|| no_such_index(name))
+    found
+        .inspect(|it| it.usage.count_lookup())
+        .ok_or_else(|| no_such_index(name))
 }
 
 /// Clients look for these words.

@@ -1,4 +1,4 @@
-//! Drops each `TEMPORARY` index, with its documents, once no node has searched or changed it for its time.
+//! Drops each `TEMPORARY` index, with its documents, once no node has used or changed it for its time.
 //!
 //! One node polls the counters of all, so no clocks are compared. A restart, a failover or a node that falls silent starts
 //! the time over.
@@ -11,6 +11,7 @@ use coterie_protocol::frame::next_token;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
+use super::live::LiveIndex;
 use super::{Search, manage};
 use crate::executor::admission::region::check_primary;
 use crate::executor::forward::on_other_nodes;
@@ -28,7 +29,9 @@ fn counters(node: &Node) -> Vec<(u64, u64)> {
     let temporary = indexes
         .iter()
         .filter(|it| it.definition.max_idle().is_some());
-    temporary.map(|it| (it.id, it.usage.total())).collect()
+    temporary
+        .map(|it| (it.id, it.usage.lookups() + it.subscription.issued()))
+        .collect()
 }
 
 /// Executes [`ACTIVITY`].
@@ -88,14 +91,27 @@ pub async fn drop_idle(node: Arc<Node>) {
                     .is_some_and(|time| time <= began - since)
             }));
         }
-        // Dropping may take long, and the other indexes may have been used meanwhile.
-        let polled = Instant::now();
         for index in idle {
-            if polled.elapsed() < POLL_EVERY
-                && let Err(error) = manage::expire(&node, origin.clone(), index).await
-            {
+            let counters = &seen[&index.id].0;
+            if let Err(error) = expire(&node, origin.clone(), index, counters).await {
                 tracing::warn!(%error, "could not drop a temporary index");
             }
         }
     }
+}
+
+async fn expire(
+    node: &Arc<Node>,
+    mut origin: Origin,
+    index: Arc<LiveIndex>,
+    counters: &Vec<u64>,
+) -> CommandResult {
+    origin.database = index.database;
+    let names = manage::list_documents(node, &origin, index.clone()).await?;
+    // The list can take long, and have documents that were written meanwhile.
+    if poll(node, &origin).await.get(&index.id) != Some(counters) {
+        return Ok(());
+    }
+    manage::delete_all(node, origin, &index, &names).await?;
+    manage::drop_by_id(node, &index).await
 }

@@ -1,4 +1,4 @@
-//! Counts the queries and the changes of an index on this node.
+//! Counts the uses of an index on this node.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +10,8 @@ use coterie_search::Query;
 pub struct Usage {
     /// The queries of this node's clients, by dialect.
     queries: [AtomicU64; 4],
-    changes: AtomicU64,
+    /// The commands that have named it.
+    lookups: AtomicU64,
     indexing_ns: AtomicU64,
 }
 
@@ -19,8 +20,11 @@ impl Usage {
         self.queries[usize::from(query.dialect()) - 1].fetch_add(1, Relaxed);
     }
 
-    pub fn count_changes(&self, documents: usize, time: Duration) {
-        self.changes.fetch_add(documents as u64, Relaxed);
+    pub fn count_lookup(&self) {
+        self.lookups.fetch_add(1, Relaxed);
+    }
+
+    pub fn count_indexing(&self, time: Duration) {
         self.indexing_ns.fetch_add(time.as_nanos() as u64, Relaxed);
     }
 
@@ -32,8 +36,7 @@ impl Usage {
         Duration::from_nanos(self.indexing_ns.load(Relaxed))
     }
 
-    /// Returns a number that grows with each query and each change.
-    pub fn total(&self) -> u64 {
-        self.queries().iter().sum::<u64>() + self.changes.load(Relaxed)
+    pub fn lookups(&self) -> u64 {
+        self.lookups.load(Relaxed)
     }
 }

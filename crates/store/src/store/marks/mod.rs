@@ -73,6 +73,11 @@ impl Subscription {
         !self.changed[partition.id().index()].load(Ordering::Acquire) && !self.is_cancelled()
     }
 
+    /// Returns the number of its marks so far.
+    pub fn issued(&self) -> u64 {
+        self.issued.0.load(Ordering::Relaxed)
+    }
+
     /// Ends it. Keyspaces drop its marks when they next meet them.
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::Relaxed);
