@@ -32,6 +32,7 @@ fn changes_keep_their_order_with_queries(client: &mut Connection) {
     exec(client, &[drop, "SET key 2"]);
     run(client, &["WATCH key", "SET key 1"]);
     assert!(exec(client, &[drop, query]).contains("EXECABORT"));
+    assert!(exec(client, &[query, drop, "FT._LIST"]).contains("not between"));
     assert_eq!(found(client, "*"), "3 doc:a doc:b doc:c");
 }
 

@@ -32,11 +32,8 @@ pub fn exec(
         opening.session.end_transaction();
         return Err(ABORTED);
     }
-    let early_change = indexes::last_early_change(&queue);
-    if early_change.is_some() && !opening.session.watched.is_empty() {
-        opening.session.end_transaction();
-        return Err(indexes::WATCHED);
-    }
+    let early_change = indexes::last_early_change(&queue, !opening.session.watched.is_empty());
+    let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
     if opening.batch.routes.is_some() || early_change.is_some() {
         return cluster::exec(opening, &queue, early_change).map(Some);
     }

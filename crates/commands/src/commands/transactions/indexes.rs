@@ -7,8 +7,11 @@ use crate::executor::session::multi::Queue;
 use crate::executor::spec::{Categories, CommandSpec, Handler};
 
 /// An early change would remain although a watched key aborts the transaction.
-pub const WATCHED: CommandError = CommandError::line(
+const WATCHED: CommandError = CommandError::line(
     "EXECABORT After WATCH, a transaction can't change an index and then run a query or a script",
+);
+const BETWEEN: CommandError = CommandError::line(
+    "EXECABORT A transaction can change indexes before or after its queries and scripts, but not between them",
 );
 
 pub fn is_change(spec: &CommandSpec) -> bool {
@@ -21,7 +24,23 @@ pub fn may_use(spec: &CommandSpec) -> bool {
 }
 
 /// Returns the place of the last change that has to precede the commands with keys.
-pub fn last_early_change(queue: &Queue) -> Option<usize> {
-    let last_use = queue.commands.iter().rposition(|it| may_use(it.spec()))?;
-    (queue.commands[..last_use].iter()).rposition(|it| is_change(it.spec()))
+pub fn last_early_change(queue: &Queue, is_watching: bool) -> Result<Option<usize>, CommandError> {
+    let last_use = queue.commands.iter().rposition(|it| may_use(it.spec()));
+    let mut earlier = queue.commands[..last_use.unwrap_or(0)].iter();
+    let Some(place) = earlier.rposition(|it| is_change(it.spec())) else {
+        return Ok(None);
+    };
+    // Only commands without keys keep their place before it.
+    let is_overtaken =
+        |spec: &CommandSpec| may_use(spec) && !matches!(spec.handler, Handler::Control(_));
+    if is_watching {
+        Err(WATCHED)
+    } else if queue.commands[..place]
+        .iter()
+        .any(|it| is_overtaken(it.spec()))
+    {
+        Err(BETWEEN)
+    } else {
+        Ok(Some(place))
+    }
 }
