@@ -223,7 +223,9 @@ impl LiveIndex {
                 }
             };
             // A cold hash is read whole, for all of its marked items.
-            if !matches!(document, Document::Cold(..)) || pinned.insert(mark.key.clone()) {
+            let has_items =
+                self.definition.source() == Source::Item && matches!(document, Document::Cold(..));
+            if !has_items || pinned.insert((place, mark.key.clone())) {
                 bytes += document.bytes();
                 batch.documents.push((mark.key, document));
             }
@@ -232,6 +234,11 @@ impl LiveIndex {
             if let Some(marks) = self.marks(&mut guards[place]) {
                 marks.put_back(number, mark);
             }
+        }
+        for (place, key) in pinned {
+            self.marks(&mut guards[place])
+                .into_iter()
+                .for_each(|it| it.forget(&key));
         }
     }
 
@@ -253,16 +260,17 @@ impl LiveIndex {
             .entry(self.database, key)
             .filter(|it| !it.is_cold())?;
         let (hash, stamp) = (entry.hash()?, stamp(partition.id(), entry));
+        let count = (BATCH_BYTES * hash.len() / entry.allocated_bytes()).clamp(1, BATCH_KEYS.get());
         let (items, next) = match (part, cursor) {
             (Part::Field(field), _) => (Items::field(hash, stamp, field), None),
             (Part::Expiry, _) => (Items::expiry(stamp), None),
             (Part::Rest, None) => (Items::none(stamp), None),
-            (Part::Rest, Some(_)) => Items::slice(hash, stamp, cursor, BATCH_KEYS.get()),
+            (Part::Rest, Some(_)) => Items::slice(hash, stamp, cursor, count),
             // Slices would never reach the end of a hash that keeps being replaced.
             (Part::Whole, Some(_)) if !pace.is_brief() => {
                 Items::slice(hash, stamp, None, usize::MAX)
             }
-            (Part::Whole, _) => Items::slice(hash, stamp, None, BATCH_KEYS.get()),
+            (Part::Whole, _) => Items::slice(hash, stamp, None, count),
         };
         if let Some(next) = next {
             let marks = self.marks(partition)?;

@@ -174,10 +174,10 @@ impl Loader<'_> {
         data: &mut Data<'_, '_>,
         rows: &mut Rows<'_>,
     ) -> Result<bool, Interrupt> {
-        let mut cold = ColdHashes::default();
-        for (count, hit) in self.matched.matches.hits.iter().enumerate() {
-            self.check_time(count)?;
-            let (value, is_same) = self.read_item(hit, data, &mut cold)?;
+        let mut cold = ColdItems::default();
+        for (place, hit) in self.matched.matches.hits.iter().enumerate() {
+            self.check_time(place)?;
+            let (value, is_same) = self.read_item((place, hit), data, &mut cold)?;
             self.pace
                 .allow(value.as_ref().is_none_or(|it| it.len() <= BRIEF_BYTES / 4))?;
             let document = value.and_then(|it| coterie_json::Document::parse(&it).ok());
@@ -190,14 +190,14 @@ impl Loader<'_> {
 
     fn read_item(
         &mut self,
-        hit: &Hit,
+        (place, hit): (usize, &Hit),
         data: &mut Data<'_, '_>,
-        cold: &mut ColdHashes,
+        cold: &mut ColdItems,
     ) -> Result<ReadItem, Interrupt> {
         let ([key, field], now_ms) = (items::split(&hit.key), self.matched.now_ms);
         let value_in = |entry: &Entry| live_field(entry, &field, now_ms);
-        if let Some((entry, is_same)) = cold.by_key.get(&*key) {
-            return Ok((value_in(entry), *is_same));
+        if let Some(item) = cold.read.remove(&place) {
+            return Ok(item);
         }
         let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
         let mut pinned = PinnedQueue::default();
@@ -212,7 +212,7 @@ impl Loader<'_> {
         self.pace.allow(pinned.is_empty())?;
         if let Some(entry) = self.read_cold(&mut pinned, &key)? {
             value = value_in(&entry);
-            cold.keep(entry, is_same);
+            cold.keep(self.matched, place, &entry, is_same);
         }
         Ok((value, is_same))
     }
@@ -268,21 +268,31 @@ impl Loader<'_> {
     }
 }
 
-/// The hashes that a query has read from the disk, which may have more of its items.
+/// Lets a query read each hash from the disk once, for all of its items among the hits.
 #[derive(Default)]
-struct ColdHashes {
-    by_key: HashMap<Key, (Entry, bool)>,
-    bytes: usize,
+struct ColdItems {
+    /// The places of the hits in each key, from the first cold hash on.
+    places: Option<HashMap<Key, Vec<usize>>>,
+    read: HashMap<usize, ReadItem>,
 }
 
-impl ColdHashes {
-    const BYTES_MAX: usize = 32 << 20;
-
-    fn keep(&mut self, entry: Entry, is_same: bool) {
-        if self.bytes > Self::BYTES_MAX {
-            *self = ColdHashes::default();
+impl ColdItems {
+    /// Keeps the items of the hits after a place.
+    fn keep(&mut self, matched: &Matched, place: usize, entry: &Entry, is_same: bool) {
+        let hits = &matched.matches.hits;
+        let places = self.places.get_or_insert_with(|| {
+            let mut places = HashMap::<Key, Vec<_>>::new();
+            for (place, hit) in hits.iter().enumerate() {
+                let [key, _] = items::split(&hit.key);
+                places.entry(key.into()).or_default().push(place);
+            }
+            places
+        });
+        let own = places.remove(entry.key()).into_iter().flatten();
+        for later in own.filter(|it| *it > place) {
+            let [_, field] = items::split(&hits[later].key);
+            self.read
+                .insert(later, (live_field(entry, &field, matched.now_ms), is_same));
         }
-        self.bytes += entry.allocated_bytes();
-        self.by_key.insert(entry.key().into(), (entry, is_same));
     }
 }

@@ -30,6 +30,8 @@ const RUNS: usize = 3;
 const BRIEF_NS: u64 = 1_000_000;
 /// Number of documents that can be counted or listed in that time.
 const BRIEF_DOCUMENTS: usize = 16 * 1024;
+/// Size of the copies that a query makes before it applies them. It is above the backlog at which writers wait.
+const QUEUED_BYTES_MAX: usize = 32 << 20;
 /// Interval at which a query looks whether an index has been built.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// How long a count waits for that, so that a small index never shows as being built.
@@ -366,6 +368,9 @@ impl Task {
                         return index.contents_from(node, 0, pace)
                     );
                     return Err(Interrupt::Building);
+                }
+                Drained::Behind(_) if index.queued() > QUEUED_BYTES_MAX => {
+                    drop(index.contents_from(node, u64::MAX, pace)?)
                 }
                 Drained::Behind(_) => {
                     plant!(

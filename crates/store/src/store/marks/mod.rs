@@ -155,6 +155,12 @@ impl Marks {
         Some(mark)
     }
 
+    /// Drops the marks of a key that has been copied whole.
+    pub fn forget(&mut self, key: &[u8]) {
+        self.queue.retain(|it| *it.1.key != *key);
+        self.cursors.remove(key);
+    }
+
     /// Undoes the last [`take`](Self::take).
     pub fn put_back(&mut self, number: u64, mark: Mark) {
         self.queue.push_front((number, mark));
@@ -285,7 +291,7 @@ impl Subscribers {
     /// Drops the marks of a key, as an injected bug.
     #[allow(dead_code, reason = "only builds for tests have injected bugs")]
     pub fn forget(&mut self, key: &[u8]) {
-        (self.all.iter_mut()).for_each(|it| it.queue.retain(|it| *it.1.key != *key));
+        (self.all.iter_mut()).for_each(|it| it.forget(key));
     }
 
     /// Ends all subscriptions here, because the keyspace leaves its place.
