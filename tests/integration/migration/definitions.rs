@@ -135,7 +135,17 @@ fn an_import_warns_of_encoded_definitions_which_can_be_copied_afterwards() {
     );
     let line = format!("import --indexes-from 127.0.0.1:{}", source.port);
     let copy = || ctl(Path::new("."), &server, &line);
+    run(
+        &mut client,
+        &["FT.CREATE own SCHEMA t TAG", "FT.ALIASADD idx own"],
+    );
     assert_eq!(copy().unwrap(), "Created 2 indexes and 0 aliases.\n");
+    assert_eq!(
+        run(&mut client, &["FT.ALIASADD live idx", "FT._LIST"]),
+        "idx own"
+    );
+    copy().unwrap();
+    finds(&mut client, "live", "red");
     finds(&mut client, "idx", "red");
     source.answer("0 FT.INFO idx", "-NOPERM");
     has(&copy().unwrap_err(), "refuses FT.INFO idx (NOPERM)");

@@ -167,3 +167,14 @@ fn moves_of_several_elements_are_replayed_and_replicated() {
     source.send(&commands);
     check(&mut client);
 }
+
+#[test]
+fn a_dump_that_ends_in_zeros_is_refused() {
+    let (_server, mut client) = server();
+    let payload = [&b"\x00\x0bhello "[..], &[0; 15]].concat();
+    assert!(
+        client
+            .call(&[&b"RESTORE"[..], b"k", b"0", &payload])
+            .is_error("ERR DUMP payload")
+    );
+}

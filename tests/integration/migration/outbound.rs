@@ -109,3 +109,16 @@ fn an_export_skips_documents_with_their_expiry_and_nothing_else() {
     )
     .unwrap();
 }
+
+#[test]
+fn redis_gets_no_option_that_would_delete_or_skip_documents() {
+    let ((server, mut client), folder) = (server(), tempfile::tempdir().unwrap());
+    client.expect_ok("FT.CREATE idx PREFIX 1 a SKIPINITIALSCAN TEMPORARY 9000 SCHEMA a TAG");
+    ctl(folder.path(), &server, "export back.rdb").unwrap();
+    let commands = std::fs::read_to_string(folder.path().join("back.rdb.indexes")).unwrap();
+    has(&commands, "HASH\r\n$6\r\nPREFIX");
+    assert!(
+        !commands.contains("TEMPORARY") && !commands.contains("SKIP"),
+        "{commands}"
+    );
+}

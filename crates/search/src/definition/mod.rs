@@ -64,7 +64,6 @@ pub struct Definition {
     name: Vec<u8>,
     source: Source,
     prefixes: Vec<Vec<u8>>,
-    skips_initial_scan: bool,
     max_idle: Option<Duration>,
     places: HashMap<Vec<u8>, usize>,
     pub(crate) fields: Vec<Field>,
@@ -95,7 +94,6 @@ impl Definition {
             name: args.value("FT.CREATE")?.to_vec(),
             source: Source::Hash,
             prefixes: Vec::new(),
-            skips_initial_scan: false,
             max_idle: None,
             places: HashMap::new(),
             fields: Vec::new(),
@@ -162,7 +160,8 @@ impl Definition {
             "PAYLOAD_FIELD" => deferred.payload_field = Some(args.value(&option)?),
             "STOPWORDS" => self.stop_words = StopWords::listed(args.list(&option)?),
             "NOSTOPWORDS" => self.stop_words = StopWords::listed(&[]),
-            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
+            // All replicas must find the same documents.
+            "SKIPINITIALSCAN" => {}
             "TEMPORARY" => match args.count(&option)? {
                 0 => return Err(invalid!("TEMPORARY needs a positive number of seconds")),
                 seconds => self.max_idle = Some(Duration::from_secs(seconds as u64)),
@@ -249,6 +248,10 @@ impl Definition {
         let list = |name: &str, items: &[Vec<u8>]| {
             [&[name.into(), items.len().to_string().into()], items].concat()
         };
+        // The feed to Redis looks for it in this place.
+        if let Some(time) = self.max_idle {
+            args.extend(["TEMPORARY".into(), time.as_secs().to_string().into()]);
+        }
         args.extend(list("PREFIX", &self.prefixes));
         for (option, _, value) in self.options() {
             args.extend([option.into(), value]);
@@ -256,10 +259,6 @@ impl Definition {
         args.extend(self.hints.iter().map(|hint| Vec::from(*hint)));
         if let StopWords::Listed(words) = &self.stop_words {
             args.extend(list("STOPWORDS", words));
-        }
-        args.extend(self.skips_initial_scan.then(|| "SKIPINITIALSCAN".into()));
-        if let Some(time) = self.max_idle {
-            args.extend(["TEMPORARY".into(), time.as_secs().to_string().into()]);
         }
         args.push("SCHEMA".into());
         self.fields
@@ -319,11 +318,6 @@ impl Definition {
     /// Returns whether a key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
-    }
-
-    /// Returns whether `FT.CREATE` had `SKIPINITIALSCAN`.
-    pub fn skips_initial_scan(&self) -> bool {
-        self.skips_initial_scan
     }
 
     /// Returns the time without use after which a `TEMPORARY` index ends.

@@ -135,8 +135,9 @@ pub fn verified(payload: &[u8]) -> Result<(&[u8], Dialect), DecodeError> {
     let (version, checksum) = footer.split_at(2);
     let version = u16::from_le_bytes([version[0], version[1]]);
     let expected = || CHECKSUM.checksum(&payload[..value.len() + 2]);
-    // Redis replicates `HIMPORT` as a `RESTORE` with the checksum 0, which stands for none.
-    if checksum != [0; 8] && checksum != expected().to_le_bytes() {
+    // Since version 15, Redis replicates `HIMPORT` as a `RESTORE` with the checksum 0, which stands for none.
+    let has_none = checksum == [0; 8] && (15..VALKEY_VERSION).contains(&version);
+    if !has_none && checksum != expected().to_le_bytes() {
         return Err(DecodeError::Footer);
     }
     let dialect = match version {

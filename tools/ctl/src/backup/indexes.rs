@@ -27,14 +27,27 @@ pub fn decode(bytes: &[u8]) -> Option<Catalog> {
 
 /// Creates all indexes and aliases, in place of any with their names, so that a restore can be repeated.
 pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), BackupError> {
+    if !catalog.has_any(None) {
+        return Ok(());
+    }
+    let present = destination.attempt(ask)?.map_err(ClientError::Refused)?;
+    let mut catalog = catalog.clone();
+    // An index takes its aliases with it.
+    for (alias, index) in decode(&present).unwrap_or_default().aliases {
+        if catalog.indexes.contains_key(&(alias.0, index.clone()))
+            && !catalog.indexes.contains_key(&alias)
+        {
+            catalog.aliases.entry(alias).or_insert(index);
+        }
+    }
     for (database, words) in catalog.commands() {
         let name = words.get(1).copied().unwrap_or_default();
         let created = destination.attempt(|client| {
             client.call(&["SELECT", &database.0.to_string()])?;
+            // Otherwise the drop would follow an alias of this name to another index.
+            call(client, &[b"FT._ALIASDELIFX", name])?;
             if words[0] == b"FT.CREATE" {
                 call(client, &[b"FT._DROPINDEXIFX", name])?;
-            } else {
-                call(client, &[b"FT._ALIASDELIFX", name])?;
             }
             call(client, &words)
         })?;

@@ -88,10 +88,12 @@ async fn count(node: &Arc<Node>, wanted: Wanted, have: &mut usize) -> Result<(),
         {
             goal = (end_of(node, feed, wanted).await?).map(|end| (feed.number, end));
         }
+        let mut reached = acknowledging(feed.as_deref());
+        reached.retain(|it| goal.is_some_and(|(_, end)| it.has_reached(end)));
+        // The acknowledgement that reaches the goal may have shown that a module is missing.
         let replicas = acknowledging(feed.as_deref());
-        if let Some((_, end)) = goal {
-            *have = (replicas.iter().filter(|it| it.has_reached(end))).count();
-        }
+        reached.retain(|it| replicas.iter().any(|other| Arc::ptr_eq(it, other)));
+        *have = reached.len();
         let enough = match wanted {
             Wanted::AtLeast(number) => number,
             Wanted::Attached => replicas.len(),

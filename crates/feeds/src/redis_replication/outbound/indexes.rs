@@ -11,7 +11,7 @@ fn is_on_items(index: &StoredIndex) -> bool {
     matches!(&index.arguments[..], [_, on, source, ..] if on == b"ON" && source == b"ITEM")
 }
 
-/// Returns a catalog without the indexes that only Coterie can have.
+/// Returns a catalog without the indexes that only Coterie can have, and in which none is temporary.
 pub fn portable(catalog: &Catalog) -> Catalog {
     let mut portable = catalog.clone();
     portable.retain(|database, name| {
@@ -19,6 +19,12 @@ pub fn portable(catalog: &Catalog) -> Catalog {
             .find(database, name)
             .is_some_and(|it| !is_on_items(it.1))
     });
+    // Redis deletes the documents whenever it drops a temporary index, even to create it again.
+    for StoredIndex { arguments, .. } in portable.indexes.values_mut() {
+        if matches!(&arguments[..], [_, _, _, option, _, ..] if option == b"TEMPORARY") {
+            arguments.drain(3..5);
+        }
+    }
     portable
 }
 
