@@ -54,6 +54,7 @@ const ROWS: &[Row] = &[
     ("search_total_num_docs_in_indexes", Gauge, "coterie_search_documents", "Documents in this node's indexes."),
     ("search_used_memory_indexes", Gauge, "redis_search_used_memory_indexes_bytes", "Memory of this node's indexes."),
     ("search_errors_indexing_failures", Gauge, "coterie_search_indexing_failures", "Times that a document could not be indexed, since its index was built; see FT.INFO."),
+    ("search_unlinked_vectors", Gauge, "coterie_search_unlinked_vectors", "Vectors that wait to be linked into their graphs; each query compares all of them."),
     ("search_cursors", Gauge, "coterie_search_cursors", "Open cursors of aggregations."),
     ("loading", Gauge, "redis_loading_dump_file", "Always 0: metrics are served only after the data is loaded."),
     ("rdb_changes_since_last_save", Gauge, "redis_rdb_changes_since_last_save", "Changes in the WAL since the last checkpoint."),

@@ -31,6 +31,7 @@ use crate::config::OutputBufferLimit;
 use crate::executor::attempt::Outcome;
 use crate::executor::session::Session;
 use crate::executor::statistics::Pending;
+use crate::executor::table;
 use crate::executor::{Haste, commit};
 use crate::node::Node;
 use crate::store::Prefetch;
@@ -309,10 +310,9 @@ impl<S: Stream> Connection<S> {
 
     /// Returns whether the deferred command is a search query that may run before the earlier replies are sent.
     fn may_gather(&self, since: &mut Option<Instant>) -> bool {
-        let may = matches!(
-            self.session.last_command,
-            "ft.search" | "ft.aggregate" | "ft.hybrid"
-        ) && !self.is_listening()
+        let command = table::by_name(self.session.last_command.as_bytes());
+        let may = command.is_some_and(|it| it.spec.is_query())
+            && !self.is_listening()
             && self.output.unsent() < FLUSH_BYTES
             && since.get_or_insert_with(Instant::now).elapsed() < GATHER_FOR;
         *since = since.filter(|_| may);

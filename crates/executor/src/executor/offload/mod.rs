@@ -19,7 +19,7 @@ use super::forward::time_limit::request_bytes;
 use super::routing::follower::accepts_stale;
 use super::routing::router::routing_keys;
 use super::session::{Session, multi};
-use super::spec::{Categories, CommandSpec, Flags, Handler};
+use super::spec::{CommandSpec, Flags, Handler};
 use super::{CommandError, CommandResult};
 use crate::aside::try_aside;
 use crate::node::Node;
@@ -166,10 +166,7 @@ fn keep_out_of_the_way(
         return Some(Delay::Append);
     }
     // A query takes its locks with time limits, and needs few keys. Routing one after `READONLY` locks every partition.
-    if matches!(spec.handler, Handler::Deferred(_))
-        && spec.categories.contains(Categories::SEARCH)
-        && (batch.routes.as_ref()).is_none_or(|it| !accepts_stale(&it.0, session))
-    {
+    if spec.is_query() && (batch.routes.as_ref()).is_none_or(|it| !accepts_stale(&it.0, session)) {
         return None;
     }
     let met = Held::of(node, &needs)?;

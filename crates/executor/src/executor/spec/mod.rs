@@ -258,6 +258,11 @@ pub struct CommandSpec {
 }
 
 impl CommandSpec {
+    /// Returns whether it reads an index.
+    pub fn is_query(&self) -> bool {
+        matches!(self.handler, Handler::Deferred(_)) && self.categories.contains(Categories::SEARCH)
+    }
+
     /// Default values, to be completed with `..CommandSpec::NEW`.
     pub const NEW: CommandSpec = CommandSpec {
         name: "",
