@@ -301,7 +301,7 @@ fn is_found_by(run: Run, flaw: Flaw, known: u64, verdicts: &[&str]) {
     if verdict(known).is_none() {
         let (seed, wrong) = (0..number_in("SIMULATION_SEEDS").unwrap_or(SEARCHED_SEEDS))
             .find_map(|seed| Some((seed, verdict(seed)?)))
-            .expect("a seed shows the bug");
+            .unwrap_or_else(|| panic!("no seed shows {flaw:?}"));
         // Unlike `eprintln!`, this is shown although the test passes.
         let mut stderr = std::io::stderr();
         writeln!(

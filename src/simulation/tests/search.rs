@@ -4,6 +4,7 @@ use super::{
     DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
     three_nodes,
 };
+use crate::config::Layout;
 use crate::simulation::world::regions::Regions;
 use crate::simulation::world::workload::Workload;
 
@@ -25,6 +26,14 @@ fn standby(seed: u64, flaw: Option<Flaw>) -> Verdict {
 fn eventual(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         World::new(DEFAULT_TIMEOUT).run_eventual_search()
+    })
+}
+
+fn stalled_intents(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        three_nodes(DEFAULT_TIMEOUT)
+            .in_layout(Layout::Sharded)
+            .run_search_past_intents()
     })
 }
 
@@ -84,7 +93,7 @@ fn injected_bugs_are_found() {
             "contradictory",
         ),
         (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
-        (random_faults, Flaw::QueriesPastIntents, 0, "stale"),
+        (stalled_intents, Flaw::QueriesPastIntents, 0, "stale"),
         (random_faults, Flaw::QueriesDuringBackfill, 0, "stale"),
         (random_faults, Flaw::ReusesReadIndex, 0, "stale: Query"),
         (standby, Flaw::QueriesDuringCopy, 0, "stale"),
@@ -92,7 +101,9 @@ fn injected_bugs_are_found() {
         (random_faults, Flaw::SkipsColdValues, 0, "diverged"),
         (random_faults, Flaw::TrustsSavedIndex, 0, "diverged"),
     ];
-    for (run, flaw, seed, verdict) in bugs {
-        is_found_by(run, flaw, seed, &[verdict]);
-    }
+    std::thread::scope(|scope| {
+        for (run, flaw, seed, verdict) in bugs {
+            scope.spawn(move || is_found_by(run, flaw, seed, &[verdict]));
+        }
+    });
 }

@@ -243,7 +243,8 @@ impl Task {
             let access = data.with((id, None), self.index.database, pace, |it| {
                 it.region().access()
             })?;
-            if access == Access::Loading {
+            // An open partition has yet to begin its copy.
+            if access != Access::Sealed {
                 return Err(LOADING.into());
             }
         }

@@ -44,13 +44,18 @@ impl World {
     pub fn run_search(mut self, layouts: Layouts) -> Verdict {
         let clients = self.create_index(Source::choose(), layouts == Layouts::Single);
         let (workload, pause) = (Workload::choose(layouts), one_of(&[2, 4, 8]));
+        let (restarted, saved_at) = (self.any_machine(), random_range(0..2000));
         while self.now < 1500 {
+            if self.now == saved_at {
+                self.machines[restarted].make_checkpoint();
+            }
             self.disturb(workload);
             if one_in(pause) {
                 self.send_client(self.any_machine(), |it| clients.clone().visit(it.node));
             }
             self.work(32)?;
         }
+        self.machines[restarted].kill();
         self.faults.over_at = self.faults.over_at.max(self.now);
         self.heal()?;
         let logs = self.perform(0, clients::read_logs)?;
@@ -100,6 +105,28 @@ impl World {
             self.perform(machine, |node| clients.clone().compare_with_keys(node))?;
         }
         clients.model.lock().wrong.take().map_or(Ok(()), Err)?;
+        self.finish()
+    }
+
+    /// A link stalls at each moment of a distributed transaction, so that a participant keeps its intent (Q6).
+    pub fn run_search_past_intents(mut self) -> Verdict {
+        let clients = self.create_index(Source::Hash, false);
+        self.roles()?;
+        for round in 0..40 {
+            let (writer, reader) = (clients.clone(), clients.clone());
+            self.send_client(0, |it| async move { writer.transact(&it.node).await });
+            self.pass(round)?;
+            self.network.path(0, 1).cut_until = self.now + 50;
+            self.pass(5)?;
+            self.perform(2, |node| async move {
+                reader.query(&node, "READWRITE").await?;
+                reader.query(&node, "READWRITE").await
+            })?;
+            self.pass(100)?;
+        }
+        let logs = self.perform(0, clients::read_logs)?;
+        clients.model.lock().judge(&logs)?;
+        self.faults.over_at = self.now;
         self.finish()
     }
 

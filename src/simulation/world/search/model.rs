@@ -85,11 +85,15 @@ impl Model {
         self.wrong.clone().map_or(Ok(()), Err)?;
         let mut seen: Vec<(u64, Cut)> = Vec::new();
         for query in &self.queries {
-            let floor = std::array::from_fn(|tag| {
+            let mut floor = std::array::from_fn(|tag| {
                 let earlier = seen.iter().filter(|it| it.0 < query.fresh_as_of);
                 let acknowledged = self.acknowledged(query, &logs[tag]);
                 earlier.map(|it| it.1[tag]).fold(acknowledged, usize::max)
             });
+            // A transaction that was found in one partition has committed in all (Q6).
+            while let Some((tag, least)) = half_transaction(logs, floor) {
+                floor[tag] = least;
+            }
             let cut = self.explain(query, logs, floor);
             seen.push((
                 query.ended,
