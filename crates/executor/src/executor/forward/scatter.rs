@@ -334,6 +334,11 @@ fn share_out(
     partitions: &[PartitionId],
 ) -> Option<Vec<(Arc<Peer>, Vec<PartitionId>)>> {
     let whole = WholePartitions::new(node, origin).map(|whole| whole.clearing(pass));
+    if let (Some(whole), Some(&any)) = (&whole, partitions.first())
+        && whole.has_one_leader(any)
+    {
+        return Some(vec![(whole.peer(any)?, partitions.to_vec())]);
+    }
     let own = replication.peers.own();
     let mut shares: BTreeMap<usize, (Arc<Peer>, Vec<PartitionId>)> = BTreeMap::new();
     for &partition in partitions {

@@ -76,6 +76,16 @@ impl WholePartitions {
                 || self.other(route).is_none())
     }
 
+    /// Returns whether the leader of this partition answers a read for all, as that of their group.
+    pub(super) fn has_one_leader(&self, partition: PartitionId) -> bool {
+        let is_grouped = |it: &Arc<Replication>| it.ordered.leaders.term(partition).is_grouped();
+        self.pass.is_none()
+            && !self.takes_any
+            && self.routes.is_one_keyspace(self.database)
+            && !self.node.engine.store().is_merging()
+            && self.node.replication().is_some_and(is_grouped)
+    }
+
     /// Returns whether a walk over this node's copy meets only committed changes (F2).
     fn shows_committed(&self, replication: &Replication, partition: PartitionId) -> bool {
         let route = self.routes.route(partition);
