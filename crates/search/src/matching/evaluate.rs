@@ -30,11 +30,7 @@ impl Evaluator<'_> {
 
     fn append(&self, plan: &Plan<'_>, out: &mut Vec<Match>) -> Result<()> {
         let matches = match plan {
-            Plan::Word(word) => {
-                return self
-                    .append_list(word.term, out, |found, slot| self.score(word, found, slot));
-            }
-            Plan::Exact(term) => return self.append_list(term, out, |_, _| Some(0.0)),
+            Plan::Word(_) | Plan::Exact(_) => return self.append_merged(plan, &[], out),
             Plan::All => match self.index.dictionary.get(Space::Everything, b"") {
                 Some(term) => return self.append(&Plan::Exact(term), out),
                 None => Vec::new(),
@@ -77,21 +73,42 @@ impl Evaluator<'_> {
         Ok(())
     }
 
+    /// Appends the union of a plan that has one list with some other matches.
+    fn append_merged(&self, list: &Plan<'_>, others: &[Match], out: &mut Vec<Match>) -> Result<()> {
+        match list {
+            Plan::Word(word) => self.append_list(word.term, others, out, |found, slot| {
+                self.score(word, found, slot)
+            }),
+            Plan::Exact(term) => self.append_list(term, others, out, |_, _| Some(0.0)),
+            _ => unreachable!("only words and exact terms have a list"),
+        }
+    }
+
     fn append_list(
         &self,
         term: &Term,
+        mut others: &[Match],
         out: &mut Vec<Match>,
         score: impl Fn(&[Occurrence], u32) -> Option<f64>,
     ) -> Result<()> {
-        out.reserve(term.live as usize);
+        out.reserve(term.live as usize + others.len());
         let has_dead = term.has_dead_entries();
         for block in term.postings.blocks() {
             let mut work = 0;
             for (doc, occurrences) in block.iter() {
                 work += occurrences.len();
                 if (!has_dead || self.index.is_live(doc))
-                    && let Some(score) = score(occurrences, doc.slot)
+                    && let Some(mut score) = score(occurrences, doc.slot)
                 {
+                    while let [other, rest @ ..] = others
+                        && other.number <= doc.number
+                    {
+                        match other.number == doc.number {
+                            true => score = self.scoring.either(other.score, score),
+                            false => out.push(*other),
+                        }
+                        others = rest;
+                    }
                     out.push(Match {
                         score,
                         ..doc.into()
@@ -100,6 +117,7 @@ impl Evaluator<'_> {
             }
             self.meter.tick(work)?;
         }
+        out.extend_from_slice(others);
         Ok(())
     }
 
@@ -126,7 +144,27 @@ impl Evaluator<'_> {
         )
     }
 
+    /// One form of a word usually has most of its documents, so the longest list is merged in without sorting.
     fn union(&self, children: &[Plan<'_>]) -> Result<Vec<Match>> {
+        let lists = children.iter().filter_map(|child| match child {
+            Plan::Word(Word { term, .. }) | Plan::Exact(term) => Some((term.live, child)),
+            _ => None,
+        });
+        let Some((_, longest)) = lists.max_by_key(|(length, _)| *length) else {
+            return self.sorted_union(children.iter());
+        };
+        let others = children
+            .iter()
+            .filter(|&child| !std::ptr::eq(child, longest));
+        let mut matches = Vec::new();
+        self.append_merged(longest, &self.sorted_union(others)?, &mut matches)?;
+        Ok(matches)
+    }
+
+    fn sorted_union<'p>(
+        &self,
+        children: impl Iterator<Item = &'p Plan<'p>> + Clone,
+    ) -> Result<Vec<Match>> {
         // The stable sort merges the ascending runs. Merging whenever the list has doubled bounds its length.
         let merge = |matches: &mut Vec<Match>| {
             matches.sort_by_key(|found| found.number);
@@ -148,9 +186,9 @@ impl Evaluator<'_> {
             )
         };
         for child in children
-            .iter()
+            .clone()
             .filter(|child| !is_list(child))
-            .chain(children.iter().filter(is_list))
+            .chain(children.filter(is_list))
         {
             self.append(child, &mut matches)?;
             if matches.len() > 2 * merged + CHUNK {
