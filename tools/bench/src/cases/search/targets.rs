@@ -19,7 +19,7 @@ pub const COTERIE: [&str; 3] = [
     "Coterie x3, at a follower",
 ];
 pub const VALKEY: [&str; 2] = ["Valkey", "Valkey x3"];
-const CONNECTIONS: usize = 4;
+const CONNECTIONS: usize = 16;
 const PIPELINE: usize = 30;
 
 /// A group of servers, and the one to which clients connect.
@@ -81,6 +81,13 @@ impl Target {
     /// Returns the CPU microseconds of all servers for each request, including its replication.
     pub fn cost(&self, workload: &mut dyn Workload, until: Until<'_>) -> Result<f64> {
         let mut generator = Generator::connect(self.port()?, CONNECTIONS)?;
+        // Accepting the connections must not count.
+        let pings = vec![request("PING", &[]); CONNECTIONS];
+        generator.run(
+            &mut Listed(pings.iter()),
+            Pacing::Closed { pipeline: 1 },
+            Until::Exhausted,
+        )?;
         let used = self.group.count_cpu();
         let mut tally = generator.run(workload, Pacing::Closed { pipeline: PIPELINE }, until)?;
         tally.merge(&generator.drain()?);
