@@ -107,5 +107,5 @@ fn jsonpath_compliance_suite() {
             .or_insert(0) += 1;
     }
     println!("{} cases: {counts:?}", cases.len());
-    assert!(counts["conforming"] >= 445);
+    assert!(counts["conforming"] >= 457);
 }

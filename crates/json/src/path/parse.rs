@@ -126,6 +126,10 @@ impl<'a> Parser<'a> {
         loop {
             let is_recursive = self.skip("..");
             let has_dot = is_recursive || self.skip(".");
+            // The standard allows no white space here, and Redis only spaces.
+            if has_dot && self.take_while(is_space).contains(|it| it != ' ') {
+                return Err(self.expected("<string>, '*'"));
+            }
             let selectors = if self.skip("[") {
                 let selectors = self.list(",", Self::selector)?;
                 self.expect("]")?;
@@ -135,7 +139,6 @@ impl<'a> Parser<'a> {
             } else if self.skip("*") {
                 vec![Selector::Wildcard]
             } else {
-                self.rest();
                 match self.take_while(is_in_name) {
                     "" => return Err(self.expected("<string>, '*'")),
                     name => vec![Selector::Name(name.into())],
@@ -249,12 +252,14 @@ impl<'a> Parser<'a> {
             return self.expect(")").map(|()| filter);
         }
         let left = self.term()?;
-        Ok(
-            match OPERATORS.into_iter().find(|(token, _)| self.skip(token)) {
-                Some((_, operator)) => Filter::Compare(left, operator, self.term()?),
-                None => Filter::Exists(left),
-            },
-        )
+        let Some((_, operator)) = OPERATORS.into_iter().find(|(token, _)| self.skip(token)) else {
+            return Ok(Filter::Exists(left));
+        };
+        let right = self.term()?;
+        match has_mixed_union(&left) || has_mixed_union(&right) {
+            true => Err(self.expected("a union of only names or only indexes")),
+            false => Ok(Filter::Compare(left, operator, right)),
+        }
     }
 
     fn term(&mut self) -> Result<Term, PathError> {
@@ -277,6 +282,20 @@ impl<'a> Parser<'a> {
         };
         Ok(Term::Literal(literal))
     }
+}
+
+/// Returns whether a term has a union of other than only names or only indexes. Neither Redis nor the standard compares one.
+fn has_mixed_union(term: &Term) -> bool {
+    let (Term::Current(segments) | Term::Root(segments)) = term else {
+        return false;
+    };
+    let mut pairs = segments.iter().flat_map(|it| it.selectors.windows(2));
+    pairs.any(|it| {
+        !matches!(
+            it,
+            [Selector::Name(_), Selector::Name(_)] | [Selector::Index(_), Selector::Index(_)]
+        )
+    })
 }
 
 fn join(filters: Vec<Filter>, joined: fn(Vec<Filter>) -> Filter) -> Filter {
