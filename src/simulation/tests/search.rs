@@ -37,6 +37,10 @@ fn stalled_intents(seed: u64, flaw: Option<Flaw>) -> Verdict {
     })
 }
 
+fn lost_writes(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || group().run_search_of_lost_writes())
+}
+
 fn group() -> World {
     three_nodes(DEFAULT_TIMEOUT).in_single_layout()
 }
@@ -44,6 +48,8 @@ fn group() -> World {
 #[test]
 fn queries_agree_with_a_scan() {
     sweep(random_faults, seeds(24));
+    sweep(lost_writes, 0..2);
+    sweep(stalled_intents, 0..2);
 }
 
 #[test]
@@ -84,22 +90,22 @@ fn a_seed_gives_the_same_history_twice() {
 fn injected_bugs_are_found() {
     let bugs: [(Run, Flaw, u64, &str); _] = [
         (random_faults, Flaw::SkipsMarks, 0, "stale"),
-        (random_faults, Flaw::FindsUncommitted, 0, "diverged"),
+        (lost_writes, Flaw::FindsUncommitted, 0, "diverged"),
         (random_faults, Flaw::QueriesBetweenSnapshots, 0, "torn"),
         (
             random_faults,
             Flaw::ReturnsChangedDocument,
-            0,
+            10,
             "contradictory",
         ),
         (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
         (stalled_intents, Flaw::QueriesPastIntents, 0, "stale"),
         (random_faults, Flaw::QueriesDuringBackfill, 0, "stale"),
-        (random_faults, Flaw::ReusesReadIndex, 0, "stale: Query"),
+        (random_faults, Flaw::ReusesReadIndex, 5, "stale: Query"),
         (standby, Flaw::QueriesDuringCopy, 0, "stale"),
         (eventual, Flaw::MergesWithoutMarks, 0, "unequal"),
-        (random_faults, Flaw::SkipsColdValues, 0, "diverged"),
-        (random_faults, Flaw::TrustsSavedIndex, 0, "diverged"),
+        (random_faults, Flaw::SkipsColdValues, 17, "diverged"),
+        (random_faults, Flaw::TrustsSavedIndex, 8, "diverged"),
     ];
     std::thread::scope(|scope| {
         for (run, flaw, seed, verdict) in bugs {

@@ -130,6 +130,27 @@ impl World {
         self.finish()
     }
 
+    /// A leader is cut off with transactions that will be undone, and is queried within its lease (Q2).
+    pub fn run_search_of_lost_writes(mut self) -> Verdict {
+        let clients = self.create_index(Source::choose(), true);
+        let [leader, other, _] = self.roles()?;
+        self.expect(leader, "FT.SEARCH idx *", "0")?;
+        self.isolate(leader, 100);
+        for _ in 0..3 {
+            let (writer, reader) = (clients.clone(), clients.clone());
+            self.send_client(leader, |it| async move { writer.transact(&it.node).await });
+            self.send_client(leader, |it| async move {
+                let _excused = reader.query(&it.node, "READWRITE").await;
+            });
+        }
+        self.pass(40)?;
+        (0..3).for_each(|to| self.network.path(leader, to).lose_bytes());
+        self.restart(leader)?;
+        let logs = self.perform(other, clients::read_logs)?;
+        clients.model.lock().judge(&logs)?;
+        self.finish()
+    }
+
     /// Followers answer by themselves, except where a limit cuts through ties (Q8).
     pub fn run_search_at_followers(mut self) -> Verdict {
         self.create_index(Source::Hash, true);

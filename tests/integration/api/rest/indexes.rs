@@ -53,7 +53,7 @@ pub fn search_items(api: &Api) {
     for (line, price) in [("a", 1), ("b%2F%20c", 2)] {
         api.put(
             &format!("/items/basket/{line}"),
-            json!({"price": price}).to_string(),
+            json!({"message": json!({"price": price}).to_string()}).to_string(),
         )
         .ok();
     }
