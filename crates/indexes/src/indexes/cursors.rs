@@ -70,7 +70,7 @@ struct Cursor {
 pub struct Cursors(Mutex<HashMap<u64, Cursor>>);
 
 impl Cursors {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.lock().len()
     }
 
