@@ -173,6 +173,14 @@ impl Control {
             .ok_or_else(|| Error::WrongReply(format!("INFO persistence has no {field}")))
     }
 
+    pub(crate) fn has_unlinked_vectors(&mut self) -> Result<bool> {
+        let info = self.text(&[b"INFO", b"search"])?;
+        let mut counts = info
+            .lines()
+            .filter_map(|it| it.strip_prefix("search_unlinked_vectors:"));
+        Ok(counts.any(|it| it != "0"))
+    }
+
     /// Waits until `field` of INFO persistence is 0.
     pub(crate) fn wait_for_zero(&mut self, field: &str) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;

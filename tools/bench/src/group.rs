@@ -150,9 +150,20 @@ impl Group {
         Ok(())
     }
 
-    /// Waits until background work has ended, during which a server always has a runnable thread. CPU time would not
-    /// tell that on a busy machine.
+    /// Waits until background work has ended.
     pub fn wait_until_idle(&self) -> Result<()> {
+        self.wait_until_asleep()?;
+        for server in &self.servers {
+            // Linking pauses while a saved index waits for the disk.
+            while server.control()?.has_unlinked_vectors()? {
+                self.wait_until_asleep()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until no server keeps a thread runnable. CPU time would not tell that on a busy machine.
+    fn wait_until_asleep(&self) -> Result<()> {
         /// A server is idle once it has slept at so many of the last eight looks.
         const ASLEEP: u32 = 4;
         let mut busy = Vec::from_iter(self.pids().into_iter().map(|pid| (pid, 0u8)));

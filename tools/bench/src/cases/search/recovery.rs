@@ -72,10 +72,13 @@ fn load(group: &Group, indexes: &[&str], writes: &[Request]) -> Result<()> {
     send_all(leader, Listed(writes.iter()))?;
     group.settle(VALUE)?;
     group.wait_until_idle()?;
-    group
-        .servers()
-        .iter()
-        .try_for_each(|it| it.control()?.background_save())
+    for server in group.servers() {
+        let mut control = server.control()?;
+        control.background_save()?;
+        // Indexes are saved after the checkpoint, and only this command waits for them.
+        control.status(&[b"SAVE"])?;
+    }
+    Ok(())
 }
 
 /// Returns the first part of each reply, which for a query is its total.
