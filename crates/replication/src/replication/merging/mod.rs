@@ -15,9 +15,10 @@ mod sync;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::{Epoch, PartitionId};
+use tokio::time::Instant;
 
 use super::intake::{Intakes, Message};
 use super::{Peer, Replication, wire};

@@ -187,7 +187,7 @@ impl Replication {
         let mut failed = 0;
         // Fewer are needed when one dies meanwhile, where the policy says so.
         while have.len() < self.others_needed(quorum) {
-            tokio::select! {
+            crate::seams::select! {
                 answer = answers.recv() => match answer {
                     Some(Ok(answer)) if is_answer(&answer) => have.push(answer),
                     _ => {

@@ -1,6 +1,6 @@
 //! Comparing one partition with one peer, top down.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Stamp, Version};
 
@@ -21,7 +21,7 @@ const KEYS_AT_ONCE: usize = 512;
 const STATE_BYTES_AT_ONCE: usize = 1024 * 1024;
 
 /// Keys of one side by name.
-type Digests = HashMap<(DatabaseId, Vec<u8>), u64>;
+type Digests = BTreeMap<(DatabaseId, Vec<u8>), u64>;
 
 fn by_name(keys: Vec<KeyDigest>) -> Digests {
     keys.into_iter()
@@ -326,7 +326,7 @@ impl Comparison<'_> {
         }
         differing.extend(wanted.drain(wanted.len() - there.keys..));
         self.is_unreadable |= here.is_unreadable || there.is_unreadable;
-        let mut latest: HashMap<_, _> = wanted
+        let mut latest: BTreeMap<_, _> = wanted
             .into_iter()
             .map(|name| (name, Version::ZERO))
             .collect();
@@ -345,7 +345,7 @@ impl Comparison<'_> {
 }
 
 /// Notes the latest version of each key in some states.
-fn note_latest(states: &[u8], latest: &mut HashMap<(DatabaseId, Vec<u8>), Version>) {
+fn note_latest(states: &[u8], latest: &mut BTreeMap<(DatabaseId, Vec<u8>), Version>) {
     for (database, effect, stamp) in Stamped::new(DatabaseId(0), Stamp::ZERO, states).flatten() {
         if let Some(key) = effect.key()
             && let Some(version) = latest.get_mut(&(database, key.to_vec()))

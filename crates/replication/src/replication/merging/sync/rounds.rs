@@ -1,6 +1,6 @@
 //! Anti-entropy in the background: rounds with every peer, more often while this node may be behind.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub async fn run(replication: Arc<Replication>) {
         if interval > 0 && last_round.is_none_or(|last| last.elapsed() >= pause) {
             replication.round().await;
             // A little jitter keeps nodes that started together apart.
-            jitter = rand::random_range(0.0..0.125);
+            jitter = crate::seams::random_range(0.0..0.125);
             last_round = Some(Instant::now());
         }
     }
@@ -45,7 +45,7 @@ pub async fn run(replication: Arc<Replication>) {
 
 impl Replication {
     /// Partitions this node replicates and may have missed writes of, with the mark that says so.
-    fn partitions_behind(&self) -> HashMap<PartitionId, u64> {
+    fn partitions_behind(&self) -> BTreeMap<PartitionId, u64> {
         self.routes()
             .partitions()
             .filter(|(_, route)| route.all_holders() & OWN != 0)
@@ -55,8 +55,8 @@ impl Replication {
     }
 
     /// Compares partitions with live replicas. One that agrees with a majority is behind no more.
-    async fn catch_up(self: &Arc<Self>, behind: HashMap<PartitionId, u64>) {
-        let mut agreed: HashMap<PartitionId, NodeSet> =
+    async fn catch_up(self: &Arc<Self>, behind: BTreeMap<PartitionId, u64>) {
+        let mut agreed: BTreeMap<PartitionId, NodeSet> =
             behind.keys().map(|partition| (*partition, OWN)).collect();
         for peer in self.live_peers() {
             let shared = self.shared_with(&peer, behind.keys().copied());
