@@ -136,7 +136,10 @@ impl Clients {
     /// Writes one document, without a transaction or a log.
     pub async fn write(self, node: Arc<Node>) {
         let (name, document) = self.begin_transaction(1).1[0];
-        pipeline(&node, &self.source.write(name, document)).await;
+        // A concurrent deletion could merge between the fields of a hash, and leave a part of a document.
+        if document.is_some() || self.source != Source::Hash {
+            pipeline(&node, &self.source.write(name, document)).await;
+        }
     }
 
     /// Sends a transaction, perhaps with a query in it or right behind it.
