@@ -1,4 +1,4 @@
-//! What an index costs the writes of keys that it does not cover.
+//! The cost of an index for the writes of keys that it does not cover.
 
 use std::time::Duration;
 
