@@ -74,6 +74,17 @@ names!("The kind of change." EventType {
     JsonSet = "jsonset",
     JsonDelete = "jsondel",
     JsonSplice = "jsonsplice",
+    Create = "create",
+    Patch = "patch",
+    VectorAdd = "vadd",
+    VectorRemove = "vrem",
+    VectorSetAttributes = "vsetattr",
+    SeriesAdd = "tsadd",
+    SeriesDelete = "tsdel",
+    SeriesAlter = "tsalter",
+    ArraySet = "arset",
+    ArrayDelete = "ardel",
+    ArraySeek = "arseek",
 });
 
 names!("A part of an event." Field {

@@ -360,16 +360,22 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
     Ok(Configured { config, users })
 }
 
-/// Names the likely cause if a program without module types can't read a record or block whose checksum is correct.
+/// Names the likely cause if a program that lacks some data types can't read a record or block whose checksum is correct.
 fn unrecovered(error: RecoveryError) -> NodeError {
     let is_unknown = matches!(
         error,
         RecoveryError::Record { .. } | RecoveryError::Block { .. }
     );
-    if !is_unknown || coterie_store::store::module::registered().next().is_some() {
+    if !is_unknown
+        || cfg!(all(
+            feature = "sketches",
+            feature = "time-series",
+            feature = "vector-sets"
+        ))
+    {
         return error.into();
     }
-    let hint = "If the data has JSON documents, build this program with Coterie's feature `json`";
+    let hint = "The data may need a feature of Coterie that this program lacks: `json`, `sketches`, `time-series` or `vector-sets`";
     std::io::Error::new(std::io::ErrorKind::InvalidData, format!("{error}. {hint}")).into()
 }
 

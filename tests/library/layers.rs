@@ -17,6 +17,7 @@ const LAYERS: &[&str] = &[
     "tests",
     "import",
     "commands",
+    "modules",
     "indexes",
     "regions",
     "redis_replication",

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-use coterie_types::{Change, Command, DataType, Event, Malformed, RdbField, Tag, Value};
+use coterie_types::{Change, Command, DataType, Event, Malformed, RdbField, RdbPlace, Tag, Value};
 
 use crate::edit::{self, Action, Operation};
 use crate::location::Location;
@@ -68,7 +68,7 @@ impl Value for Document {
         self.root().encoded_bytes_max()
     }
 
-    fn encode(&self, out: &mut Vec<u8>) {
+    fn encode_head(&self, out: &mut Vec<u8>) {
         self.root().encode(out);
     }
 
@@ -81,7 +81,7 @@ impl Value for Document {
         Ok(())
     }
 
-    fn to_rdb(&self) -> Vec<RdbField<'_>> {
+    fn to_rdb(&self, _: RdbPlace<'_>) -> Vec<RdbField<'_>> {
         vec![RdbField::Text(Cow::Owned(self.root().to_json()))]
     }
 
@@ -127,6 +127,10 @@ impl DataType for JsonType {
             (4, [RdbField::Text(bytes)]) => self.decode(&cbor::read(bytes)?),
             _ => Err(Malformed),
         }
+    }
+
+    fn may_be_eventual(&self) -> bool {
+        true
     }
 
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed> {

@@ -1,13 +1,32 @@
 //! The traits through which the store reaches *module values*: those of the data types that Redis has as modules.
 //!
 //! A type that implements them needs no line in the write-ahead log, rollback, checkpoints, resynchronization, the disk
-//! tier, backups or standbys. It must not know of any of those, nor of keys.
+//! tier, backups or standbys. It must not know of any of those.
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+pub mod chunks;
+pub mod codec;
+pub mod command;
+pub mod cow_map;
+pub mod testing;
 
 use std::any::Any;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
+
+pub use coterie_base::allocator::size_class;
+
+use chunks::Chunks;
+use codec::Writer;
+use command::{Call, Outcome};
+pub use cow_map::CowMap;
+
+/// The size at which a [slice](Value::slices) should end.
+pub const SLICE_BYTES: usize = 64 << 10;
+
+/// Edits that are made on demand, from a snapshot.
+pub type Slices = Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>;
 
 /// The number by which logs, checkpoints and messages name a type. It is never changed or reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -25,7 +44,7 @@ pub trait DataType: Sync {
     /// Returns the nine characters by which `TYPE` and RDB files name it, such as `ReJSON-RL`.
     fn name(&self) -> &'static str;
 
-    /// Reads what [`Value::encode`] has written, in this or any earlier version.
+    /// Reads what [`Value::encode`] or [`Value::encode_head`] has written, in this or any earlier version.
     fn decode(&self, bytes: &[u8]) -> Result<Arc<dyn Value>, Malformed>;
 
     /// Returns the version of the encoding in [`Value::to_rdb`].
@@ -36,6 +55,11 @@ pub trait DataType: Sync {
 
     /// Describes a change to those who watch its key.
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed>;
+
+    /// Returns whether eventually consistent databases take its writes, of which the last one then wins as a whole.
+    fn may_be_eventual(&self) -> bool {
+        false
+    }
 }
 
 /// The value of a key.
@@ -43,15 +67,49 @@ pub trait Value: Any + Send + Sync {
     fn data_type(&self) -> &'static dyn DataType;
 
     /// Returns the memory of the value and of all that it owns or shares, in bytes. It takes constant time, and its
-    /// result changes only in [`Value::apply`].
+    /// result changes only in [`Value::apply`] and with [`Value::chunks_mut`].
     fn allocated_bytes(&self) -> usize;
 
     /// Returns an upper bound of the length of its encoding, in constant time.
     fn encoded_bytes_max(&self) -> usize;
 
-    /// Appends its encoding. Digests and backups compare these bytes, so they must not depend on the layout in memory or
-    /// on the edits that led to the value.
-    fn encode(&self, out: &mut Vec<u8>);
+    /// Appends the encoding of its *head*: the value without its slices and chunks.
+    fn encode_head(&self, out: &mut Vec<u8>);
+
+    /// Returns the edits that complete its head, except for chunks. A copy of a large value is made of them outside the lock.
+    fn slices(&self) -> Slices {
+        Box::new(std::iter::empty())
+    }
+
+    /// Returns edits that give a complete copy the derived state too, such as a graph. They change no encoding.
+    fn derived_slices(&self) -> Slices {
+        Box::new(std::iter::empty())
+    }
+
+    fn chunks(&self) -> Option<&Chunks> {
+        None
+    }
+
+    fn chunks_mut(&mut self) -> Option<&mut Chunks> {
+        None
+    }
+
+    /// Appends its encoding. Digests and backups compare these bytes, so they must be the same on every replica, however
+    /// that has got the value.
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_head(out);
+        self.slices().for_each(|it| out.put_bytes(&it));
+        let mut edit = Vec::new();
+        for chunk in self
+            .chunks()
+            .into_iter()
+            .flat_map(|it| it.overlapping(0..=u64::MAX))
+        {
+            edit.clear();
+            chunk.encode_insert(&mut edit);
+            out.put_bytes(&edit);
+        }
+    }
 
     /// Returns a copy. The store edits one whenever a rollback or a reader still holds the original, so the copy of a
     /// large value should share its memory, and an edit should copy only the part that it changes.
@@ -61,10 +119,51 @@ pub trait Value: Any + Send + Sync {
     fn apply(&mut self, edit: &[u8]) -> Result<(), Malformed>;
 
     /// Returns it as Redis' module would save it.
-    fn to_rdb(&self) -> Vec<RdbField<'_>>;
+    fn to_rdb(&self, place: RdbPlace<'_>) -> Vec<RdbField<'_>>;
 
     /// Returns the commands that make an edit of this value in Redis; `None` if the key has to be sent whole.
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>>;
+
+    /// Returns whether it must not move to disk as a whole.
+    fn stays_in_memory(&self) -> bool {
+        false
+    }
+
+    /// Returns whether its derived state lags behind. It takes constant time, and never waits.
+    fn needs_maintenance(&self) -> bool {
+        false
+    }
+
+    /// Updates the derived state for a few milliseconds. A background thread calls it without the key's lock.
+    fn maintain(&self) {}
+
+    /// Updates the values that name its key, which is about to be renamed.
+    fn prepare_rename(&self, _call: &mut Call<'_, '_>, _from: &[u8], _to: &[u8]) -> Outcome {
+        Ok(())
+    }
+}
+
+/// Where a value in Redis' encoding goes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RdbPlace<'a> {
+    pub key: &'a [u8],
+    /// Whether it travels without the other keys, as after `DUMP`, and so loses its links to them.
+    pub is_alone: bool,
+}
+
+/// Applies an edit, to a snapshot if the value is shared.
+#[inline]
+pub fn edit(value: &mut Arc<dyn Value>, edit: &[u8]) -> Result<(), Malformed> {
+    if Arc::strong_count(value) > 1 {
+        *value = value.snapshot();
+    }
+    Arc::get_mut(value).ok_or(Malformed)?.apply(edit)
+}
+
+/// Returns the memory of an `Arc` around this many bytes.
+#[inline]
+pub fn shared_bytes(bytes: usize) -> usize {
+    size_class(2 * size_of::<usize>() + bytes)
 }
 
 /// A change of a key, as the log has it.
@@ -135,6 +234,12 @@ impl dyn Value {
     /// Returns the value as its own type; `None` if it is of another.
     pub fn downcast<T: Value>(&self) -> Option<&T> {
         (self as &dyn Any).downcast_ref()
+    }
+
+    pub fn encoded_head(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.encode_head(&mut bytes);
+        bytes
     }
 
     /// Returns its encoding.

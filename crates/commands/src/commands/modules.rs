@@ -120,6 +120,10 @@ const MODULES: &[(&str, u32)] = &[
     ("ReJSON", 20809),
     #[cfg(feature = "search")]
     ("search", 21020),
+    #[cfg(feature = "sketches")]
+    ("bf", 20807),
+    #[cfg(feature = "time-series")]
+    ("timeseries", 11206),
 ];
 
 /// Returns the names and versions of those modules. From Redis 8 on, they have the version of the server.

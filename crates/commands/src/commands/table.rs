@@ -1,5 +1,7 @@
 //! Lists the families of commands, and registers them with the executor.
 
+use coterie_modules::modules as types;
+
 use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
     functions, geo, hashes, hot_keys, hyperloglog, info, items, keys, latency, lists, memory,
@@ -67,6 +69,13 @@ static FAMILIES: &[&[CommandSpec]] = &[
     transactions::COMMANDS,
     wait::COMMANDS,
     watch::COMMANDS,
+    types::arrays::COMMANDS,
+    #[cfg(feature = "time-series")]
+    types::series::COMMANDS,
+    #[cfg(feature = "sketches")]
+    types::sketches::COMMANDS,
+    #[cfg(feature = "vector-sets")]
+    types::vector_sets::COMMANDS,
 ];
 
 /// Makes the commands known to the executor, unless they are already.

@@ -18,6 +18,7 @@ use crate::node::cluster_view::is_cluster;
 use crate::store::View;
 use crate::store::effect::{AsEffect, Effect};
 use crate::store::events::EventClasses;
+use crate::store::module::Tag;
 use crate::wal::NoRoom;
 
 /// Size of changes from which making them a second time takes longer than the wait for room.
@@ -155,6 +156,19 @@ impl Call<'_, '_> {
                 "ERR This data type can be written once all nodes of the cluster are upgraded",
             )),
         }
+    }
+
+    /// Like [`Call::allow_modules`], and also fails if the database could lose a part of such a value in a merge (K6).
+    #[inline]
+    pub fn allow_type(&self, tag: Tag) -> CommandResult {
+        if self.transaction.is_replicated()
+            && !tag.data_type().is_some_and(|it| it.may_be_eventual())
+        {
+            return Err(CommandError::line(
+                "ERR An eventually consistent database can't merge this data type. Write it to a linearizable database.",
+            ));
+        }
+        self.allow_modules()
     }
 
     /// Asks whether an edit of a string may be made on this thread.

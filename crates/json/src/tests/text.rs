@@ -136,7 +136,7 @@ proptest! {
         prop_assert_eq!(&encoding, &crate::parse::parse(&model.text()).unwrap());
         prop_assert!(encoding.len() <= document.encoded_bytes_max());
         prop_assert_eq!(&JsonType.decode(&encoding).unwrap().encoded(), &encoding);
-        prop_assert_eq!(&JsonType.read_rdb(3, &document.to_rdb()).unwrap().encoded(), &encoding);
+        prop_assert_eq!(&JsonType.read_rdb(3, &document.to_rdb(Default::default())).unwrap().encoded(), &encoding);
     }
 
     #[test]

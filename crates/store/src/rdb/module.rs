@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_types::RdbField;
+use coterie_types::{RdbField, RdbPlace};
 
 use super::reader::{Read, Reader};
 use super::write::{put_number, put_string};
@@ -72,10 +72,10 @@ fn field<'a>(reader: &mut Reader<'a>) -> Read<Option<RdbField<'a>>> {
 }
 
 /// Appends the RDB type and the value.
-pub(super) fn put_module(value: &dyn module::Value, out: &mut Vec<u8>) {
+pub(super) fn put_module(value: &dyn module::Value, place: RdbPlace<'_>, out: &mut Vec<u8>) {
     out.push(kinds::MODULE);
     put_number(id_of(value.data_type()), out);
-    for field in value.to_rdb() {
+    for field in value.to_rdb(place) {
         match field {
             RdbField::Signed(number) => [SIGNED, number.cast_unsigned()]
                 .into_iter()

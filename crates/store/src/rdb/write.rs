@@ -32,7 +32,13 @@ pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
 /// Appends the type and the value of a key. Only a stream depends on `backlen`: other types can do without listpacks.
 pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: &mut Vec<u8>) {
     match entry.value_type().kind() {
-        _ if let Some(value) = entry.module() => super::module::put_module(&**value, out),
+        _ if let Some(value) = entry.module() => {
+            let place = coterie_types::RdbPlace {
+                key: entry.key(),
+                is_alone: false,
+            };
+            super::module::put_module(&**value, place, out);
+        }
         Kind::String => {
             out.push(kinds::STRING);
             put_string(entry.value(), out);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
-pub use coterie_types::{Change, DataType, Malformed, Tag, Value, register, registered};
+pub use coterie_types::{Change, DataType, Malformed, Tag, Value, edit, register, registered};
 
 use super::cold::{Stub, damaged};
 use super::effect::{Effect, Kind, StringEncoding};
@@ -91,14 +91,6 @@ pub(super) fn known_tag(number: u8) -> Option<Tag> {
 pub(super) fn decode(tag: Tag, bytes: &[u8]) -> Result<Arc<dyn Value>, Box<Stub>> {
     let decoded = tag.data_type().and_then(|it| it.decode(bytes).ok());
     decoded.ok_or_else(|| Box::new(damaged(ValueType::Module(tag))))
-}
-
-/// Applies an edit, to a snapshot if the value is shared.
-pub fn edit(value: &mut Arc<dyn Value>, edit: &[u8]) -> Result<(), Malformed> {
-    if Arc::get_mut(value).is_none() {
-        *value = value.snapshot();
-    }
-    Arc::get_mut(value).ok_or(Malformed)?.apply(edit)
 }
 
 impl Entry {

@@ -41,7 +41,20 @@ fn whoami(call: &mut Control<'_, '_>) -> CommandResult {
 fn cat(call: &mut Control<'_, '_>) -> CommandResult {
     let request = call.request;
     let Some(name) = request.get(2) else {
-        let is_newer = |name: &str| [categories::ARRAY, "json", "search"].contains(&name);
+        let is_newer = |name: &str| {
+            [
+                categories::ARRAY,
+                "json",
+                "search",
+                "bloom",
+                "cuckoo",
+                "cms",
+                "topk",
+                "tdigest",
+                "timeseries",
+            ]
+            .contains(&name)
+        };
         let is_listed = |name: &&str| !is_newer(name) || dialect(call.node) == Dialect::Redis8;
         let names: Vec<_> = categories::names().filter(is_listed).collect();
         call.reply.array(names.len());

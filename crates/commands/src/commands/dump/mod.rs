@@ -224,7 +224,11 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
-            call.allow_modules()?;
+            call.allow_type(module.data_type().tag())?;
+            crate::executor::admission::resources::check_allocation(
+                call.node,
+                module.allocated_bytes(),
+            )?;
             call.haste.allow_bytes(module.encoded_bytes_max())?;
             return Ok(value);
         }

@@ -4,16 +4,15 @@ mod table;
 
 use coterie_json::commands::{self, Change, Documents, Error, Handler, Write};
 use coterie_json::{Budget, Document, JsonType};
+use coterie_modules::modules::writes;
 use coterie_protocol::DatabaseId;
 
-use super::module_values::{change, value_of};
 use crate::engine::Transaction;
 use crate::executor::{
     Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
 };
-use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::module::{self, Value};
+use crate::store::module;
 pub use table::COMMANDS;
 
 struct Keys<'t, 'x> {
@@ -23,7 +22,9 @@ struct Keys<'t, 'x> {
 
 impl Documents for Keys<'_, '_> {
     fn get(&self, key: &[u8]) -> Result<Option<&Document>, Error> {
-        value_of(self.transaction.find(self.database, key)).map_err(|_| Error::WrongType)
+        let entry = self.transaction.find(self.database, key);
+        let document = entry.map(|it| it.module()?.downcast());
+        document.map(|it| it.ok_or(Error::WrongType)).transpose()
     }
 }
 
@@ -68,38 +69,15 @@ fn run_on(
     }
 }
 
-/// Makes all writes or none. A deletion is the only write of its command.
-fn write(call: &mut Call<'_, '_>, writes: &[Write<'_>]) -> CommandResult {
-    let mut changes = Vec::with_capacity(writes.len());
-    for &Write {
-        key, ref change, ..
-    } in writes
-    {
-        match change {
-            Change::Put(value) => changes.push((key, [module::Change::Put(value)])),
-            Change::Edit(edit) => changes.push((key, [module::Change::Edit(edit)])),
-            Change::Delete => call
-                .transaction
-                .apply(call.database, &Effect::Delete { key }),
-        }
-    }
-    if call.transaction.is_replicated() {
-        // Where replicas merge, the whole document is logged.
-        let entries = changes
-            .iter()
-            .map(|it| call.transaction.find(call.database, it.0));
-        let documents = entries.filter_map(|entry| value_of::<Document>(entry).ok()?);
-        call.haste
-            .allow_bytes(documents.map(Value::encoded_bytes_max).sum())?;
-    }
-    if !changes.is_empty() {
-        change(
-            call,
-            JsonType::TAG,
-            &Vec::from_iter(changes.iter().map(|(key, it)| (*key, &it[..]))),
-        )?;
-    }
-    for write in writes {
+fn write(call: &mut Call<'_, '_>, all: &[Write<'_>]) -> CommandResult {
+    let change = |change| writes::Write::Change(JsonType::TAG, change);
+    let changes = all.iter().map(|it| match &it.change {
+        Change::Put(value) => (it.key, change(module::Change::Put(value))),
+        Change::Edit(edit) => (it.key, change(module::Change::Edit(edit))),
+        Change::Delete => (it.key, writes::Write::Delete),
+    });
+    writes::change(call, changes)?;
+    for write in all {
         call.notify(EventClasses::MODULE, write.event, write.key);
     }
     Ok(())

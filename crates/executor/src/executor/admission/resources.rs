@@ -53,6 +53,42 @@ pub(crate) fn check_resources(
     Ok(())
 }
 
+/// Checks that a value may grow by far more than its request holds, before anything is allocated (K5).
+pub fn check_allocation(node: &Node, bytes: usize) -> CommandResult {
+    /// Any write may exceed the limit by this much.
+    const UNCHECKED_BYTES: usize = 256 << 10;
+    if bytes <= UNCHECKED_BYTES {
+        return Ok(());
+    }
+    let (config, used) = (
+        node.config.load(),
+        node.engine.store().allocated_bytes() as u64,
+    );
+    let machine = crate::system::total_memory()
+        .min(crate::system::calls().memory_limit().unwrap_or(u64::MAX));
+    let limit = match node.eviction(&config) {
+        Some(settings) => node.eviction_limit(&settings),
+        None if config.maxmemory > 0 => config.maxmemory,
+        // Checkpoints and the write-ahead log need the rest.
+        None => machine / 4 * 3,
+    };
+    let others_give_way = config.maxmemory > 0
+        && (node.engine.tiering().keeps_limit()
+            || config.maxmemory_policy != crate::config::MaxmemoryPolicy::Noeviction);
+    let room = limit
+        .saturating_sub(used)
+        .max(if others_give_way { limit / 4 } else { 0 });
+    match bytes as u64 <= room {
+        true => Ok(()),
+        false => Err(CommandError::Line(
+            format!(
+                "OOM This command needs {bytes} bytes of memory, but there is room for only {room}"
+            )
+            .into(),
+        )),
+    }
+}
+
 fn only_deletes_keys(write: &CommandSpec) -> bool {
     write.categories.contains(Categories::KEYSPACE) && matches!(write.plain, Plain::Always)
 }

@@ -5,7 +5,7 @@ use super::{Categories, CommandSpec, Flags};
 /// Whether a command is in a category.
 type Membership = fn(&CommandSpec) -> bool;
 
-/// The category of the arrays of Redis 8.8. Rules may name it, though it has no commands here.
+/// The category of the arrays of Redis 8.8.
 pub const ARRAY: &str = "array";
 
 /// Categories in the order of Redis.
@@ -26,7 +26,7 @@ const CATEGORIES: &[(&str, Membership)] = &[
     ("string", |spec| {
         spec.categories.contains(Categories::STRING)
     }),
-    (ARRAY, |_| false),
+    (ARRAY, |spec| spec.categories.contains(Categories::ARRAY)),
     ("bitmap", |spec| {
         spec.categories.contains(Categories::BITMAP)
     }),
@@ -59,6 +59,18 @@ const CATEGORIES: &[(&str, Membership)] = &[
     ("json", |spec| spec.categories.contains(Categories::JSON)),
     ("search", |spec| {
         spec.categories.contains(Categories::SEARCH)
+    }),
+    ("bloom", |spec| spec.categories.contains(Categories::BLOOM)),
+    ("cuckoo", |spec| {
+        spec.categories.contains(Categories::CUCKOO)
+    }),
+    ("cms", |spec| spec.categories.contains(Categories::CMS)),
+    ("topk", |spec| spec.categories.contains(Categories::TOPK)),
+    ("tdigest", |spec| {
+        spec.categories.contains(Categories::TDIGEST)
+    }),
+    ("timeseries", |spec| {
+        spec.categories.contains(Categories::TIMESERIES)
     }),
 ];
 

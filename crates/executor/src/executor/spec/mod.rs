@@ -217,6 +217,20 @@ bitflags! {
         const HYPERLOGLOG = 1 << 13;
         /// `@scripting`
         const SCRIPTING = 1 << 14;
+        /// `@array`
+        const ARRAY = 1 << 17;
+        /// `@bloom`
+        const BLOOM = 1 << 18;
+        /// `@cuckoo`
+        const CUCKOO = 1 << 19;
+        /// `@cms`
+        const CMS = 1 << 20;
+        /// `@topk`
+        const TOPK = 1 << 21;
+        /// `@tdigest`
+        const TDIGEST = 1 << 22;
+        /// `@timeseries`
+        const TIMESERIES = 1 << 23;
     }
 }
 

@@ -1,0 +1,5 @@
+//! Sparse arrays, and the logic of the `AR*` commands.
+//!
+//! It must not know of the store, of locks on keys, or of the cluster.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.

@@ -1,0 +1,9 @@
+//! Command table of time series.
+
+use coterie_types::DataType;
+
+use crate::executor::spec::CommandSpec;
+
+pub static TYPES: &[&dyn DataType] = &[];
+
+pub static COMMANDS: &[CommandSpec] = &[];

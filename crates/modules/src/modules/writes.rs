@@ -1,0 +1,74 @@
+//! Turns the writes of a command into effects.
+
+use coterie_types::Change;
+pub use coterie_types::command::Write;
+use coterie_types::command::Writes;
+use smallvec::SmallVec;
+
+use crate::executor::{Call, CommandResult};
+use crate::store::Entry;
+use crate::store::effect::Effect;
+
+/// Makes the changes, and then publishes the events.
+pub(super) fn make(call: &mut Call<'_, '_>, writes: &Writes) -> CommandResult {
+    change(call, writes.iter())?;
+    if call.transaction.tells_events() {
+        for (key, write) in writes.iter() {
+            if let Write::Notify(class, name) = write {
+                call.notify(class, name, key);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Makes all changes or none.
+pub fn change<'w>(
+    call: &mut Call<'_, '_>,
+    writes: impl Iterator<Item = (&'w [u8], Write<'w>)>,
+) -> CommandResult {
+    let mut effects = SmallVec::<[Effect<'_>; 2]>::new();
+    for (key, write) in writes {
+        if let Write::Change(tag, _) = write {
+            call.allow_type(tag)?;
+        }
+        effects.push(match write {
+            Write::Change(tag, Change::Edit(edit)) => Effect::ModuleEdit { tag, key, edit },
+            Write::Change(tag, Change::Put(value)) => {
+                let expire_at = call
+                    .transaction
+                    .find(call.database, key)
+                    .and_then(Entry::expire_at);
+                Effect::ModulePut {
+                    tag,
+                    key,
+                    value,
+                    expire_at,
+                }
+            }
+            Write::Delete => Effect::Delete { key },
+            Write::Notify(..) => continue,
+        });
+    }
+    apply(call, &mut effects)
+}
+
+fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>]) -> CommandResult {
+    if effects.is_empty() {
+        return Ok(());
+    }
+    effects.sort_by_key(Effect::key);
+    let by_key = || effects.chunk_by(|a, b| a.key() == b.key());
+    if call.transaction.is_replicated() {
+        // Where replicas merge, the whole value is logged.
+        let values =
+            by_key().filter_map(|it| call.transaction.find(call.database, it[0].key()?)?.module());
+        call.haste
+            .allow_bytes(values.map(|it| it.encoded_bytes_max()).sum())?;
+    }
+    call.reserve_bytes(by_key().map(|it| call.bytes_in_log(it)).sum())?;
+    for effects in by_key() {
+        call.transaction.apply_another(call.database, effects);
+    }
+    Ok(())
+}
