@@ -1,11 +1,14 @@
 //! The recordings that the default suite relies on are what the live servers answer.
 
+use coterie_harness::Protocol;
 use coterie_harness::scripts::{Script, compare_all};
-use coterie_harness::{Options, Protocol};
 
 fn differences(script: &Script) -> Vec<String> {
-    let run =
-        |protocol| script.differences_from_recording(Options::new(script.reference), protocol);
+    let Some(options) = script.reference_options() else {
+        println!("{} needs COTERIE_TEST_REDIS_MODULES", script.name);
+        return Vec::new();
+    };
+    let run = |protocol| script.differences_from_recording(options.clone(), protocol);
     Protocol::BOTH.map(run).concat()
 }
 

@@ -19,8 +19,12 @@ use observation::{agree, observe};
 use player::Player;
 use script::Step;
 
+/// The folder of the scripts whose reference server needs modules that no package has.
+const MODULES: &str = "modules";
+
 /// The folders of the scripts, and the reference server of each.
-const FOLDERS: [(&str, Program); 3] = [
+const FOLDERS: [(&str, Program); 4] = [
+    (MODULES, Program::Redis8),
     ("redis7", Program::Oracle),
     ("redis8", Program::Redis8),
     ("valkey", Program::Valkey),
@@ -81,6 +85,17 @@ impl Script {
             reference: folder.expect("a folder of scripts").1,
             steps: steps.unwrap_or_else(|e| panic!("{name}: {e}")),
         }
+    }
+
+    /// Returns the options of its reference server; `None` if that needs modules, and `COTERIE_TEST_REDIS_MODULES` is not set.
+    pub fn reference_options(&self) -> Option<Options> {
+        let options = Options::new(self.reference);
+        if !self.name.starts_with(MODULES) {
+            return Some(options);
+        }
+        let paths = std::env::var("COTERIE_TEST_REDIS_MODULES").ok()?;
+        let load = |options: Options, path| options.flag("loadmodule", path);
+        Some(paths.split(':').fold(options, load))
     }
 
     /// Returns the lines on which a new server with these options differs from the recording.
@@ -148,7 +163,7 @@ impl Script {
     }
 
     fn play_on_reference(&self, protocol: Protocol) -> Vec<Observed> {
-        let server = Server::start(Options::new(self.reference));
+        let server = Server::start(self.reference_options().expect("the paths of the modules"));
         self.play(server.port(), protocol, None, None)
     }
 
