@@ -42,6 +42,7 @@ const LAYERS: &[&str] = &[
     "wal",
     "version",
     "redis_version",
+    "compaction",
     "events",
     "allocator",
     "aside",

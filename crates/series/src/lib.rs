@@ -3,3 +3,40 @@
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+/// Makes an error with the prefix that Redis' module uses.
+macro_rules! error {
+    ($text:literal) => {
+        coterie_types::command::Error::line(concat!("ERR TSDB: ", $text))
+    };
+}
+
+mod accumulator;
+mod aggregation;
+mod area;
+mod arguments;
+mod batch;
+mod bits;
+mod chunk;
+pub mod commands;
+mod compaction;
+mod labels;
+mod options;
+mod plan;
+pub mod query;
+mod range;
+mod rdb;
+mod rows;
+mod rule;
+mod sample;
+mod scan;
+mod series;
+mod step;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod value;
+
+pub use series::Series;
+pub use step::changes_labels;
+pub use value::SeriesType;

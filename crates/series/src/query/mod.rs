@@ -1,0 +1,116 @@
+//! Queries by label. The caller finds the series, has each turned into a row where it lies, and gathers the rows.
+
+mod matcher;
+mod parse;
+mod reply;
+
+use coterie_base::compaction::Aggregator;
+use coterie_types::Malformed;
+use coterie_types::codec::{Reader, Writer};
+use coterie_types::command::{Host, Outcome};
+
+use self::matcher::Matcher;
+use crate::labels::Labels;
+use crate::range::Range;
+use crate::sample::Encoded;
+use crate::{Series, compaction};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// `TS.MRANGE`
+    Range,
+    /// `TS.MREVRANGE`
+    ReverseRange,
+    /// `TS.MGET`
+    Get,
+    /// `TS.QUERYINDEX`
+    Keys,
+}
+
+pub struct Query {
+    matchers: Vec<Matcher>,
+    shown: Shown,
+    output: Output,
+}
+
+/// The labels in the reply.
+enum Shown {
+    None,
+    All,
+    Selected(Vec<Vec<u8>>),
+}
+
+enum Output {
+    Keys,
+    Last { wants_latest: bool },
+    Range(Range, Option<Grouping>),
+}
+
+struct Grouping {
+    label: Vec<u8>,
+    reducer: Aggregator,
+}
+
+/// The result of one series.
+struct Row<'a> {
+    key: &'a [u8],
+    labels: Labels,
+    samples: &'a [u8],
+}
+
+impl<'a> Row<'a> {
+    fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader(bytes);
+        Ok(Row {
+            key: reader.bytes()?,
+            labels: Labels::decode(&mut reader)?,
+            samples: reader.0,
+        })
+    }
+}
+
+impl Query {
+    /// Returns each label that a match must have, with the distinct values of which it must have one. There is at least one
+    /// such label, but it may have no values.
+    pub fn required(&self) -> impl Iterator<Item = (&[u8], &[Vec<u8>])> {
+        self.matchers.iter().filter_map(Matcher::required)
+    }
+
+    pub fn matches(&self, series: &Series) -> bool {
+        self.matchers.iter().all(|it| it.matches(&series.labels))
+    }
+
+    /// Returns the key whose head [`Query::row`] needs for `LATEST`.
+    pub fn latest_source<'s>(&self, series: &'s Series) -> Option<&'s [u8]> {
+        series.source.as_deref().filter(|_| match &self.output {
+            Output::Keys => false,
+            Output::Last { wants_latest } => *wants_latest,
+            Output::Range(range, _) => range.needs_latest(series),
+        })
+    }
+
+    /// Encodes the result of one series. Of the host, it uses only `load`, `allow_work` and `allow_memory`.
+    pub fn row(
+        &self,
+        key: &[u8],
+        series: &Series,
+        source: Option<&Series>,
+        host: &dyn Host,
+    ) -> Outcome<Vec<u8>> {
+        let latest = compaction::latest(key, series, self.latest_source(series).and(source));
+        let mut out = Vec::new();
+        out.put_bytes(key);
+        match (&self.shown, &self.output) {
+            (Shown::All | Shown::Selected(_), _) | (_, Output::Range(_, Some(_))) => {
+                series.labels.encode(&mut out)
+            }
+            _ => Labels::default().encode(&mut out),
+        }
+        match &self.output {
+            Output::Keys => {}
+            Output::Last { .. } => latest.or(series.last).encode(&mut out),
+            Output::Range(range, _) => range.read(series, latest, host, &mut out)?,
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,159 @@
+//! Orders and groups the rows of a query, and writes them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_types::codec::Reader;
+use coterie_types::command::{Error, Outcome};
+
+use super::{Grouping, Output, Query, Row, Shown};
+use crate::accumulator::{Accumulator, State};
+use crate::labels::{Label, Labels, write_label};
+use crate::range::Range;
+use crate::rows::{self, begin_entries, begin_entry, write_rows, write_sample};
+use crate::sample::{Encoded, Order, Sample};
+
+const DAMAGED: Error = error!("the result of a series is damaged");
+
+/// A named list that only RESP3 has, between the labels and the samples.
+type Note<'a> = (&'a str, &'a [&'a [u8]]);
+
+impl Query {
+    /// Writes the reply from what [`Query::row`] has returned, in any order.
+    pub fn reply(&self, rows: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Outcome {
+        let mut rows: Vec<_> = rows
+            .iter()
+            .map(|it| Row::decode(it).map_err(|_| DAMAGED))
+            .collect::<Outcome<_>>()?;
+        rows.sort_unstable_by_key(|it| it.key);
+        match &self.output {
+            Output::Keys => {
+                reply.set(rows.len());
+                rows.iter().for_each(|it| reply.bulk(it.key));
+            }
+            Output::Last { .. } => {
+                begin_entries(rows.len(), reply);
+                for row in rows {
+                    self.begin_series(row.key, &row.labels, &[], reply);
+                    write_sample(
+                        Option::decode(&mut Reader(row.samples)).map_err(|_| DAMAGED)?,
+                        reply,
+                    );
+                }
+            }
+            Output::Range(range, None) => {
+                let names =
+                    Vec::from_iter(range.aggregators().iter().map(|it| it.name().as_bytes()));
+                begin_entries(rows.len(), reply);
+                for row in rows {
+                    self.begin_series(row.key, &row.labels, &[("aggregators", &names)], reply);
+                    write_rows(row.samples, range.width(), reply);
+                }
+            }
+            Output::Range(range, Some(grouping)) => {
+                self.write_groups(&rows, range, grouping, reply)
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all of an entry but its samples.
+    fn begin_series(
+        &self,
+        name: &[u8],
+        labels: &Labels,
+        notes: &[Note<'_>],
+        reply: &mut ReplyWriter<'_>,
+    ) {
+        let notes = if reply.version() == RespVersion::Resp2 {
+            &[]
+        } else {
+            notes
+        };
+        begin_entry(name, 2 + notes.len(), reply);
+        match &self.shown {
+            Shown::None => begin_entries(0, reply),
+            Shown::All => labels.write(reply),
+            Shown::Selected(names) => {
+                begin_entries(names.len(), reply);
+                for name in names {
+                    let found = labels.iter().find(|it| it.0.eq_ignore_ascii_case(name));
+                    write_label(found.map_or(name, |it| it.0), found.map(|it| it.1), reply);
+                }
+            }
+        }
+        for (name, items) in notes {
+            reply.map(1);
+            reply.bulk(name.as_bytes());
+            reply.array(items.len());
+            items.iter().for_each(|it| reply.bulk(it));
+        }
+    }
+
+    fn write_groups(
+        &self,
+        rows: &[Row<'_>],
+        range: &Range,
+        grouping: &Grouping,
+        reply: &mut ReplyWriter<'_>,
+    ) {
+        let (label, reducer) = (&grouping.label[..], grouping.reducer.name().as_bytes());
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for row in rows {
+            if let Some((_, value)) = row.labels.iter().find(|it| it.0 == label) {
+                groups.entry(value).or_default().push(row);
+            }
+        }
+        begin_entries(groups.len(), reply);
+        for (value, members) in groups {
+            let keys = Vec::from_iter(members.iter().map(|it| it.key));
+            let sources = keys.join(&b',');
+            let mut labels: Vec<Label<'_>> = vec![(label, value)];
+            if reply.version() == RespVersion::Resp2 || matches!(self.shown, Shown::Selected(_)) {
+                labels.push((b"__reducer__", reducer));
+                labels.push((b"__source__", &sources));
+            }
+            let notes: [Note<'_>; 2] = [("reducers", &[reducer]), ("sources", &keys)];
+            self.begin_series(
+                &[label, value].join(&b'='),
+                &Labels::from_iter(labels),
+                &notes,
+                reply,
+            );
+            grouping.write_samples(&members, range, reply);
+        }
+    }
+}
+
+impl Grouping {
+    fn write_samples(&self, members: &[&Row<'_>], range: &Range, reply: &mut ReplyWriter<'_>) {
+        let mut samples = Vec::from_iter(members.iter().flat_map(|it| rows::samples(it.samples)));
+        match range.order {
+            Order::Ascending => samples.sort_by_key(|it| it.time),
+            Order::Descending => samples.sort_by_key(|it| Reverse(it.time)),
+        }
+        let runs = || {
+            samples
+                .chunk_by(|a, b| a.time == b.time)
+                .take(range.count as usize)
+        };
+        reply.array(runs().count());
+        for run in runs() {
+            let mut accumulator = Accumulator::new(self.reducer);
+            run.iter().for_each(|it| accumulator.add(*it));
+            let empty = if matches!(accumulator.state, State::Count) {
+                0.0
+            } else {
+                f64::NAN
+            };
+            write_sample(
+                Some(Sample {
+                    time: run[0].time,
+                    value: accumulator.value().unwrap_or(empty),
+                }),
+                reply,
+            );
+        }
+    }
+}
