@@ -89,7 +89,7 @@ pub use recovery::check_databases;
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use report::{Basis, Report, Role};
 pub use transaction::{Beside, Locked, Replacement};
-pub use transaction::{Scope, Transaction};
+pub use transaction::{Scope, Transaction, links};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
 pub use watch::{Notice, Wanted, Watch, Watcher};
 

@@ -189,7 +189,10 @@ fn execute_here(
             let pending = defer(node, session, command, request, batch, reply);
             return Outcome::Deferred(pending.executed_here(node, request, batch));
         }
-        Err(CommandError::NotLocked) if distributed::takes_over(node, &session.origin) => {
+        Err(CommandError::NotLocked)
+            if here.is_none_or(|it| it.1.follower.is_none())
+                && distributed::takes_over(node, &session.origin) =>
+        {
             out.truncate(start);
             return execute_distributed(node, session, (command, request), batch);
         }
@@ -197,7 +200,7 @@ fn execute_here(
             out.truncate(start);
             // The leader also takes what is long, or damaged here.
             if let Some(freshness) = here.and_then(|(_, levels)| levels.follower)
-                && (matches!(error, CommandError::NotLed)
+                && (matches!(error, CommandError::NotLed | CommandError::NotLocked)
                     || freshness == follower::Freshness::Linearizable && !error.is_miss())
             {
                 follower::decline(session, freshness);

@@ -13,6 +13,7 @@ use super::session::Session;
 use super::spec::{CommandSpec, Flags};
 use super::{CommandError, CommandResult};
 use crate::engine::Transaction;
+use crate::engine::links::Links;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
 use crate::store::View;
@@ -169,6 +170,20 @@ impl Call<'_, '_> {
             ));
         }
         self.allow_modules()
+    }
+
+    /// Locks and loads linked keys, before anything is changed.
+    pub fn link(&mut self, links: &Links) -> CommandResult {
+        if !self.transaction.try_link(links) {
+            return Err(CommandError::NotLocked);
+        }
+        let keys = Vec::from_iter(links.keys().map(Vec::as_slice));
+        if self.transaction.has_key_locks() && !self.transaction.is_tentative() {
+            // Only a distributed transaction can wait for another one in the middle of a command.
+            let checked = self.transaction.check_keys(&mut keys.iter().copied());
+            checked.map_err(|_| CommandError::NotLocked)?;
+        }
+        self.load_values(self.database, &keys)
     }
 
     /// Asks whether an edit of a string may be made on this thread.

@@ -38,7 +38,7 @@ pub enum CommandError {
     /// Wrong number of arguments for the named command (`container|subcommand` for a subcommand).
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(Cow<'static, str>),
-    /// A script needs a key whose partition is not locked. The script is restarted with everything locked; clients see
+    /// A script, or a command with linked keys, needs a key whose partition is not locked. It is restarted with everything locked; clients see
     /// this error only where that is impossible.
     #[error("ERR Script attempted to access a non local key in a cluster node")]
     NotLocked,

@@ -9,6 +9,7 @@ use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Writes
 
 use super::writes;
 use crate::engine::Transaction;
+use crate::engine::links::{Links, Needed};
 use crate::executor::{Call, CommandError, CommandResult, Haste, table};
 use crate::node::Node;
 
@@ -20,7 +21,7 @@ thread_local! {
 pub fn run(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
     // This counts the hit or miss and the use of the key, which `find` does not.
     call.transaction.get(call.database, call.request.arg(1));
-    execute(call, &handler)
+    execute(call, handler)
 }
 
 /// Executes a command whose keys are where its description says.
@@ -28,21 +29,52 @@ pub fn run_on_keys(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
     for key in table::find(call.request)?.spec.keys.of(call.request) {
         call.transaction.get(call.database, key);
     }
-    execute(call, &handler)
+    execute(call, handler)
 }
 
-fn execute(
+/// Returns the writes to linked keys that must follow the renaming of a key, with [`writes::change`].
+pub fn prepare_rename(
+    call: &mut Call<'_, '_>,
+    from: &[u8],
+    to: &[u8],
+) -> Result<Writes, CommandError> {
+    let mut writes = Writes::default();
+    let value = call
+        .transaction
+        .find(call.database, from)
+        .and_then(|it| it.module());
+    if let Some(value) = value.cloned() {
+        evaluate(call, &|it| value.prepare_rename(it, from, to), &mut writes)?;
+    }
+    Ok(writes)
+}
+
+fn execute(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
+    WRITES.with_borrow_mut(|writes| {
+        let done = evaluate(call, &handler, writes).and_then(|()| writes::make(call, writes));
+        writes.clear();
+        done
+    })
+}
+
+/// Calls a handler until it has had all the linked keys that it asks for.
+#[inline]
+fn evaluate(
     call: &mut Call<'_, '_>,
     handler: &dyn Fn(&mut command::Call<'_, '_>) -> Outcome,
+    writes: &mut Writes,
 ) -> CommandResult {
-    WRITES.with_borrow_mut(|writes| {
+    let (mut links, start) = (Links::new(), call.reply.mark());
+    loop {
         let server = Server {
             node: call.node,
             transaction: call.transaction,
             database: call.database,
             haste: call.haste,
+            links: &links,
             work: Cell::new(0),
             interruption: Cell::new(None),
+            missing: RefCell::default(),
         };
         writes.clear();
         let outcome = handler(&mut command::Call {
@@ -51,17 +83,22 @@ fn execute(
             reply: call.reply,
             writes,
         });
-        let done = match (server.interruption.take(), outcome) {
-            (Some(reason), _) => Err(reason),
-            (None, Ok(())) => writes::make(call, writes),
-            (None, Err(Error::Arity)) => Err(CommandError::Arity(
-                table::find(call.request)?.spec.name.into(),
-            )),
-            (None, Err(error)) => Err(CommandError::Line(error.to_string().into())),
-        };
-        writes.clear();
-        done
-    })
+        let mut missing = server.missing.take();
+        match (server.interruption.take(), outcome) {
+            (Some(reason), _) => return Err(reason),
+            _ if !missing.is_empty() => {}
+            (None, Ok(())) => return Ok(()),
+            (None, Err(Error::Arity)) => {
+                return Err(CommandError::Arity(
+                    table::find(call.request)?.spec.name.into(),
+                ));
+            }
+            (None, Err(error)) => return Err(CommandError::Line(error.to_string().into())),
+        }
+        call.reply.truncate_to(start);
+        call.link(&missing)?;
+        links.append(&mut missing);
+    }
 }
 
 struct Server<'c, 'x> {
@@ -69,6 +106,9 @@ struct Server<'c, 'x> {
     transaction: &'c Transaction<'x>,
     database: DatabaseId,
     haste: &'c Haste,
+    links: &'c Links,
+    /// The linked keys that the handler has asked for beyond those.
+    missing: RefCell<Links>,
     /// In nanoseconds.
     work: Cell<usize>,
     interruption: Cell<Option<CommandError>>,
@@ -91,11 +131,22 @@ impl Host for Server<'_, '_> {
             .transpose()
     }
 
-    fn get_linked(&self, key: &[u8], _: Extent) -> Outcome<Option<&dyn Value>> {
-        if !self.transaction.covers(key) {
-            self.check(Err(CommandError::NotLocked))?;
+    fn get_linked(&self, key: &[u8], extent: Extent) -> Outcome<Option<&dyn Value>> {
+        let needed = match extent {
+            Extent::Head if self.transaction.is_tentative() => Needed::Head,
+            _ => Needed::Whole,
+        };
+        if self.links.get(key) >= Some(&needed) {
+            return self.get(key);
         }
-        self.get(key)
+        // The handler goes on as if the key were missing, and so finds its other links too. That outcome is discarded, except
+        // where replicas merge: there, values can only be read, each by itself (K6).
+        if !self.transaction.is_replicated() {
+            let mut missing = self.missing.borrow_mut();
+            let most = missing.entry(key.into()).or_insert(needed);
+            *most = needed.max(*most);
+        }
+        Ok(None)
     }
 
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {

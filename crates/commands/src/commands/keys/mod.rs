@@ -87,9 +87,13 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     if !replace && replaces {
         return Ok(false);
     }
+    let relinked = coterie_modules::modules::host::prepare_rename(call, from, to)?;
     call.transaction.note_change(from);
     let old = call.transaction.overwritten_kind(database, to);
+    // The copy replaces what `to` had.
+    let relinked = relinked.iter().filter(|it| it.0 != to);
     copy_value(call, from, database, to)?;
+    coterie_modules::modules::writes::change(call, relinked)?;
     call.transaction
         .apply(database, &Effect::Delete { key: from });
     if replaces {

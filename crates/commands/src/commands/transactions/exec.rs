@@ -139,61 +139,91 @@ pub fn execute_all<'k>(
     for (command, request) in commands {
         reach.add(command.spec, *request, is_confined);
     }
-    let mut left = reach.bytes;
+    // It could not start over for a linked key.
+    let may_link = |it: &(&Command, _)| {
+        it.0.spec
+            .categories
+            .intersects(Categories::TIMESERIES | Categories::KEYSPACE)
+    };
+    reach.everything |= !is_confined
+        && !commands.iter().all(|it| may_be_repeated(it.0))
+        && commands.iter().any(may_link);
     reach.keys.extend(watched.iter().map(|(_, key, _)| key));
-    let began = opening.batch.ticks;
-    let done = (|| {
-        let mode = opening.session.reply_mode;
-        let mut unit = Unit::begin(opening.reborrow(), &reach, payload)?;
-        if unit.was_executed(out)? {
-            return Ok(unit.commit(&[]));
+    let (began, start) = (opening.batch.ticks, out.len());
+    loop {
+        let changes_session = commands
+            .iter()
+            .any(|it| !matches!(it.0.spec.handler, Handler::Data(_)));
+        let take_back = changes_session.then(|| choices(opening.session));
+        let done = attempt(
+            opening.reborrow(),
+            (&reach, routed_by.is_some()),
+            watched,
+            commands,
+            payload,
+            out,
+        );
+        // The time of the opening command includes that of all others, even if they are undone.
+        opening.batch.ticks = began;
+        if !matches!(done, Err(CommandError::NotLocked)) || is_confined || reach.everything {
+            return done;
         }
-        let began = out.len();
-        let resp = unit.session().origin.resp;
-        let transaction = unit.transaction();
-        let is_same = |(database, key, seen): &State<'k>| {
-            *seen == Some(transaction.fingerprint(*database, key))
-        };
-        if !watched.iter().all(is_same) {
-            ReplyWriter::new(out, resp).null_array();
-            return Ok(unit.commit(&out[began..]));
+        take_back.into_iter().for_each(|it| it(opening.session));
+        out.truncate(start);
+        reach.everything = true;
+    }
+}
+
+fn attempt<'k>(
+    opening: Opening<'_>,
+    (reach, is_routed): (&Reach<'k>, bool),
+    watched: &[State<'k>],
+    commands: &[(&'static Command, Request<'k>)],
+    payload: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Result<Vec<(usize, Pending)>, CommandError> {
+    let mode = opening.session.reply_mode;
+    let mut unit = Unit::begin(opening, reach, payload)?;
+    if unit.was_executed(out)? {
+        return Ok(unit.commit(&[]));
+    }
+    let began = out.len();
+    let resp = unit.session().origin.resp;
+    let transaction = unit.transaction();
+    let is_same =
+        |(database, key, seen): &State<'k>| *seen == Some(transaction.fingerprint(*database, key));
+    if !watched.iter().all(is_same) {
+        ReplyWriter::new(out, resp).null_array();
+        return Ok(unit.commit(&out[began..]));
+    }
+    if transaction.may_have_stubs() && !commands.iter().all(|it| may_be_repeated(it.0)) {
+        forbid_misses(transaction)?;
+    }
+    if mode == ReplyMode::On {
+        ReplyWriter::new(out, resp).array(commands.len());
+    }
+    let (mut preloaded, mut left) = (0, reach.bytes);
+    for (index, &(command, request)) in commands.iter().enumerate() {
+        if index == preloaded {
+            preloaded += unit.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
         }
-        if transaction.may_have_stubs() && !commands.iter().all(|it| may_be_repeated(it.0)) {
-            forbid_misses(transaction)?;
-        }
-        if mode == ReplyMode::On {
-            ReplyWriter::new(out, resp).array(commands.len());
-        }
-        let mut preloaded = 0;
-        for (index, &(command, request)) in commands.iter().enumerate() {
-            if index == preloaded {
-                preloaded +=
-                    unit.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
+        let start = out.len();
+        left = left.saturating_sub(later_bytes(command.spec, request));
+        let node = unit.node();
+        match unit.admit(command, request, Source::Queued) {
+            // The whole reply goes into the record.
+            Ok(()) if is_routed && matches!(command.spec.handler, Handler::Deferred(_)) => {
+                unit.run_to_end(command, request, &|| true, out)?;
+                unit.replies().charge(out, start);
             }
-            let start = out.len();
-            left = left.saturating_sub(later_bytes(command.spec, request));
-            let node = unit.node();
-            match unit.admit(command, request, Source::Queued) {
-                // The whole reply goes into the record.
-                Ok(())
-                    if routed_by.is_some()
-                        && matches!(command.spec.handler, Handler::Deferred(_)) =>
-                {
-                    unit.run_to_end(command, request, &|| true, out)?;
-                    unit.replies().charge(out, start);
-                }
-                Ok(()) => unit.run(command, request, left, out)?,
-                Err(error) => write_error(node, unit.session().origin.resp, &error, out),
-            }
-            if unit.session().reply_mode == ReplyMode::Off {
-                out.truncate(start);
-            }
+            Ok(()) => unit.run(command, request, left, out)?,
+            Err(error) => write_error(node, unit.session().origin.resp, &error, out),
         }
-        Ok(unit.commit(&out[began..]))
-    })();
-    // The time of the opening command includes that of all others, even if they are undone.
-    opening.batch.ticks = began;
-    done
+        if unit.session().reply_mode == ReplyMode::Off {
+            out.truncate(start);
+        }
+    }
+    Ok(unit.commit(&out[began..]))
 }
 
 /// Returns whether a restart of the transaction undoes all that a command has done.

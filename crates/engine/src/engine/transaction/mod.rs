@@ -4,6 +4,7 @@ mod change;
 mod extend;
 mod group;
 mod key_locks;
+pub mod links;
 mod loading;
 mod long_write;
 mod lookup;
@@ -93,6 +94,7 @@ pub struct Transaction<'a> {
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
     loading: OnceLock<Box<loading::Loading>>,
+    linking: links::Linking,
 }
 
 impl<'a> Transaction<'a> {
@@ -175,6 +177,7 @@ impl<'a> Transaction<'a> {
             deadlines: Vec::new(),
             published_bytes: 0,
             loading: OnceLock::new(),
+            linking: links::Linking::Refused,
         }
     }
 

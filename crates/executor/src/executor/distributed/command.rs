@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request, RespVersi
 use super::coordinator::{Abort, Attempt};
 use super::is_lcs;
 use super::message::{Action, Extent, Invocation, Output, TOO_MUCH, body};
+use crate::engine::links::Links;
 use crate::executor::forward::scatter::Split;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
 use crate::executor::reply::{error, error_line};
@@ -82,7 +83,10 @@ impl Attempt {
         }
         let mut outputs = Vec::with_capacity(statements.len());
         while let Some(first) = statements.first() {
-            let count = (statements.iter().take_while(|it| self.is_scattered(it))).count();
+            let together = statements
+                .iter()
+                .take(if self.is_stepwise { 1 } else { usize::MAX });
+            let count = together.take_while(|it| self.is_scattered(it)).count();
             match count {
                 0 if is_lcs(first.spec) => outputs.push(self.compare(first).await?),
                 0 if first.spec.categories.contains(Categories::STREAM) => {
@@ -127,21 +131,25 @@ impl Attempt {
                     .then(|| Split::new(&node, it.spec, it.request.request()))
             })
             .collect();
-        let mut actions = Vec::new();
+        let mut parts = Vec::new();
         for (statement, split) in statements.iter().zip(&splits) {
-            let run = |request: &OwnedRequest| statement.run(request.request(), Changes::new());
             match split {
-                None => actions.push((statement.first_key(), run(&statement.request))),
-                Some(Ok(split)) => actions.extend(
-                    split
-                        .requests
-                        .iter()
-                        .map(|part| (part.request().arg(1), run(part))),
-                ),
+                None => parts.push((
+                    statement,
+                    statement.first_key(),
+                    statement.request.request(),
+                )),
+                Some(Ok(split)) => {
+                    let requests = split.requests.iter().map(OwnedRequest::request);
+                    parts.extend(requests.map(|it| (statement, it.arg(1), it)));
+                }
                 Some(Err(_)) => {}
             }
         }
-        let mut outputs = self.step(actions, false).await?.into_iter();
+        let mut outputs = self
+            .run_parts(parts, statements.len() == 1)
+            .await?
+            .into_iter();
         let limit = reply_limit::of_server(&node.config.load());
         let joined = statements.iter().zip(splits).map(|(statement, split)| {
             let reply = match split {
@@ -195,31 +203,12 @@ impl Attempt {
         {
             return Ok(output);
         }
-        let copies = match pops {
-            true => Changes::new(),
-            false => self.export(statement, (&sources, &sizes), host).await?,
+        let copied = match pops {
+            true => BTreeMap::new(),
+            false => self.extents(statement, (&sources, &sizes), host).await?,
         };
-        let mut output = self
-            .step(vec![(host, statement.run(request, copies))], false)
-            .await?
-            .swap_remove(0);
-
-        let mut events = BTreeMap::<_, Vec<_>>::new();
-        for event in output.events.drain(..) {
-            events.entry(event.key.clone()).or_default().push(event);
-        }
-        let adoptions = statement
-            .keys()
-            .filter_map(|key| {
-                let changes = Changes::from([output.changes.remove_entry(key)?]);
-                Some((
-                    key,
-                    Action::Adopt(changes, events.remove(key).unwrap_or_default()),
-                ))
-            })
-            .collect();
-        self.step(adoptions, false).await?;
-        Ok(output)
+        self.run_on_copies((statement, host, request), copied, Links::new())
+            .await
     }
 
     /// Returns the sizes of the sources; none if the command runs beside the first one anyway.
@@ -244,13 +233,13 @@ impl Attempt {
         self.step(actions, false).await
     }
 
-    /// Copies the keys that the host's partition lacks: sources as far as they are read, and destinations in outline.
-    async fn export(
+    /// Returns how much of each key has to be copied: sources as far as they are read, and destinations in outline.
+    async fn extents<'s>(
         &mut self,
-        statement: &Statement,
-        (sources, sizes): (&[&[u8]], &[Output]),
+        statement: &'s Statement,
+        (sources, sizes): (&[&'s [u8]], &[Output]),
         host: &[u8],
-    ) -> Result<Changes, Abort> {
+    ) -> Result<BTreeMap<&'s [u8], Extent>, Abort> {
         let request = statement.request.request();
         // `SMOVE` asks its destination for its last argument.
         let member = request
@@ -268,7 +257,7 @@ impl Attempt {
                 .map(|key| (*key, Extent::Whole(statement.database))),
         );
         keys.extend(subsets);
-        self.copy_for(host, keys).await
+        Ok(keys)
     }
 
     /// Copies those of some keys that are not in the host's partition.

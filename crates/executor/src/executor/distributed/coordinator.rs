@@ -30,6 +30,8 @@ pub(super) enum Abort {
     Lost,
     /// A participant's writes are paused.
     Paused,
+    /// A command needs linked keys, but its step has gone on without it.
+    Unlinked,
     /// A participant has no leader.
     Unavailable,
     /// Another attempt would end with the same error.
@@ -75,6 +77,8 @@ pub(super) struct Attempt {
     pub courier: Courier,
     /// Whether it is refused while memory is over its limit; `None` before its first write.
     pub needs_memory: Option<bool>,
+    /// Whether each command has its own steps, so that it can ask for linked keys.
+    pub is_stepwise: bool,
     owner: Owner,
     running: Arc<Running>,
     participants: BTreeMap<PartitionId, Participant>,
@@ -95,6 +99,7 @@ impl Attempt {
             running: courier.node.distributed.run(id),
             courier,
             needs_memory: None,
+            is_stepwise: false,
             owner: Owner {
                 id,
                 coordinator,

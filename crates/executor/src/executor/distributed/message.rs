@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::engine::links::Links;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
@@ -91,10 +92,12 @@ pub(crate) enum Action {
     Export(Vec<u8>, Extent),
     /// Takes over the changes that a command has made to a copy.
     Adopt(Changes, Vec<Event>),
+    /// Like `Run`, for a command that also uses these linked keys.
+    RunLinked(Invocation, Changes, Links),
 }
 
 /// How much of a key is copied. Databases that it does not name get an outline.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Extent {
     /// The outline of a set tells whether it has this member.
     Outline(Vec<u8>),
@@ -105,6 +108,8 @@ pub(crate) enum Extent {
         members: Vec<Vec<u8>>,
         cardinality: usize,
     },
+    /// A module value without its slices and chunks, and the outline of any other.
+    Head,
 }
 
 /// A data command with the settings of its caller.
@@ -202,6 +207,19 @@ pub(super) fn body(reply: &[u8]) -> &[u8] {
 /// Decodes a participant's reply; `None` if it is an error.
 pub(super) fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
     postcard::from_bytes(body(reply.strip_prefix(b"$")?)).ok()
+}
+
+impl Output {
+    /// Begins the reply of a command that has done nothing, because it needs the linked keys that follow.
+    const UNLINKED: &[u8] = b"-UNLINKED ";
+
+    pub fn ask_for(&mut self, links: &Links) {
+        self.reply = [Self::UNLINKED, &encode(links)].concat();
+    }
+
+    pub fn missing_links(&self) -> Option<Links> {
+        postcard::from_bytes(self.reply.strip_prefix(Self::UNLINKED)?).ok()
+    }
 }
 
 impl Stepped {

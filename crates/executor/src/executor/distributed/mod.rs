@@ -6,6 +6,7 @@
 mod blocking;
 mod command;
 mod coordinator;
+mod copies;
 mod courier;
 pub mod message;
 pub mod participant;
@@ -75,7 +76,8 @@ pub(crate) fn takes(node: &Node, origin: &Origin, spec: &CommandSpec) -> bool {
     !spec.locks.is_all()
         && !spec.flags.is_for_leader()
         && !may_be_stale
-        && is_available(node, origin)
+        && (!origin.is_link || spec.parts == Parts::Refused)
+        && is_available_in(node, origin.database)
 }
 
 /// Returns whether a command can be part of a distributed transaction.
@@ -93,9 +95,9 @@ fn is_split_read(spec: &CommandSpec) -> bool {
     spec.parts != Parts::Refused && spec.flags.contains(Flags::READONLY)
 }
 
-/// Returns whether this node takes over a script that has turned out to need keys of other partitions.
+/// Returns whether this node takes over a script or command that has turned out to need keys of other partitions.
 pub fn takes_over(node: &Node, origin: &Origin) -> bool {
-    !origin.forwarded && is_available(node, origin)
+    !origin.forwarded && is_available_in(node, origin.database)
 }
 
 /// Returns whether a leader's reply says that of a script.

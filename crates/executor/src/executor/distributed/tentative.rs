@@ -6,6 +6,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
 use crate::engine::Transaction;
+use crate::engine::links::{Linking, Links, StagedLinks};
 use crate::executor::cold::ahead::pin_actions;
 use crate::executor::local::handler::prepare_data;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
@@ -28,8 +29,12 @@ pub(super) fn keys_of(
 ) -> Result<KeySet, CommandError> {
     let mut keys = KeySet::default();
     for action in actions {
+        if let Action::RunLinked(.., links) = action {
+            keys.named
+                .extend(links.keys().filter(|key| transaction.covers(key)).cloned());
+        }
         match action {
-            Action::Run(invocation, _) => {
+            Action::Run(invocation, _) | Action::RunLinked(invocation, ..) => {
                 let request = OwnedRequest::new(&invocation.words);
                 let spec = table::find(request.request())?.spec;
                 let own = spec
@@ -127,7 +132,12 @@ impl Tentative {
     fn perform(&mut self, call: &mut Call<'_, '_>, action: Action) -> CommandResult {
         let mut output = Output::default();
         match action {
-            Action::Run(invocation, copies) => output = self.run(call, &invocation, copies)?,
+            Action::Run(invocation, copies) => {
+                output = self.run(call, &invocation, copies, Links::new())?
+            }
+            Action::RunLinked(invocation, copies, links) => {
+                output = self.run(call, &invocation, copies, links)?
+            }
             Action::Measure(database, key) => {
                 let kind = call.transaction.find(database, &key).map(Entry::kind);
                 if let Some(Kind::Set | Kind::SortedSet) = kind {
@@ -165,6 +175,7 @@ impl Tentative {
         call: &mut Call<'_, '_>,
         invocation: &Invocation,
         copies: Changes,
+        links: Links,
     ) -> Result<Output, CommandError> {
         // The clock of a copy's own leader may be behind, so that the changes would not fit the key there.
         let expiries = copies
@@ -182,8 +193,17 @@ impl Tentative {
             OwnedRequest::new(&invocation.words),
             call.transaction.mark(),
         );
+        let staged = StagedLinks {
+            provided: links.clone(),
+            missing: Links::new(),
+        };
+        call.transaction
+            .set_linking(Linking::Staged(Box::new(staged)));
         let mut output = invoke(call, invocation, request.request(), self.replies.room())?;
-        self.replies.charge(&mut output.reply, 0);
+        match call.transaction.set_linking(Linking::Refused) {
+            Linking::Staged(it) if !it.missing.is_empty() => output.ask_for(&it.missing),
+            _ => self.replies.charge(&mut output.reply, 0),
+        }
 
         let transaction = &*call.transaction;
         transaction.stage_since(&mark, &mut self.changes);
@@ -191,7 +211,9 @@ impl Tentative {
             .spec
             .keys
             .of(request.request());
-        let foreign = keys.filter(|key| !transaction.covers(key));
+        let foreign = keys
+            .chain(links.keys().map(Vec::as_slice))
+            .filter(|key| !transaction.covers(key));
         output.changes = foreign
             .filter_map(|key| self.changes.remove_entry(key))
             .collect();
@@ -321,7 +343,7 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
             expire_at: entry.expire_at(),
             ..Staged::default()
         };
-        if entry.module_tag().is_some() {
+        if entry.module_tag().is_some() && !matches!(extent, Extent::Head) {
             // Its outline is the whole value.
             call.haste.allow_bytes(entry.value_bytes())?;
         }
@@ -339,6 +361,7 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
                 call.haste.allow_elements(*cardinality)?;
                 entry.encode_subset(members, *cardinality, &mut copy.effects);
             }
+            Extent::Head => entry.encode_head(&mut copy.effects),
             Extent::Outline(member) => entry.encode_outline(member, &mut copy.effects),
             _ => entry.encode_outline(&[], &mut copy.effects),
         }
@@ -397,6 +420,8 @@ pub(super) fn invoke(
             error @ (CommandError::TakesLong | CommandError::NoRoom(..) | CommandError::Stopped(_)),
         ) => return Err(error),
         Err(error) if error.is_miss() => return Err(error),
+        // The caller asks for the linked keys.
+        Err(CommandError::NotLocked) if transaction.is_tentative() => {}
         Err(CommandError::Blocked(wait)) => {
             wait.deny(&mut ReplyWriter::new(&mut output.reply, resp));
             output.blocked = Some(Blocked::of(&wait, request));

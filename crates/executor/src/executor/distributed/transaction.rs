@@ -148,8 +148,10 @@ impl Transaction {
         };
         let birth = (node.now_ms(), crate::seams::random_range(0..u64::MAX));
         let (mut contended, mut failures, mut is_first) = (None, 0, true);
+        let mut is_stepwise = false;
         loop {
             let mut attempt = Attempt::begin(Courier::new(node, &self.origin), birth);
+            attempt.is_stepwise = is_stepwise;
             if std::mem::take(&mut is_first) && program.is_one_round_of_writes(&attempt) {
                 let keys = program.statements.iter().flat_map(Statement::keys);
                 let recorded = self.operation.as_ref().map(|_| self.request.first_key());
@@ -165,6 +167,7 @@ impl Transaction {
             node.distributed.aborts.fetch_add(1, Relaxed);
             match abort {
                 Abort::Conflict(key) => contended = Some(key),
+                Abort::Unlinked => is_stepwise = true,
                 Abort::Paused => tokio::time::sleep(PAUSED_RETRY).await,
                 // The ordinary way needs no fencing token, nor a participant of this version.
                 Abort::Failed(_) | Abort::Lost if was_early => {}

@@ -91,11 +91,14 @@ impl Split {
         }
         let mut places: BTreeMap<PartitionId, Vec<usize>> = BTreeMap::new();
         // A key that is named again is read once, or every part could be as large as the limit.
-        let firsts = (parts == Parts::Values).then(|| first_places(words, end));
+        let firsts = (parts == Parts::Values).then(|| match spec.flags.is_write() {
+            true => (1..end).step_by(step).collect(),
+            false => first_places(words, end),
+        });
         for index in (1..end).step_by(step) {
             if firsts
                 .as_ref()
-                .is_none_or(|firsts| firsts[index - 1] == index)
+                .is_none_or(|firsts| firsts[(index - 1) / step] == index)
             {
                 let partition = node.engine.store().partition_of(words.arg(index));
                 places.entry(partition).or_default().push(index);

@@ -48,14 +48,43 @@ pub fn run(
         here: opening.here,
         patience: Patience::Allowed,
     };
-    let (node, session) = (opening.node, opening.session);
-    Ok(match run_data(node, session, &data, out, opening.batch)? {
-        Ran::Parked(waiting, timeout) => {
+    let (node, start) = (opening.node, out.len());
+    match run_data(node, opening.session, &data, out, opening.batch) {
+        Ok(Ran::Parked(waiting, timeout)) => {
             cold_path();
-            Some(blocking::park_here(node.clone(), waiting, timeout))
+            Ok(Some(blocking::park_here(node.clone(), waiting, timeout)))
         }
-        Ran::Replied | Ran::Nothing => None,
-    })
+        Ok(Ran::Replied | Ran::Nothing) => Ok(None),
+        Err(CommandError::NotLocked) => {
+            out.truncate(start);
+            run_with_links(opening, spec, request, out)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Executes a data command that has turned out to need linked keys. It locks them as a script locks undeclared keys.
+#[cold]
+fn run_with_links(
+    opening: Opening<'_>,
+    spec: &'static CommandSpec,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    let leads = opening
+        .here
+        .is_some_and(|(_, it)| it.term.is_some() && it.follower.is_none());
+    if opening.batch.routes.is_some() && !leads {
+        return Err(CommandError::NotLocked);
+    }
+    track_read(opening.session.tracking.as_deref(), spec, request);
+    run_script(
+        opening,
+        spec,
+        |unit, request, out| unit.run_alone(request, out),
+        request,
+        out,
+    )
 }
 
 #[inline(never)]
@@ -68,7 +97,12 @@ fn run_other(
     track_read(opening.session.tracking.as_deref(), spec, request);
     match spec.handler {
         Handler::Unit(handler) => handler(opening, request, out),
-        Handler::Script(handler) => run_script(opening, spec, handler, request, out),
+        Handler::Script(handler) => {
+            if !std::mem::replace(&mut opening.session.request.is_shown, true) {
+                show_script(opening.node, opening.session, spec, request);
+            }
+            run_script(opening, spec, handler, request, out)
+        }
         _ => {
             let output = (out, opening.batch.reply_limit);
             let (deferred, written) =
@@ -88,10 +122,6 @@ fn run_script(
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
-    let is_shown = std::mem::replace(&mut opening.session.request.is_shown, true);
-    if !is_shown {
-        show_script(opening.node, opening.session, spec, request);
-    }
     let start = out.len();
     let began = opening.batch.ticks;
     let added = OnceCell::new();
@@ -332,8 +362,8 @@ fn run_locked(
         &mut batch.tally,
     )
     .map(|written| written.enforce(node, &session.origin));
-    if let Err(CommandError::TakesLong) = handled {
-        return Err(CommandError::TakesLong);
+    if let Err(again @ (CommandError::TakesLong | CommandError::NotLocked)) = handled {
+        return Err(again);
     }
     if let Err(CommandError::Blocked(wait)) = &handled
         && spec.flags.contains(Flags::BLOCKING)

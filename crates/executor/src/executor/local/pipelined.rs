@@ -292,7 +292,10 @@ impl<R: Role> Series<'_, R> {
             Ok(written) => written.enforce(node, origin),
             Err(error) => {
                 self.out.truncate(start);
-                if error.restarts() || R::IS_FOLLOWER {
+                if error.restarts()
+                    || matches!(error, crate::executor::CommandError::NotLocked)
+                    || R::IS_FOLLOWER
+                {
                     debug_assert_eq!(transaction.changed_bytes(), changed_before);
                     return None;
                 }

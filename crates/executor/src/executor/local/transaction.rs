@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Request};
 
 use super::idempotency::Once;
 use crate::config::Config;
+use crate::engine::links::Linking;
 use crate::engine::{Scope, Transaction};
 use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::{Source, admit};
@@ -198,6 +199,12 @@ impl<'u> Unit<'u> {
         if session.reads_under_locks() {
             transaction.read_under_locks();
         }
+        let may_extend = transaction.group() == here.and_then(|(_, levels)| levels.term);
+        transaction.set_linking(if may_extend {
+            Linking::Extending
+        } else {
+            Linking::Confined
+        });
         let keys = reach.keys.iter().copied();
         Ok(Unit {
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),

@@ -195,7 +195,7 @@ fn route_in_cluster(
     if scripts::must_wait(&session.outstanding, (spec, request), partition) {
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
-    if matches!(spec.handler, Handler::Script(_))
+    if scripts::may_come_back(spec)
         && executor != 0
         && !order.is_sequential
         && distributed::takes_over(node, &session.origin)

@@ -1,15 +1,25 @@
 //! Keeps a pipeline behind a forwarded script that may use undeclared keys of other partitions.
 //!
-//! Its leader rolls such a script back, and it runs again as a distributed transaction once that reply is here.
+//! Its leader rolls such a script back, and it runs again as a distributed transaction once that reply is here. A write of a time
+//! series counts as a script, since its rules may name such keys.
 
 use coterie_protocol::{PartitionId, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::spec::{Categories, CommandSpec, Handler};
 use crate::node::outstanding::Outstanding;
 
 fn identity(spec: &CommandSpec, request: Request<'_>) -> Option<u64> {
-    matches!(spec.handler, Handler::Script(_)).then(|| xxh3_64(request.arg(1)))
+    let name = || match spec.handler {
+        Handler::Script(_) => request.arg(1),
+        _ => spec.name.as_bytes(),
+    };
+    may_come_back(spec).then(|| xxh3_64(name()))
+}
+
+pub(super) fn may_come_back(spec: &CommandSpec) -> bool {
+    matches!(spec.handler, Handler::Script(_))
+        || spec.categories.contains(Categories::TIMESERIES) && spec.flags.is_write()
 }
 
 /// Notes a script that is about to be forwarded.

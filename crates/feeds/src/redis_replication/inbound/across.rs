@@ -10,7 +10,7 @@ use coterie_protocol::{OwnedRequest, Request, frame};
 use super::WHOLE;
 use super::apply::{Applier, Repeat};
 use super::trouble::{Trouble, shown};
-use crate::executor::spec::CommandSpec;
+use crate::executor::spec::{Categories, CommandSpec};
 use crate::executor::{Call, CommandResult};
 use crate::rdb;
 use crate::redis_replication::list_move::ListMove;
@@ -41,6 +41,15 @@ pub(crate) async fn apply(
     let steps = Steps { applier, database };
     let name = request.name().to_ascii_lowercase();
     let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
+    if spec.categories.contains(Categories::TIMESERIES)
+        || name.starts_with(b"rename") && steps.is_series(request.arg(1)).await?
+    {
+        // Rules name their keys, so they need a distributed transaction instead of copies.
+        return steps
+            .run(&Vec::from_iter(request.iter()), Repeat::Plain)
+            .await
+            .map(drop);
+    }
     match (&name[..], &arguments[..]) {
         (b"rpoplpush", [from, to]) => steps.move_element([from, to], [b"right", b"left"]).await,
         (b"lmove", [from, to, out, into]) => steps.move_element([from, to], [out, into]).await,
@@ -97,6 +106,10 @@ impl Steps<'_> {
         let requests = vec![OwnedRequest::new(words)];
         let replies = self.applier.perform(self.database, requests, repeat).await;
         Ok(replies?.pop().unwrap_or_default())
+    }
+
+    async fn is_series(&self, key: &[u8]) -> Result<bool, Trouble> {
+        Ok(self.run(&[b"TYPE", key], Repeat::Any).await? == b"+TSDB-TYPE\r\n")
     }
 
     /// Returns the reply of [`whole`].

@@ -18,7 +18,7 @@ use crate::executor::routing::router::MOVING;
 use crate::executor::session::{Session, track_read};
 use crate::executor::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::executor::statistics::{Pending, finish, finish_in_script, show_script};
-use crate::executor::table::Command;
+use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_limit};
 use crate::node::Node;
 use crate::node::statistics::Tally;
@@ -133,7 +133,7 @@ impl Unit<'_> {
                 self.later.push((start, pending));
                 return Ok(());
             }
-            Err(error) if error.is_miss() => {
+            Err(error) if error.is_miss() || matches!(error, CommandError::NotLocked) => {
                 let counted = &mut session.outstanding.loads.request.counted;
                 *counted = (self.commands - 1).max(*counted);
                 return Err(error);
@@ -157,6 +157,24 @@ impl Unit<'_> {
         }
         finish(node, session, batch, out.len() - start);
         Ok(())
+    }
+
+    /// Executes the data command for which the unit was opened.
+    pub(in crate::executor) fn run_alone(
+        &mut self,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+    ) -> CommandResult {
+        self.commands += 1;
+        self.transaction
+            .begin_command(!self.session.origin.no_touch, 0);
+        self.handle(
+            table::find(request)?.spec,
+            request,
+            self.replies.room(),
+            out,
+        )
+        .map(drop)
     }
 
     fn run_script(
