@@ -41,6 +41,8 @@ pub struct Client {
     pub traffic: Traffic,
     /// Whether a message that it has published may still be on its way to subscribers.
     pub(crate) has_published: AtomicBool,
+    /// Whether a follower has passed its last query of an index on.
+    pub(crate) has_queried_leader: AtomicBool,
     /// Whether it has left RESP for the native protocol (`COTERIE.NATIVE`).
     pub is_native: AtomicBool,
     /// Messages to the client besides replies (pub/sub, invalidations).
@@ -275,6 +277,7 @@ impl Client {
             buffers: Buffers::default(),
             traffic: Traffic::default(),
             has_published: AtomicBool::new(false),
+            has_queried_leader: AtomicBool::new(false),
             is_native: AtomicBool::new(false),
             outbox: Outbox::default(),
             tracking: Mutex::new(None),

@@ -23,7 +23,7 @@ use crate::executor::session::Origin;
 use crate::executor::{CommandError, Control, Deferred, Walked, consensus, reply_limit};
 use crate::node::Node;
 use crate::order::Term;
-use crate::replication::ordered::Leader;
+use crate::replication::ordered::{Leader, Ticket};
 use crate::seams::plant;
 use crate::store::intents::Phase;
 
@@ -72,13 +72,16 @@ impl Inquiry {
         }
     }
 
-    /// The same at a follower of a group, which answers from its own index if it can (Q8).
-    pub async fn ask_as_follower(
+    /// The same, except that a follower of a group with a ticket answers from its own index if it can (Q8).
+    pub async fn ask_with(
         &self,
+        ticket: Option<Ticket>,
         node: &Arc<Node>,
         origin: &Origin,
     ) -> Result<Answers, CommandError> {
-        if let Some(replica) = WholeReplica::catch_up(node).await {
+        if let Some(ticket) = ticket
+            && let Some(replica) = WholeReplica::catch_up(node, ticket).await
+        {
             let horizon_ms = Some(replica.horizon_ms());
             match Arc::new(Task {
                 horizon_ms,
@@ -98,6 +101,7 @@ impl Inquiry {
                 _ => {}
             }
         }
+        WholeReplica::decline(origin);
         self.ask(node, origin).await
     }
 

@@ -56,16 +56,13 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     }
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
-    let suits_follower = WholeReplica::suits(call.node, call.session);
+    let ticket = WholeReplica::ticket(call.node, call.session);
     Ok(defer(call, async move {
         let began = Instant::now();
         let index = find_latest(&node, &origin, &name).await?;
         permissions.admit(&node, &index.definition, READ)?;
         let inquiry = prepare(&node, index, words).await?;
-        let answers = match suits_follower {
-            true => inquiry.ask_as_follower(&node, &origin).await?,
-            false => inquiry.ask(&node, &origin).await?,
-        };
+        let answers = inquiry.ask_with(ticket, &node, &origin).await?;
         let finish = Finish {
             limit: reply_limit::of_clients(&node.config.load()),
             node,

@@ -39,6 +39,8 @@ pub enum FollowerReads {
     #[default]
     Unasked,
     Asked(Ticket),
+    /// Only further queries of indexes may share this one, since a query can turn to the leader after it was routed.
+    Queried(Ticket),
     /// One could not be answered here, so the others are not likely to.
     Forwarded,
 }
@@ -53,8 +55,14 @@ impl FollowerReads {
     /// Notes a request that may take effect on another node. Later reads need a read index from after it (F5).
     pub(super) fn interrupt(&mut self) {
         crate::seams::plant!(OvertakesOwnWrite, return);
-        if let FollowerReads::Asked(_) = self {
+        if let FollowerReads::Asked(_) | FollowerReads::Queried(_) = self {
             self.renew();
+        }
+    }
+
+    pub(super) fn note_query(&mut self) {
+        if let FollowerReads::Asked(ticket) = *self {
+            *self = FollowerReads::Queried(ticket);
         }
     }
 }
@@ -151,7 +159,7 @@ pub(super) fn route(
         return None;
     }
     let ticket = match session.follower_reads {
-        FollowerReads::Unasked => replication.read_ticket(),
+        FollowerReads::Unasked | FollowerReads::Queried(_) => replication.read_ticket(),
         FollowerReads::Asked(ticket) => ticket,
         FollowerReads::Forwarded => return None,
     };

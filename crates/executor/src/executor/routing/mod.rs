@@ -89,7 +89,9 @@ pub(crate) fn route(
     // Commands without keys and reads on this node take effect nowhere else.
     let stays = matches!(spec.handler, Handler::Control(_))
         || follower::is_plain_read(spec) && matches!(routed, Ok(Routed::Here(_)));
-    if !stays {
+    if spec.is_query() && spec.locks.is_all() {
+        session.follower_reads.note_query();
+    } else if !stays {
         session.follower_reads.interrupt();
     }
     if !matches!(routed, Ok(Routed::Later(_))) {

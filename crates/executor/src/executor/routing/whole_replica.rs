@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::PartitionId;
 
 use super::follower::{self, FollowerReads};
-use crate::executor::session::Session;
+use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::order::Committed;
 use crate::replication::Replication;
-use crate::replication::ordered::{Asked, Leader, ReadIndex};
+use crate::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
 
 /// Any partition stands for the group.
 const FIRST: PartitionId = PartitionId(0);
@@ -24,8 +24,33 @@ pub struct WholeReplica<'n> {
 }
 
 impl<'n> WholeReplica<'n> {
-    /// Returns whether a client's read is one for this node as a follower.
-    pub fn suits(node: &Node, session: &Session) -> bool {
+    /// Returns the ticket for a client's read; `None` unless that is one for this node as a follower. The queries that have
+    /// arrived together share it, until the leader has answered one of them (F1, F5).
+    pub fn ticket(node: &Node, session: &mut Session) -> Option<Ticket> {
+        let suits = Self::suits(node, session);
+        if !suits
+            || session
+                .origin
+                .client
+                .has_queried_leader
+                .swap(false, Relaxed)
+        {
+            session.follower_reads.interrupt();
+        }
+        let ticket = match session.follower_reads {
+            FollowerReads::Queried(ticket) if suits => ticket,
+            _ => node.others().filter(|_| suits)?.read_ticket(),
+        };
+        session.follower_reads = FollowerReads::Queried(ticket);
+        Some(ticket)
+    }
+
+    /// Notes that a read with a ticket goes to the leader after all.
+    pub fn decline(origin: &Origin) {
+        origin.client.has_queried_leader.store(true, Relaxed);
+    }
+
+    fn suits(node: &Node, session: &Session) -> bool {
         let follows = |it: &&Arc<Replication>| matches!(it.leader(FIRST), Leader::Peer(_));
         let Some(replication) = node.others().filter(follows) else {
             return false;
@@ -40,9 +65,8 @@ impl<'n> WholeReplica<'n> {
     }
 
     /// Waits for a read index. Returns `None` if the leader has to answer.
-    pub async fn catch_up(node: &'n Node) -> Option<Self> {
+    pub async fn catch_up(node: &'n Node, ticket: Ticket) -> Option<Self> {
         let replication = node.others()?;
-        let ticket = replication.read_ticket();
         let index = loop {
             let Leader::Peer(leader) = replication.leader(FIRST) else {
                 return None;
