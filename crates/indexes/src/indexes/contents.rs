@@ -179,6 +179,7 @@ impl Contents {
                 cold.push(pinned.clone());
             }
         }
+        self.index.prefetch(batch.documents.iter().map(|it| &*it.0));
         for (key, mut document) in batch.documents {
             if !matches!(&document, Document::Items(items) if !items.begins_key()) {
                 self.unreadable.remove(&key);

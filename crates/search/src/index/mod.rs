@@ -228,6 +228,28 @@ impl Index {
                 .sum::<usize>()
     }
 
+    /// Brings the documents of some keys into the cache. A lookup has three misses in a row, and here those of all keys overlap.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let hashes = Vec::from_iter(keys.map(|key| self.hasher.hash_one(key)));
+        let slots = Vec::from_iter(
+            hashes
+                .iter()
+                .filter_map(|it| self.slots.find(*it, |_| true).copied()),
+        );
+        for &slot in &slots {
+            let record = self.record(slot);
+            std::hint::black_box((
+                record.fingerprint,
+                record.stamp,
+                record.key.len(),
+                self.doc(slot),
+            ));
+        }
+        for &slot in &slots {
+            std::hint::black_box(self.record(slot).key.last().copied());
+        }
+    }
+
     /// Sets the stamp of a key that is indexed with this fingerprint, and returns whether it is.
     pub fn touch(&mut self, key: &[u8], fingerprint: u128, stamp: Stamp) -> bool {
         self.slot(key)

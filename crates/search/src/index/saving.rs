@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Doc, Index, Occurrence, Record, Stamp};
+use super::{Doc, Index, Occurrence, Record, Stamp, VACANT};
 use crate::definition::Definition;
 use crate::value::Value;
 
@@ -100,6 +100,7 @@ fn push(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
     postcard::to_io(value, out).expect("a vector takes all bytes");
 }
 
+#[inline]
 fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, LoadError> {
     let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| LoadError::Malformed)?;
     *bytes = rest;
@@ -234,6 +235,9 @@ pub struct Loader {
     graphs: usize,
     /// For each slot, the number of its terms and those that have been loaded.
     terms: Vec<(usize, Vec<u32>)>,
+    /// The present term's documents, each with the end of its part of `occurrences`.
+    docs: Vec<(Doc, usize)>,
+    occurrences: Vec<Occurrence>,
 }
 
 impl Loader {
@@ -244,6 +248,8 @@ impl Loader {
             has_header: false,
             graphs: 0,
             terms: Vec::new(),
+            docs: Vec::new(),
+            occurrences: Vec::new(),
         }
     }
 
@@ -281,7 +287,7 @@ impl Loader {
             return Ok(());
         };
         let number = saved.number;
-        ensure((1..=index.last_number).contains(&number) && index.slot(saved.key).is_none())?;
+        ensure((1..=index.last_number).contains(&number))?;
         for points in index.points.values_mut() {
             let values = (0..take::<usize>(bytes)?).map(|_| take::<f64>(bytes));
             points.set(slot, values.collect::<Result<_, _>>()?);
@@ -291,28 +297,52 @@ impl Loader {
         }
         index.install(Doc { number, slot }, saved.to_record(), saved.length);
         index.summaries[slot as usize].is_confirmed = false;
-        index.list(slot);
         let terms = Vec::with_capacity(saved.terms.min(RESERVED_MAX));
         self.terms.push((saved.terms, terms));
         Ok(())
     }
 
     fn add_term(&mut self, bytes: &mut &[u8]) -> Result<(), LoadError> {
-        let (index, (key, languages)) = (&mut self.index, take::<(&[u8], u32)>(bytes)?);
+        let (key, languages) = take::<(&[u8], u32)>(bytes)?;
         ensure(key.len() >= 2)?;
-        // A term without postings is left out.
-        let mut known = None;
-        while let Some((slot, count)) = take::<Option<(u32, usize)>>(bytes)? {
-            let id = *known.get_or_insert_with(|| index.dictionary.intern(key, languages));
-            let terms = self.terms.get_mut(slot as usize);
-            terms.ok_or(LoadError::Malformed)?.1.push(id);
-            let doc = index.doc(slot);
-            ensure(count > 0 && doc.number > index.dictionary.last_number(id))?;
-            for _ in 0..count {
-                let occurrence: Occurrence = take(bytes)?;
-                ensure(occurrence.field() < index.weights.len())?;
+        self.read_postings(bytes)?;
+        if self.docs.is_empty() {
+            return Ok(());
+        }
+        let index = &mut self.index;
+        let (id, mut start) = (index.dictionary.intern(key, languages), 0);
+        // In a loop of their own, the cache misses of many documents overlap.
+        for (doc, _) in &mut self.docs {
+            self.terms[doc.slot as usize].1.push(id);
+            *doc = index.doc(doc.slot);
+        }
+        for &(doc, end) in &self.docs {
+            ensure(doc.number > index.dictionary.last_number(id))?;
+            for &occurrence in &self.occurrences[std::mem::replace(&mut start, end)..end] {
                 index.dictionary.push(id, doc, occurrence);
             }
+        }
+        Ok(())
+    }
+
+    /// Leaves the numbers of the documents to the caller.
+    fn read_postings(&mut self, bytes: &mut &[u8]) -> Result<(), LoadError> {
+        self.docs.clear();
+        self.occurrences.clear();
+        while let Some((slot, count)) = take::<Option<(u32, usize)>>(bytes)? {
+            ensure(count > 0 && (slot as usize) < self.terms.len())?;
+            for _ in 0..count {
+                let occurrence: Occurrence = take(bytes)?;
+                ensure(occurrence.field() < self.index.weights.len())?;
+                self.occurrences.push(occurrence);
+            }
+            self.docs.push((
+                Doc {
+                    number: VACANT,
+                    slot,
+                },
+                self.occurrences.len(),
+            ));
         }
         Ok(())
     }
@@ -327,6 +357,12 @@ impl Loader {
             incomplete.extend((terms.len() != count).then(|| record.key.clone()));
             record.terms = terms.into();
             index.record_bytes += size_of_val(&*record.terms);
+        }
+        // A table of the final size is never rehashed, which would read every key again.
+        index.slots = hashbrown::HashTable::with_capacity(index.records.len());
+        for doc in Vec::from_iter(index.docs()) {
+            ensure(index.slot(&index.record(doc.slot).key).is_none())?;
+            index.list(doc.slot);
         }
         incomplete.iter().for_each(|key| _ = index.remove(key));
         Ok(index)
