@@ -81,9 +81,20 @@ fn documents_and_fields_expire_by_the_time_of_the_leader() {
 
 #[test]
 fn a_seed_gives_the_same_history_twice() {
-    for run in [random_faults, eventual] {
-        assert_eq!(run(1, None).unwrap(), run(1, None).unwrap());
-    }
+    assert_eq!(
+        random_faults(1, None).unwrap(),
+        random_faults(1, None).unwrap()
+    );
+    let [steady, stalled] = [0, 100]
+        .map(std::time::Duration::from_millis)
+        .map(|real_time| {
+            simulate(1, None, move || {
+                World::new(DEFAULT_TIMEOUT)
+                    .stalling(real_time)
+                    .run_eventual_search()
+            })
+        });
+    assert_eq!(steady.unwrap(), stalled.unwrap());
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::Replication;
 use super::peers::NodeSet;
@@ -60,6 +62,6 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         }
         // A long script may keep a worker from doing so.
         replication.engine.log().wake();
-        replication.waiters.expire(tokio::time::Instant::now());
+        replication.waiters.expire(Instant::now());
     }
 }

@@ -5,6 +5,7 @@ mod model;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use coterie_indexes::indexes;
 
@@ -38,6 +39,19 @@ impl World {
             is_single,
             model,
         }
+    }
+
+    /// Has the thread stand still for some real time once each process is under way, as it may on a busy machine.
+    pub fn stalling(mut self, real_time: Duration) -> Self {
+        for machine in &mut self.machines {
+            machine.on_start.push(Box::new(move |_| {
+                tokio::spawn(async move {
+                    tokio::time::sleep(Duration::from_millis(800)).await;
+                    std::thread::sleep(real_time);
+                });
+            }));
+        }
+        self
     }
 
     /// Clients write and query during random faults. Afterwards, the index of each replica must have everything.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::internal::PRECOPY_VERSION;
 use coterie_protocol::{NodeId, PartitionId, Version};
+use tokio::time::Instant;
 
 use super::{KEPT_FOR, SLICE, TAKEN};
 use crate::engine::{Precopied, Precopier};
