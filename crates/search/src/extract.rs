@@ -166,7 +166,9 @@ impl Definition {
     ///
     /// The work is at most proportional to the size of the value. One that needs more fails in [`Definition::analyze`].
     pub fn extract(&self, key: &[u8], content: Content<'_>) -> Option<Extract> {
-        if matches!(content, Content::Hash(_)) != (self.source() == Source::Hash) {
+        if matches!(content, Content::Hash(_))
+            != matches!(self.source(), Source::Hash | Source::Labels)
+        {
             return None;
         }
         self.copy(key, &Reader::new(content, true))

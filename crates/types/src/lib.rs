@@ -56,6 +56,11 @@ pub trait DataType: Sync {
     /// Describes a change to those who watch its key.
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed>;
 
+    /// Returns whether an edit may change what indexes read of a value. It takes constant time.
+    fn may_change_indexes(&self, _edit: &[u8]) -> bool {
+        true
+    }
+
     /// Returns whether eventually consistent databases take its writes, of which the last one then wins as a whole.
     fn may_be_eventual(&self) -> bool {
         false

@@ -1,6 +1,6 @@
 //! Checks that a user may use an index: one selector has to allow the command, and all keys with the index's prefixes.
 
-use coterie_protocol::{OwnedRequest, Request};
+use coterie_protocol::OwnedRequest;
 use coterie_search::Definition;
 
 use crate::acl::log::Context;
@@ -31,35 +31,53 @@ impl Permissions {
     }
 
     pub fn allow(&self, definition: &Definition, needed: Access) -> bool {
-        let restricted = self.0.as_ref();
-        restricted
-            .is_none_or(|(origin, request)| fits(origin, request.request(), definition, needed))
+        self.has_selector(|it| {
+            definition
+                .prefixes()
+                .iter()
+                .all(|prefix| it.allows_prefix(prefix, needed))
+        })
     }
 
     /// The same, with an entry in `ACL LOG` and an error for a refusal.
     pub fn admit(&self, node: &Node, definition: &Definition, needed: Access) -> CommandResult {
-        let Some((origin, request)) = self.0.as_ref().filter(|_| !self.allow(definition, needed))
-        else {
-            return Ok(());
-        };
-        let (session, request) = (Session::of(origin.clone()), request.request());
-        // `ACL LOG` names the command in place of a key.
-        let (command, denied) = (table::find(request)?, Denied::Key(0));
-        note(node, &session, command, request, denied, Context::TopLevel);
-        Err(SOME_KEYS)
+        self.allow(definition, needed)
+            .then_some(())
+            .ok_or_else(|| self.refuse(node, SOME_KEYS))
     }
-}
 
-fn fits(origin: &Origin, request: Request<'_>, definition: &Definition, needed: Access) -> bool {
-    let (Some(account), Ok(command)) = (&origin.user, table::find(request)) else {
-        return false;
-    };
-    let covers = |selector: &Selector| {
-        (definition.prefixes().iter()).all(|prefix| selector.allows_prefix(prefix, needed))
-            && selector.check(&Checked { command, request }).is_ok()
-    };
-    let user = account.user();
-    std::iter::once(user.root())
-        .chain(user.selectors())
-        .any(covers)
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        self.has_selector(|it| it.allows_key(key, READ))
+    }
+
+    /// Makes an entry in `ACL LOG`, which names the command in place of a key.
+    pub fn refuse(&self, node: &Node, error: CommandError) -> CommandError {
+        if let Some((origin, request)) = &self.0
+            && let Ok(command) = table::find(request.request())
+        {
+            note(
+                node,
+                &Session::of(origin.clone()),
+                command,
+                request.request(),
+                Denied::Key(0),
+                Context::TopLevel,
+            );
+        }
+        error
+    }
+
+    /// Returns whether one selector both allows the command and `covers` its keys.
+    fn has_selector(&self, covers: impl Fn(&Selector) -> bool) -> bool {
+        let Some((origin, request)) = &self.0 else {
+            return true;
+        };
+        let request = request.request();
+        let (Some(account), Ok(command)) = (&origin.user, table::find(request)) else {
+            return false;
+        };
+        let user = account.user();
+        let mut selectors = std::iter::once(user.root()).chain(user.selectors());
+        selectors.any(|it| covers(it) && it.check(&Checked { command, request }).is_ok())
+    }
 }

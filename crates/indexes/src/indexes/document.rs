@@ -3,9 +3,10 @@
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Extract, HashFields, Index, Source, Stamp};
 
+use super::labels::Tags;
 use crate::executor::{CommandError, cold};
 use crate::store::cold::{ColdError, UnreadableKey};
-use crate::store::{Entry, HashView, Kind};
+use crate::store::{Entry, HashView, Kind, ValueType};
 
 pub type Key = Box<[u8]>;
 
@@ -38,9 +39,14 @@ impl HashFields for LiveFields<'_> {
 
 /// Returns whether an entry has the type that an index reads. This reads no cold value.
 pub fn has_type(entry: &Entry, source: Source) -> bool {
+    entry.value_type() == value_type(source)
+}
+
+pub fn value_type(source: Source) -> ValueType {
     match source {
-        Source::Json => entry.module_tag() == Some(coterie_json::JsonType::TAG),
-        Source::Hash | Source::Item => entry.value_type() == Kind::Hash,
+        Source::Json => ValueType::Module(coterie_json::JsonType::TAG),
+        Source::Labels => ValueType::Module(coterie_series::Series::TAG),
+        Source::Hash | Source::Item => Kind::Hash.into(),
     }
 }
 
@@ -56,6 +62,9 @@ pub fn with_content<R>(
         return None;
     }
     match entry.module() {
+        Some(value) if source == Source::Labels => {
+            Some(read(Content::Hash(&Tags(value.downcast()?))))
+        }
         Some(value) => Some(read(Content::Json(value.downcast()?))),
         None => {
             let hash = entry.hash()?;

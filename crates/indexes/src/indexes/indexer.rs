@@ -59,7 +59,7 @@ pub async fn keep_indexing(node: Arc<Node>) {
 
 /// Works on all indexes in turn, until the time is over or none has more than new marks. Those have woken the next turn.
 fn take_turn(node: &Node) -> Progress {
-    let (indexes, began) = (Search::of(node).indexes.load_full(), Instant::now());
+    let (indexes, began) = (Search::of(node).all(), Instant::now());
     for index in indexes.iter() {
         index.cursors.drop_idle(node.now_ms());
     }
@@ -87,7 +87,12 @@ fn take_turn(node: &Node) -> Progress {
         }
     }
     busy.iter().for_each(|it| it.work.notify_one());
-    if indexes.iter().any(|it| it.unsaved.lock().is_due()) {
+    if Search::of(node)
+        .indexes
+        .load()
+        .iter()
+        .any(|it| it.unsaved.lock().is_due())
+    {
         Search::of(node).saving_due.notify_one();
     }
     let sum = |of: fn(&Sizes) -> &AtomicUsize| {

@@ -175,6 +175,7 @@ impl LiveIndex {
             id,
             database,
             subscription: Subscription::new(
+                super::document::value_type(definition.source()),
                 prefixes,
                 is_for_items,
                 layout,

@@ -14,6 +14,7 @@ use super::local::Data;
 use super::pace::{Interrupt, Pace};
 use crate::seams::plant;
 use crate::store::cold::PinnedQueue;
+use crate::store::module::Value;
 use crate::store::{Entry, Partition, Store};
 
 /// Number of cold values that are read together.
@@ -150,7 +151,9 @@ impl Loader<'_> {
     /// Returns a live entry of the indexed type, and whether it is known to be as in the snapshot. Its version can't tell
     /// that, since a merge or the expiry of a field leaves it alone.
     fn look_up<'p>(&mut self, partition: &'p Partition, key: &[u8]) -> (Option<&'p Entry>, bool) {
-        let is_same = self.index.is_unchanged_since(self.matched.batch, partition);
+        // Samples leave no marks.
+        let is_same = self.index.definition.source() != Source::Labels
+            && self.index.is_unchanged_since(self.matched.batch, partition);
         if !is_same && let Some(logged) = logged(partition) {
             Arc::make_mut(&mut self.seen).insert(partition.id(), logged);
         }
@@ -160,6 +163,30 @@ impl Loader<'_> {
             entry.filter(|it| has_type(it, source) && !it.is_expired(now_ms)),
             is_same,
         )
+    }
+
+    /// Returns the live value of a key, which shares its memory.
+    pub fn module_value(
+        &mut self,
+        data: &mut Data<'_, '_>,
+        key: &[u8],
+    ) -> Result<Option<Arc<dyn Value>>, Interrupt> {
+        let (id, database, mut pinned) = (
+            self.store.partition_of(key),
+            self.index.database,
+            PinnedQueue::default(),
+        );
+        let resident = data.with((id, Some(key)), database, self.pace, |partition| {
+            let mut entry = self.look_up(partition, key).0;
+            if let Some(entry) = entry.take_if(|it| it.is_cold()) {
+                pinned.push(partition.pin(database, entry));
+            }
+            entry?.module().cloned()
+        })?;
+        self.pace.allow(pinned.is_empty())?;
+        Ok(resident.or(self
+            .read_cold(&mut pinned, key)?
+            .and_then(|it| it.module().cloned())))
     }
 
     fn read_cold(&self, cold: &mut PinnedQueue, key: &[u8]) -> Result<Option<Entry>, Interrupt> {

@@ -206,8 +206,8 @@ impl Task {
             ),
             None => self.snapshot(node, data, pace)?,
         };
-        let examined = match &*self.question {
-            Question::Rows(query) => {
+        let examined = match self.question.query() {
+            Some(query) => {
                 pace.allow(contents.index.estimate(query) <= BRIEF_NS)?;
                 let matches = self.in_scope(now_ms, pace, |it| contents.index.find(query, it))?;
                 // Ties can have another order on each node, and all pages of a result must have the same.
@@ -222,7 +222,7 @@ impl Task {
                     seen,
                 })
             }
-            _ => self.describe(&contents, now_ms, pace)?,
+            None => self.describe(&contents, now_ms, pace)?,
         };
         drop(contents);
         self.check_copied(node, data, pace).map(|()| examined)
@@ -260,9 +260,7 @@ impl Task {
         pace: &Pace,
         omits: bool,
     ) -> Result<Option<Found>, Interrupt> {
-        let Question::Rows(query) = &*self.question else {
-            unreachable!("only a query has matches");
-        };
+        let query = self.question.query().expect("only a query has matches");
         let mut loader = Loader {
             store: node.engine.store(),
             index: &self.index,
@@ -273,11 +271,16 @@ impl Task {
             bytes_max: reply_limit::of_server(&node.config.load()),
             seen: matched.seen.clone(),
         };
-        let partial = loader.load(data)?;
+        let answer = match &*self.question {
+            Question::Series(it) => it
+                .load((node, self), &mut loader, data)?
+                .map(Answer::Series),
+            _ => loader.load(data)?.map(Answer::Rows),
+        };
         if omits {
             self.check_copied(node, data, pace)?;
         }
-        Ok(partial.map(|it| Found::new(Answer::Rows(it), loader.seen)))
+        Ok(answer.map(|it| Found::new(it, loader.seen)))
     }
 
     /// Returns the contents with every write that was made before the call, and a time by which they have no field that has
@@ -409,7 +412,7 @@ impl Task {
                         .filter(|it| self.includes(PartitionId(it.1.partition)));
                     Answer::Names(own.map(|it| it.0.to_vec()).collect())
                 }
-                Question::Count | Question::Rows(_) => {
+                Question::Count | Question::Rows(_) | Question::Series(_) => {
                     let queue = self.index.queue.lock();
                     let unscanned = queue
                         .unscanned

@@ -14,6 +14,7 @@ mod expiries;
 mod indexer;
 pub mod info;
 mod items;
+pub mod labels;
 pub mod legacy;
 mod live;
 mod load;
@@ -26,6 +27,7 @@ pub mod settings;
 pub mod temporary;
 mod usage;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -52,6 +54,8 @@ const THREADS_MAX: usize = 8;
 /// The indexes of a node.
 struct Search {
     indexes: ArcSwap<Vec<Arc<LiveIndex>>>,
+    /// The indexes of labels, for the databases that have been queried. They are neither in the catalog nor saved.
+    labels: Mutex<BTreeMap<DatabaseId, Arc<LiveIndex>>>,
     /// Wakes the indexer.
     work: Arc<Notify>,
     /// Is held while an index is saved.
@@ -72,6 +76,7 @@ impl Search {
         let indexer = node.indexes.indexer.get_or_init(|| {
             Arc::new(Search {
                 indexes: ArcSwap::default(),
+                labels: Mutex::default(),
                 work: Arc::default(),
                 saving: Mutex::default(),
                 saving_due: Notify::new(),
@@ -88,6 +93,15 @@ impl Search {
         let left = cluster::time_left(deadline);
         let permit = tokio::time::timeout(left, self.threads.clone().acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or(Interrupt::Timeout)
+    }
+
+    fn all(&self) -> Vec<Arc<LiveIndex>> {
+        self.indexes
+            .load()
+            .iter()
+            .chain(self.labels.lock().values())
+            .cloned()
+            .collect()
     }
 
     fn by_id(&self, id: u64) -> Option<Arc<LiveIndex>> {

@@ -117,6 +117,7 @@ pub async fn prepare(
 fn deadline_of(question: &Question, config: &Config) -> Option<Instant> {
     let own = match question {
         Question::Rows(query) => query.timeout(),
+        Question::Series(_) => return None,
         _ => None,
     };
     deadline_in(own.unwrap_or(config.search_timeout.into()))
@@ -139,34 +140,45 @@ fn in_transaction(
     if matches!(&*question, Question::Rows(query) if query.cursor().is_some()) {
         return Err(CURSOR_IN_TRANSACTION);
     }
+    let (resp, deadline) = (origin.resp, deadline_of(&question, &config));
+    let answers = ask_under_locks(call, index.clone(), question.clone(), deadline)?;
+    let finish = Finish {
+        node: node.clone(),
+        index,
+        question,
+        resp,
+        limit: reply_limit::of_server(&config),
+        began,
+        deadline,
+    };
+    finish.reply(answers)
+}
+
+pub(super) fn ask_under_locks(
+    call: &mut Control<'_, '_>,
+    index: Arc<LiveIndex>,
+    question: Arc<Question>,
+    deadline: Option<Instant>,
+) -> Result<Answers, CommandError> {
     let transaction = call.transaction.as_deref_mut();
     let transaction =
         transaction.filter(|it| it.covers_everything() && it.has_database(index.database));
     let transaction = transaction.ok_or(SPREAD)?;
     let task = Task {
-        index: index.clone(),
-        question: question.clone(),
+        index,
+        question,
         partitions: None,
         horizon_ms: None,
-        deadline: deadline_of(&question, &config),
+        deadline,
     };
     let now_ms = transaction.now_ms();
     let mut data = Data::Locked(transaction.partitions_mut(), now_ms);
     let mut answers = Answers::default();
     answers.add(
-        task.answer(node, &mut data, &Pace::until(task.deadline))?
+        task.answer(call.node, &mut data, &Pace::until(deadline))?
             .answer,
     );
-    let finish = Finish {
-        node: node.clone(),
-        index,
-        question,
-        resp: origin.resp,
-        limit: reply_limit::of_server(&config),
-        began,
-        deadline: task.deadline,
-    };
-    finish.reply(answers)
+    Ok(answers)
 }
 
 /// Turns the answers of all nodes into the reply.
@@ -193,6 +205,7 @@ impl Finish {
     fn reply(self, answers: Answers) -> Result<Vec<u8>, CommandError> {
         match &*self.question {
             Question::Rows(query) => self.rows(query, answers),
+            Question::Series(_) => unreachable!("its commands write their own replies"),
             Question::Count => {
                 let (count, pace) = (answers.whole()?.count, Pace::until(self.deadline));
                 info::reply(

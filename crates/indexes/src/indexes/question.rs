@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::Request;
 use coterie_search::{Command, Definition, Partial, Query, Settings};
 
+use super::labels::{self, Keyed, SeriesQuestion};
 use super::refusal;
 use crate::config::Config;
 use crate::executor::CommandError;
@@ -18,12 +19,15 @@ pub enum Question {
     Keys,
     /// The number of documents. Only this question is answered while the index is built.
     Count,
+    /// A query of time series by their labels.
+    Series(Box<SeriesQuestion>),
 }
 
 pub enum Answer {
     Rows(Partial),
     Names(Vec<Vec<u8>>),
     Count(Count),
+    Series(Vec<Keyed>),
 }
 
 #[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
@@ -33,7 +37,7 @@ pub struct Count {
     pub unscanned: usize,
 }
 
-const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
+pub const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
 
 impl Question {
     /// Reads the words of a question: its name, such as `search`, and its arguments. Every node parses them itself.
@@ -50,10 +54,24 @@ impl Question {
             (b"tags", [field]) => return Ok(Question::Tags(field.to_vec())),
             (b"keys", []) => return Ok(Question::Keys),
             (b"count", []) => return Ok(Question::Count),
+            (labels::QUESTION, _) => {
+                return Ok(Question::Series(
+                    SeriesQuestion::parse(words, definition)?.into(),
+                ));
+            }
             _ => return Err(MALFORMED),
         };
         let query = Query::parse(command, &arguments, definition, &settings(config));
         Ok(Question::Rows(Box::new(query.map_err(refusal)?)))
+    }
+
+    /// Returns the query that finds its documents, if it needs any.
+    pub fn query(&self) -> Option<&Query> {
+        match self {
+            Question::Rows(query) => Some(query),
+            Question::Series(question) => Some(&question.search),
+            Question::Tags(_) | Question::Keys | Question::Count => None,
+        }
     }
 
     /// Reads another node's answer to it.
@@ -64,6 +82,7 @@ impl Question {
                 postcard::from_bytes(bytes).ok().map(Answer::Names)
             }
             Question::Count => postcard::from_bytes(bytes).ok().map(Answer::Count),
+            Question::Series(_) => postcard::from_bytes(bytes).ok().map(Answer::Series),
         };
         answer.ok_or(MALFORMED)
     }
@@ -84,6 +103,7 @@ impl Answer {
             Answer::Rows(partial) => partial.encode(),
             Answer::Names(names) => postcard::to_stdvec(names).unwrap_or_default(),
             Answer::Count(count) => postcard::to_stdvec(count).unwrap_or_default(),
+            Answer::Series(series) => postcard::to_stdvec(series).unwrap_or_default(),
         }
     }
 }
@@ -94,6 +114,7 @@ pub struct Answers {
     pub partials: Vec<Partial>,
     pub names: Vec<Vec<u8>>,
     pub count: Count,
+    pub series: Vec<Keyed>,
     /// Whether they are too many for a thread that other clients share.
     pub are_large: bool,
     /// The error of a node whose answer is missing.
@@ -105,6 +126,7 @@ impl Answers {
         match answer {
             Answer::Rows(partial) => self.partials.push(partial),
             Answer::Names(names) => self.names.extend(names),
+            Answer::Series(series) => self.series.extend(series),
             Answer::Count(count) => {
                 self.count.documents += count.documents;
                 self.count.unscanned += count.unscanned;

@@ -34,6 +34,8 @@ pub enum Source {
     Json,
     /// Fields of hashes that hold JSON, which are indexed like documents.
     Item,
+    /// The labels of time series, which the caller shows as hashes. Only [`Definition::on_labels`] has it.
+    Labels,
 }
 
 impl Source {
@@ -42,6 +44,7 @@ impl Source {
             Source::Hash => "HASH",
             Source::Json => "JSON",
             Source::Item => "ITEM",
+            Source::Labels => "LABELS",
         }
     }
 }
@@ -87,6 +90,13 @@ struct Deferred<'a> {
 }
 
 impl Definition {
+    /// Turns a definition on hashes into one on labels.
+    pub fn on_labels(mut self) -> Definition {
+        assert!(self.source == Source::Hash);
+        self.source = Source::Labels;
+        self
+    }
+
     /// Parses the arguments of `FT.CREATE`, which begin with the name of the index.
     pub fn parse(args: &[&[u8]]) -> Result<Definition> {
         let mut args = Args::new(args);

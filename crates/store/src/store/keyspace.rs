@@ -198,7 +198,7 @@ impl Keyspace {
         self.change::<true, R>(key, hash, change)
     }
 
-    /// The same for a change of how a value is kept, which marks nothing.
+    /// The same for a change that no index can see, such as of how a value is kept. It marks nothing.
     pub(super) fn convert<R>(
         &mut self,
         key: &[u8],
@@ -217,11 +217,14 @@ impl Keyspace {
     ) -> Option<R> {
         let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
         let (bytes, before) = (entry.allocated_bytes(), Times::of(entry));
-        let was_wanted = MARKS && self.subscribers.may_want(entry);
+        let wanted_type = |it: &Entry| MARKS.then(|| self.subscribers.wanted_type(it)).flatten();
+        let old_type = wanted_type(entry);
         self.usage.count(entry, -1);
         let result = change(entry);
-        if was_wanted || MARKS && self.subscribers.may_want(entry) {
-            self.subscribers.mark(key);
+        let new_type = wanted_type(entry);
+        if old_type.is_some() || new_type.is_some() {
+            self.subscribers
+                .mark(key, &move |it| [old_type, new_type].contains(&Some(it)));
         }
         self.usage.count(entry, 1);
         self.entry_bytes = self.entry_bytes - bytes + entry.allocated_bytes();

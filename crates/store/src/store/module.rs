@@ -149,7 +149,10 @@ impl Partition {
                 self.require(database, key, Kind::String);
                 let mut outcome = Ok(());
                 // A replay may find the key missing, or of another type.
-                self.update(database, key, version, |entry| {
+                let is_indexed = tag
+                    .data_type()
+                    .is_some_and(|it| it.may_change_indexes(bytes));
+                self.update_marking(is_indexed, (database, key), version, |entry| {
                     if let Some(value) = entry.module_mut().filter(|it| it.data_type().tag() == tag)
                     {
                         outcome = edit(value, bytes)

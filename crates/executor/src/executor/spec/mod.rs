@@ -274,7 +274,10 @@ pub struct CommandSpec {
 impl CommandSpec {
     /// Returns whether it reads an index.
     pub fn is_query(&self) -> bool {
-        matches!(self.handler, Handler::Deferred(_)) && self.categories.contains(Categories::SEARCH)
+        matches!(self.handler, Handler::Deferred(_))
+            && self
+                .categories
+                .intersects(Categories::SEARCH | Categories::TIMESERIES)
     }
 
     /// Default values, to be completed with `..CommandSpec::NEW`.

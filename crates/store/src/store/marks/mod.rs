@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
-use super::{Entry, Kind, Partition};
+use super::{Entry, Kind, Partition, ValueType};
 
 /// Number of marks in a keyspace from which duplicates are looked for.
 const DEDUPLICATED_FROM: usize = 4096;
 
-/// The interest of one index in the keys with some prefixes.
+/// The interest of one index in the keys of one type with some prefixes.
 pub struct Subscription {
+    value_type: ValueType,
     prefixes: Vec<Vec<u8>>,
     /// Whether its documents are the fields of hashes, and not keys.
     is_for_items: bool,
@@ -37,12 +38,14 @@ struct Counter(AtomicU64);
 impl Subscription {
     /// Every partition counts as changed at first. `wake` is called under a partition's lock when that changes again.
     pub fn new(
+        value_type: ValueType,
         prefixes: Vec<Vec<u8>>,
         is_for_items: bool,
         partitions: Partitions,
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
         Arc::new(Subscription {
+            value_type,
             prefixes,
             is_for_items,
             changed: partitions.iter().map(|_| AtomicBool::new(true)).collect(),
@@ -243,24 +246,29 @@ pub(super) struct Subscribers {
 }
 
 impl Subscribers {
-    /// Returns whether any index may care about a change from or to this entry.
+    /// Returns the type of an entry, if any index may care about a change from or to it.
     #[inline(always)]
-    pub fn may_want(&self, entry: &Entry) -> bool {
-        self.heads.is_some_and(|it| it.fit(entry.key())) && is_document(entry)
+    pub fn wanted_type(&self, entry: &Entry) -> Option<ValueType> {
+        let may_want = self.heads.is_some_and(|it| it.fit(entry.key())) && is_document(entry);
+        may_want.then(|| entry.stored_type())
     }
 
     /// Marks the key of an entry that is added, changed or removed.
     #[inline(always)]
     pub fn note(&mut self, entry: &Entry) {
-        if self.may_want(entry) {
-            self.mark(entry.key());
+        if let Some(value_type) = self.wanted_type(entry) {
+            self.mark(entry.key(), &|it| it == value_type);
         }
     }
 
+    /// Marks a key for the indexes of some types.
     #[inline(never)]
-    pub fn mark(&mut self, key: &[u8]) {
+    pub fn mark(&mut self, key: &[u8], concerns: &dyn Fn(ValueType) -> bool) {
         let marks_items = self.marks_items;
-        for marks in self.covering(key) {
+        for marks in self
+            .covering(key)
+            .filter(|it| concerns(it.subscription.value_type))
+        {
             if marks_items || !marks.subscription.is_for_items {
                 marks.add(key, Part::Whole);
             }
@@ -371,7 +379,13 @@ mod tests {
     fn subscribed_to(items: bool) -> (Store, Arc<Subscription>) {
         let store = Store::new(Partitions::new(1).unwrap(), 2, 7);
         let prefixes = vec![b"a".to_vec()];
-        let subscription = Subscription::new(prefixes, items, store.layout(), Box::new(|| ()));
+        let subscription = Subscription::new(
+            Kind::Hash.into(),
+            prefixes,
+            items,
+            store.layout(),
+            Box::new(|| ()),
+        );
         assert!(!store.lock(ID).subscribe(DATABASE, &subscription));
         subscription.settle(&store.lock(ID));
         (store, subscription)

@@ -467,12 +467,26 @@ impl Partition {
         version: Version,
         change: impl FnOnce(&mut Entry),
     ) {
+        self.update_marking(true, (database, key), version, change);
+    }
+
+    /// The same, but it `marks` the key for indexes only on request.
+    #[inline(always)]
+    pub(in crate::store) fn update_marking(
+        &mut self,
+        marks: bool,
+        (database, key): (DatabaseId, &[u8]),
+        version: Version,
+        change: impl FnOnce(&mut Entry),
+    ) {
         let hash = self.hash(key);
-        self.change(database, |keyspace, _| {
-            keyspace.update(key, hash, |entry| {
-                change(entry);
-                entry.set_version(version);
-            })
+        let change = |entry: &mut Entry| {
+            change(entry);
+            entry.set_version(version);
+        };
+        self.change(database, |keyspace, _| match marks {
+            true => keyspace.update(key, hash, change),
+            false => keyspace.convert(key, hash, change),
         });
     }
 

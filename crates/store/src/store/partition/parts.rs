@@ -28,7 +28,8 @@ impl Partition {
         for database in self.databases() {
             let taken = self.change(database, |keyspace, _| {
                 // An index must wait for these keys, even for those that have yet to be created.
-                keys.iter().for_each(|key| keyspace.subscribers.mark(key));
+                keys.iter()
+                    .for_each(|key| keyspace.subscribers.mark(key, &|_| true));
                 let entries = hashed.iter().map(|(key, hash)| keyspace.remove(key, *hash));
                 entries.flatten().collect::<Vec<_>>()
             });
