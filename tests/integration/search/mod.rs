@@ -13,6 +13,7 @@ mod legacy;
 mod limits;
 mod queued;
 mod restart;
+mod series;
 mod temporary;
 mod transactions;
 mod writes;

@@ -1,0 +1,247 @@
+//! Time series beyond one key: compaction rules across partitions, and queries by label.
+
+use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
+
+use super::{flat, options, refuses, run};
+
+/// No two keys have a common hash tag.
+const RULES: &[&str] = &[
+    "TS.CREATE raw CHUNK_SIZE 48 DUPLICATE_POLICY LAST LABELS room hall kind raw",
+    "TS.CREATE sums CHUNK_SIZE 48 LABELS room hall kind sum",
+    "TS.CREATE peaks LABELS room hall kind max",
+    "TS.CREATE other LABELS room attic",
+    "TS.CREATERULE raw sums AGGREGATION sum 10",
+    "TS.CREATERULE raw peaks AGGREGATION max 20",
+];
+
+fn setup() -> Setup {
+    Setup::new(3, Link::Loopback).flag("partitions", "16")
+}
+
+#[track_caller]
+fn expect(client: &mut Connection, line: &str, expected: &str) {
+    let reply = flat(&client.run(line));
+    assert_eq!(
+        Vec::from_iter(reply.split_whitespace()).join(" "),
+        expected,
+        "{line}"
+    );
+}
+
+fn pipeline(client: &mut Connection, lines: impl Iterator<Item = String>) -> Vec<String> {
+    let commands = Vec::from_iter(lines.map(|it| Vec::from_iter(it.split(' ').map(String::from))));
+    client.pipeline(&commands).iter().map(flat).collect()
+}
+
+/// Closes buckets in each way in which a command can run.
+fn write(client: &mut Connection) {
+    run(client, RULES);
+    run(
+        client,
+        &["TS.ADD raw 1 1", "TS.ADD raw 2 2", "TS.ADD raw 10 4"],
+    );
+    expect(
+        client,
+        "TS.MADD raw 11 1 other 5 5 raw 20 6 raw 21 1",
+        "11 5 20 21",
+    );
+    run(
+        client,
+        &["MULTI", "INCR runs", "TS.ADD raw 30 8", "TS.GET sums"],
+    );
+    expect(client, "EXEC", "1 30 20 7");
+    run(client, &["MULTI", "TS.ADD raw 31 1", "TS.ADD raw 40 1"]);
+    expect(client, "EXEC", "31 40");
+    let script = "redis.call('INCR', 'runs') return redis.call('TS.ADD', KEYS[1], 50, 1)";
+    assert_eq!(
+        client.call(&["EVAL", script, "1", "raw"]).integer(),
+        Some(50)
+    );
+    let adds = (6..40).map(|it| format!("TS.ADD raw {it}0 {it}.1"));
+    assert_eq!(
+        pipeline(client, adds.chain(["TS.GET sums".into()]))
+            .pop()
+            .unwrap(),
+        "380 38.1"
+    );
+    // This bucket is in a sealed chunk by now.
+    expect(client, "TS.ADD raw 3 10", "3");
+    run(
+        client,
+        &[
+            "RENAME sums totals",
+            "RENAME raw input",
+            "TS.ADD input 400 2",
+        ],
+    );
+}
+
+fn check(client: &mut Connection) {
+    expect(client, "GET runs", "2");
+    expect(
+        client,
+        "TS.RANGE totals - 50",
+        "0 13 10 5 20 7 30 9 40 1 50 1",
+    );
+    expect(client, "TS.RANGE peaks - 20", "0 10 20 8");
+    expect(client, "TS.GET totals", "390 39.1");
+    expect(client, "TS.GET totals LATEST", "400 2");
+    expect(
+        client,
+        "TS.QUERYINDEX room=(hall,attic) kind!=max",
+        "input other totals",
+    );
+    expect(
+        client,
+        "TS.MGET LATEST FILTER kind=(sum,max)",
+        "peaks 400 2 totals 400 2",
+    );
+    expect(
+        client,
+        "TS.MRANGE 0 0 FILTER room=hall GROUPBY room REDUCE sum",
+        "room=hall 0 23",
+    );
+}
+
+#[test]
+fn rules_and_labels_on_one_node_and_after_a_restart() {
+    let mut server = Server::start(options());
+    expect(&mut server.connect(), "TS.QUERYINDEX room=hall", "");
+    write(&mut server.connect());
+    check(&mut server.connect());
+    server.kill();
+    server.restart();
+    check(&mut server.connect());
+}
+
+fn through_each_node_and_a_failover(setup: Setup) {
+    let mut cluster = Cluster::start(setup);
+    for node in 0..3 {
+        cluster.client(node).expect_ok("FLUSHALL");
+        write(&mut cluster.client(node));
+        (0..3).for_each(|node| check(&mut cluster.client(node)));
+    }
+    cluster.wait_until_replicas_agree(3);
+    for node in 0..3 {
+        let stale = &mut cluster.client(node);
+        stale.expect_ok("READONLY");
+        check(stale);
+    }
+    cluster.kill(0);
+    check(&mut cluster.client(1));
+}
+
+#[test]
+fn rules_and_labels_in_the_single_layout() {
+    through_each_node_and_a_failover(setup());
+}
+
+#[test]
+fn rules_and_labels_in_the_sharded_layout() {
+    through_each_node_and_a_failover(setup().sharded());
+}
+
+#[test]
+fn a_sharded_cluster_follows_the_rules_of_a_source() {
+    let (source, cluster) = (Server::start(options()), Cluster::start(setup().sharded()));
+    let (writer, reader) = (&mut source.connect(), &mut cluster.client(1));
+    cluster
+        .client(0)
+        .expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()));
+    let mut reaches = |writer: &mut Connection, mark: &str| {
+        writer.expect_ok(&format!("SET mark {mark}"));
+        wait_until("the cluster has the mark", || {
+            reader.run("GET mark").text() == mark
+        });
+    };
+    reaches(writer, "empty");
+    run(writer, RULES);
+    run(
+        writer,
+        &["TS.ADD raw 1 1", "TS.ADD raw 10 4", "TS.ADD raw 11 1"],
+    );
+    reaches(writer, "written");
+    wait_until("the bucket is open", || {
+        flat(&reader.run("TS.RANGE sums - + LATEST")) == "0 1 10 5"
+    });
+}
+
+#[test]
+fn transactions_that_contend_for_destinations_run_once() {
+    let server = Server::start(options().flag("threads", "4"));
+    std::thread::scope(|scope| {
+        for number in 0..4 {
+            let mut client = server.connect();
+            scope.spawn(move || {
+                let (source, sums) = (format!("source{number}"), format!("{{sums}}{number}"));
+                let rule = format!("TS.CREATERULE {source} {sums} AGGREGATION sum 1");
+                run(
+                    &mut client,
+                    &[
+                        &format!("TS.CREATE {source}"),
+                        &format!("TS.CREATE {sums}"),
+                        &rule,
+                    ],
+                );
+                let lines = (0..=300).flat_map(|at| {
+                    [
+                        "MULTI".into(),
+                        format!("INCR n{number}"),
+                        format!("TS.ADD {source} {at} 1"),
+                        "EXEC".into(),
+                    ]
+                });
+                assert_eq!(pipeline(&mut client, lines).pop().unwrap(), "301 300");
+                expect(
+                    &mut client,
+                    &format!("TS.RANGE {sums} - + AGGREGATION sum 1000"),
+                    "0 300",
+                );
+            });
+        }
+    });
+}
+
+#[test]
+fn the_index_follows_every_change_of_labels() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    for (change, expected) in [
+        ("TS.ADD a 1 1 LABELS l v", "a"),
+        ("COPY a b", "a b"),
+        ("TS.ALTER a LABELS l V", "b"),
+        ("TS.ALTER a LABELS m n l v", "a b"),
+        ("SET b text", "a"),
+        ("SWAPDB 0 1", ""),
+        ("SWAPDB 0 1", "a"),
+        ("PEXPIREAT a 1", ""),
+    ] {
+        run(client, &[change]);
+        expect(client, "TS.QUERYINDEX l=v", expected);
+    }
+    run(
+        client,
+        &[
+            "MULTI",
+            "TS.ADD c 1 2 LABELS l v",
+            "TS.MGET LATEST FILTER l=v",
+            "DEL c",
+        ],
+    );
+    expect(client, "EXEC", "1 c 1 2 1");
+    expect(client, "FT._LIST", "");
+}
+
+#[test]
+fn a_user_gets_samples_only_if_all_matching_keys_are_readable() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(client, RULES);
+    run(
+        client,
+        &["ACL SETUSER guest on nopass +@all ~raw", "AUTH guest any"],
+    );
+    expect(client, "TS.MGET FILTER kind=raw", "raw");
+    refuses(client, "TS.MGET FILTER room=hall", "NOPERM");
+    refuses(client, "TS.MRANGE - + FILTER room=hall", "NOPERM");
+}
