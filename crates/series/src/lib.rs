@@ -38,5 +38,5 @@ mod translate;
 mod value;
 
 pub use series::Series;
-pub use step::changes_labels;
+use step::changes_labels;
 pub use value::SeriesType;

@@ -3,7 +3,7 @@
 use coterie_base::compaction::Aggregator;
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
-use coterie_types::command::{Error, Host, Outcome};
+use coterie_types::command::{Error, Outcome, Resources};
 
 use crate::Series;
 use crate::aggregation::Aggregation;
@@ -18,7 +18,7 @@ const AGGREGATORS_MAX: usize = 16;
 pub struct Range {
     interval: Interval,
     pub order: Order,
-    wants_latest: bool,
+    pub wants_latest: bool,
     filter: Filter,
     /// The most rows.
     pub count: u64,
@@ -68,7 +68,7 @@ impl Range {
         &self,
         series: &Series,
         latest: Option<Sample>,
-        host: &dyn Host,
+        host: &dyn Resources,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let view = View {

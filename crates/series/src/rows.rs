@@ -2,7 +2,7 @@
 
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::{ReplyWriter, RespVersion};
-use coterie_types::command::{Host, Outcome};
+use coterie_types::command::{Outcome, Resources};
 
 use crate::sample::Sample;
 
@@ -14,7 +14,7 @@ const NUMBER_NANOSECONDS: usize = 50;
 /// Appends rows, each a timestamp and its values as little-endian words.
 pub struct RowWriter<'a> {
     pub out: &'a mut Vec<u8>,
-    pub host: &'a dyn Host,
+    pub host: &'a dyn Resources,
     /// The values of a row.
     pub width: usize,
     /// How many more rows are wanted.

@@ -1,7 +1,7 @@
 //! Reads the samples of an interval, and loads sealed chunks only as it comes near them.
 
 use coterie_types::chunks::Chunk;
-use coterie_types::command::{Host, Outcome};
+use coterie_types::command::{Outcome, Resources};
 
 use crate::Series;
 use crate::chunk::{SAMPLE_NANOSECONDS, Samples, interval_of};
@@ -44,7 +44,7 @@ impl Filter {
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     pub series: &'a Series,
-    pub host: &'a dyn Host,
+    pub host: &'a dyn Resources,
     /// Earlier samples are hidden.
     pub horizon: u64,
     pub filter: &'a Filter,
@@ -54,7 +54,7 @@ pub struct View<'a> {
 
 impl<'a> View<'a> {
     /// Has the samples that have not expired.
-    pub fn new(series: &'a Series, host: &'a dyn Host) -> Self {
+    pub fn new(series: &'a Series, host: &'a dyn Resources) -> Self {
         View {
             series,
             host,

@@ -47,6 +47,10 @@ impl DataType for SeriesType {
         Ok(Arc::new(rdb::read(version, fields)?))
     }
 
+    fn may_change_indexes(&self, edit: &[u8]) -> bool {
+        crate::changes_labels(edit)
+    }
+
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed> {
         match change {
             Change::Put(bytes) => Ok(translate::creation_events(&decode(bytes)?)),

@@ -44,7 +44,7 @@ impl Chunk {
         }
     }
 
-    /// A command must [load](crate::command::Host::load) them first.
+    /// A command must [load](crate::command::Resources::load) them first.
     pub fn bytes(&self) -> &[u8] {
         match &self.bytes {
             ChunkBytes::Resident(bytes) => bytes,

@@ -47,15 +47,12 @@ pub enum Extent {
 }
 
 /// The server, during one call.
-pub trait Host {
+pub trait Host: Resources {
     /// Returns the value of a key among the arguments, as it was before the call; [`Error::WrongType`] if that is no module value.
     fn get(&self, key: &[u8]) -> Outcome<Option<&dyn Value>>;
 
     /// Does the same for a *linked key*, whose name is stored in a value. Only then may the command write it.
     fn get_linked(&self, key: &[u8], extent: Extent) -> Outcome<Option<&dyn Value>>;
-
-    /// Makes the bytes of chunks readable for the rest of the call.
-    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome;
 
     /// Returns the Unix time of the call, in milliseconds.
     fn now_ms(&self) -> u64;
@@ -64,6 +61,12 @@ pub trait Host {
 
     /// Returns a setting as `CONFIG GET` shows it. This is too slow for every write.
     fn setting(&self, name: &str) -> Option<String>;
+}
+
+/// The part of the server that a command needs to read a value that it has.
+pub trait Resources {
+    /// Makes the bytes of chunks readable for the rest of the call.
+    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome;
 
     /// Announces work of about this many nanoseconds. Once the sum reaches a millisecond, the call moves to a thread of its own.
     fn allow_work(&self, nanoseconds: usize) -> Outcome;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
 use crate::chunks::Chunk;
-use crate::command::{Call, Error, Extent, Handler, Host, Outcome, Write, Writes};
+use crate::command::{Call, Error, Extent, Handler, Host, Outcome, Resources, Write, Writes};
 use crate::{Change, Value};
 
 const MEMORY_BYTES: usize = 256 << 20;
@@ -122,10 +122,6 @@ impl Host for Database {
         ))
     }
 
-    fn load(&self, _: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
-        Ok(())
-    }
-
     fn now_ms(&self) -> u64 {
         self.now_ms
     }
@@ -137,6 +133,12 @@ impl Host for Database {
 
     fn setting(&self, name: &str) -> Option<String> {
         self.settings.get(name).cloned()
+    }
+}
+
+impl Resources for Database {
+    fn load(&self, _: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
+        Ok(())
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {

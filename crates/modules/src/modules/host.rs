@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
-use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Writes};
+use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Resources, Writes};
 
 use super::writes;
 use crate::engine::Transaction;
@@ -149,10 +149,6 @@ impl Host for Server<'_, '_> {
         Ok(None)
     }
 
-    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
-        self.allow_work(chunks.map(Chunk::length).sum())
-    }
-
     fn now_ms(&self) -> u64 {
         self.transaction.now_ms()
     }
@@ -163,6 +159,12 @@ impl Host for Server<'_, '_> {
 
     fn setting(&self, name: &str) -> Option<String> {
         Some(self.node.config.load().get(name.as_bytes()).pop()?.1)
+    }
+}
+
+impl Resources for Server<'_, '_> {
+    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
+        self.allow_work(chunks.map(Chunk::length).sum())
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {

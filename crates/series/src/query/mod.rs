@@ -7,7 +7,7 @@ mod reply;
 use coterie_base::compaction::Aggregator;
 use coterie_types::Malformed;
 use coterie_types::codec::{Reader, Writer};
-use coterie_types::command::{Host, Outcome};
+use coterie_types::command::{Outcome, Resources};
 
 use self::matcher::Matcher;
 use crate::labels::Labels;
@@ -80,6 +80,14 @@ impl Query {
         self.matchers.iter().all(|it| it.matches(&series.labels))
     }
 
+    pub fn is_latest(&self) -> bool {
+        match &self.output {
+            Output::Keys => false,
+            Output::Last { wants_latest } => *wants_latest,
+            Output::Range(range, _) => range.wants_latest,
+        }
+    }
+
     /// Returns the key whose head [`Query::row`] needs for `LATEST`.
     pub fn latest_source<'s>(&self, series: &'s Series) -> Option<&'s [u8]> {
         series.source.as_deref().filter(|_| match &self.output {
@@ -89,13 +97,13 @@ impl Query {
         })
     }
 
-    /// Encodes the result of one series. Of the host, it uses only `load`, `allow_work` and `allow_memory`.
+    /// Encodes the result of one series.
     pub fn row(
         &self,
         key: &[u8],
         series: &Series,
         source: Option<&Series>,
-        host: &dyn Host,
+        host: &dyn Resources,
     ) -> Outcome<Vec<u8>> {
         let latest = compaction::latest(key, series, self.latest_source(series).and(source));
         let mut out = Vec::new();

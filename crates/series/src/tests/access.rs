@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 use coterie_types::chunks::{Chunk, ChunkBytes, ColdBytes};
-use coterie_types::command::{Call, Extent, Handler, Host, Outcome, Write, Writes};
+use coterie_types::command::{Call, Extent, Handler, Host, Outcome, Resources, Write, Writes};
 use coterie_types::testing::Database;
 use coterie_types::{Change, Value};
 
@@ -74,17 +74,6 @@ impl Host for Meter {
         self.database.get_linked(key, extent)
     }
 
-    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
-        let stubs = chunks.filter_map(|it| match &it.bytes {
-            ChunkBytes::Cold(stub) => (&**stub as &dyn Any).downcast_ref::<Stub>(),
-            ChunkBytes::Resident(_) => None,
-        });
-        self.loads
-            .borrow_mut()
-            .push(stubs.filter(|it| !it.is_loaded.swap(true, Relaxed)).count());
-        Ok(())
-    }
-
     fn now_ms(&self) -> u64 {
         0
     }
@@ -95,6 +84,19 @@ impl Host for Meter {
 
     fn setting(&self, name: &str) -> Option<String> {
         panic!("{name} is read for an existing series")
+    }
+}
+
+impl Resources for Meter {
+    fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
+        let stubs = chunks.filter_map(|it| match &it.bytes {
+            ChunkBytes::Cold(stub) => (&**stub as &dyn Any).downcast_ref::<Stub>(),
+            ChunkBytes::Resident(_) => None,
+        });
+        self.loads
+            .borrow_mut()
+            .push(stubs.filter(|it| !it.is_loaded.swap(true, Relaxed)).count());
+        Ok(())
     }
 
     fn allow_work(&self, _: usize) -> Outcome {

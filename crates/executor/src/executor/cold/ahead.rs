@@ -38,7 +38,9 @@ fn visit_message(message: &[u8], visit: Visit<'_>) {
 
 fn visit_action(action: &Action, visit: Visit<'_>) {
     match action {
-        Action::Run(invocation, _) => visit_invocation(invocation, visit),
+        Action::Run(invocation, _) | Action::RunLinked(invocation, ..) => {
+            visit_invocation(invocation, visit)
+        }
         Action::Measure(database, key) => visit(*database, key, |it| {
             matches!(it, Kind::Set | Kind::SortedSet)
         }),
@@ -47,7 +49,7 @@ fn visit_action(action: &Action, visit: Visit<'_>) {
             visit(*database, key, ALWAYS)
         }
         // These concern a destination, of which a command has only one.
-        Action::Export(_, Extent::Outline(_)) | Action::Adopt(..) => {}
+        Action::Export(_, Extent::Outline(_) | Extent::Head) | Action::Adopt(..) => {}
     }
 }
 

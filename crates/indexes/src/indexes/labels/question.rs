@@ -13,7 +13,6 @@ use coterie_types::command::{Error, Outcome, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::tags;
-use crate::executor::cold::chunks::load_chunks_blocking;
 use crate::executor::{CommandError, table};
 use crate::indexes::load::Loader;
 use crate::indexes::local::{Data, Task};
@@ -222,7 +221,7 @@ impl Resources for Budget<'_> {
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
         let cold = Vec::from_iter(chunks.filter(|it| matches!(it.bytes, ChunkBytes::Cold(_))));
         self.check(self.pace.allow(cold.is_empty()))?;
-        self.check(load_chunks_blocking(self.node, &mut cold.into_iter()))
+        Ok(())
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {

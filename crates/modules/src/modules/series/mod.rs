@@ -1,15 +1,15 @@
 //! Command table of time series.
 
 mod arguments;
-mod labels;
 
+use coterie_indexes::indexes::labels;
 use coterie_series::query::Kind;
 use coterie_series::{SeriesType, commands};
 use coterie_types::DataType;
 
 use super::host::{run, run_on_keys};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Parts,
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks, Parts,
 };
 
 pub static TYPES: &[&dyn DataType] = &[&SeriesType];
@@ -22,12 +22,13 @@ const UPDATE: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
 const QUERIES: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     categories: Categories::TIMESERIES,
+    locks: Locks::All,
     ..CommandSpec::NEW
 };
 const READS: CommandSpec = CommandSpec {
     keys: Keys::FIRST,
     key_specs: &[KeySpec::first(READ)],
-    flags: Flags::READONLY,
+    locks: Locks::Keys,
     ..QUERIES
 };
 const GROWS: CommandSpec = CommandSpec {
