@@ -1,9 +1,0 @@
-//! Command table of probabilistic data types.
-
-use coterie_types::DataType;
-
-use crate::executor::spec::CommandSpec;
-
-pub static TYPES: &[&dyn DataType] = &[];
-
-pub static COMMANDS: &[CommandSpec] = &[];

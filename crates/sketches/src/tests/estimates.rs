@@ -1,0 +1,102 @@
+//! The accuracy of counts, top-k lists and quantiles.
+
+use super::{Client, words};
+
+/// Returns the numbers below 20,000 in a scattered order.
+fn scattered() -> impl Iterator<Item = usize> {
+    (0..20_000).map(|it| it * 7919 % 20_000)
+}
+
+#[test]
+fn a_sum_of_count_min_sketches_is_the_sketch_of_the_sums() {
+    let mut client = Client::new();
+    for (key, increment) in [("a", 5), ("b", 2), ("sum", 13), ("merged", 1)] {
+        client.run(&format!("CMS.INITBYDIM {key} 7001 3"));
+        client.run(&format!(
+            "CMS.INCRBY {key} {}",
+            words((0..500).flat_map(|it| [it, increment]))
+        ));
+    }
+    client.run("CMS.INCRBY merged stale 9");
+    client.run("CMS.MERGE merged 2 a b WEIGHTS 3 -1");
+    assert!(client.encoded("merged") == client.encoded("sum"));
+    assert_eq!(client.run("CMS.QUERY merged 7 stale"), ["13", "0"]);
+}
+
+#[test]
+fn a_top_k_list_finds_the_heavy_items() {
+    let mut client = Client::new();
+    client.run("TOPK.RESERVE k 5 200 4 0.9");
+    let items = scattered().map(|it| if it < 5000 { 5000 / (it + 1) } else { it });
+    client.run(&format!("TOPK.ADD k {}", words(items)));
+    assert_eq!(client.run("TOPK.LIST k"), ["1", "2", "3", "4", "5"]);
+}
+
+#[test]
+fn counts_decay_at_the_same_rate_by_increments_and_by_additions() {
+    for attack in [
+        "TOPK.INCRBY k b 100".to_owned(),
+        format!("TOPK.ADD k {}", words(["b"; 100])),
+    ] {
+        let (mut client, mut sum) = (Client::new(), 0.0);
+        for _ in 0..500 {
+            client.0.values.clear();
+            for line in ["TOPK.RESERVE k 1 1 1 0.5", "TOPK.INCRBY k a 3", &attack] {
+                client.run(line);
+            }
+            sum += client.numbers("TOPK.COUNT k b")[0];
+        }
+        // It takes 8 + 4 + 2 attempts on average, the last of which counts.
+        assert!((sum / 500.0 - 87.0).abs() < 0.9, "{attack:.12}: {sum}");
+    }
+}
+
+#[test]
+fn expelled_names_give_their_memory_back() {
+    let mut client = Client::new();
+    client.run("TOPK.RESERVE k 1 1 1 1");
+    for length in 1..500 {
+        let expelled = client.run(&format!("TOPK.ADD k {}", "x".repeat(length)));
+        assert_eq!(expelled.concat(), "x".repeat(length - 1));
+    }
+    assert!(client.0.values[&b"k"[..]].allocated_bytes() < 2000);
+}
+
+#[test]
+fn quantiles_are_close_and_closest_at_the_ends() {
+    let mut client = Client::new();
+    client.run("TDIGEST.CREATE k");
+    client.run(&format!("TDIGEST.ADD k {}", words(scattered())));
+    for fraction in [0.0, 0.001, 0.01, 0.25, 0.5, 0.9, 0.999, 1.0] {
+        let (exact, bound) = (
+            fraction * 20_000.0,
+            2.0 + 1000.0 * fraction * (1.0 - fraction),
+        );
+        for line in [
+            format!("TDIGEST.QUANTILE k {fraction}"),
+            format!("TDIGEST.RANK k {exact}"),
+        ] {
+            assert!((client.numbers(&line)[0] - exact).abs() < bound, "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_single_observation_and_the_largest_floats_have_estimates() {
+    for values in ["7".to_owned(), "1.7e308 -1.7e308 ".repeat(40)] {
+        let mut client = Client::new();
+        client.run("TDIGEST.CREATE k COMPRESSION 2");
+        client.run(&format!("TDIGEST.ADD k {values}"));
+        for line in [
+            "TDIGEST.QUANTILE k 0.1 0.5 0.9",
+            "TDIGEST.CDF k -1e308 7 1e308",
+            "TDIGEST.TRIMMED_MEAN k 0 0.8",
+        ] {
+            let estimates = client.numbers(line);
+            assert!(
+                estimates.is_sorted() && estimates.iter().all(|it| it.is_finite()),
+                "{line}"
+            );
+        }
+    }
+}
