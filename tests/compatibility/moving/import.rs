@@ -265,7 +265,7 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
     let lines = [
         "PERSIST early",
         "SET relative 1 EX 100000",
-        "BF.ADD it 1",
+        "BF.LOAD it 1",
         "SHUTDOWN",
     ];
     add(&mut bytes, &lines);
@@ -285,7 +285,7 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
     let target = Server::start(options());
     let import = |flags: &[&str]| import(&file, flags, target.port());
     assert_says(import(&["--skip"]), 1, &[&whole, "--truncated"]);
-    let named = ["commands BF.ADD: 1", "commands SHUTDOWN: 1", "--skip"];
+    let named = ["commands BF.LOAD: 1", "commands SHUTDOWN: 1", "--skip"];
     assert_says(import(&["--truncated"]), 1, &named);
     assert_says(
         import(&["--truncated", "--skip"]),

@@ -3,6 +3,7 @@
 mod clusters;
 mod samples;
 mod single;
+mod sketches;
 
 use std::sync::mpsc::{self, TryRecvError};
 

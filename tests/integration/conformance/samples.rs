@@ -15,7 +15,9 @@ pub struct Sample {
 }
 
 pub fn all() -> Vec<Sample> {
-    vec![json()]
+    let mut all = vec![json()];
+    all.extend(super::sketches::samples());
+    all
 }
 
 fn json() -> Sample {

@@ -86,8 +86,11 @@ fn a_change_that_is_rolled_back_leaves_no_trace() {
             roll_back(client, edit, key);
             run(client, edit, key);
         }
-        for command in [creation, "DEL @", "SET @ text"] {
+        for command in ["DEL @", "SET @ text"] {
             roll_back(client, command, key);
+        }
+        if !super::sketches::needs_missing_key(creation) {
+            roll_back(client, creation, key);
         }
         spill(client);
         roll_back(client, sample.edits[0], key);
@@ -183,7 +186,7 @@ fn dumps_and_rdb_files_carry_the_value() {
     create(client);
     edit(client);
     spill(client);
-    for_each_key(|key, _, _| {
+    for_each_key(|key, sample, _| {
         let dump = run(client, "DUMP @", key);
         let dump = dump.bytes().expect("a payload");
         let restore = [
@@ -194,6 +197,10 @@ fn dumps_and_rdb_files_carry_the_value() {
             b"ABSTTL",
         ];
         assert!(restored.connect().call(&restore).is_ok());
+        if super::sketches::REPACKED_IN_RDB.contains(&sample.name) {
+            run(client, "DEL @", key);
+            assert!(client.call(&restore).is_ok());
+        }
     });
     assert_edited(&mut restored.connect(), 1);
 

@@ -73,7 +73,15 @@ static FAMILIES: &[&[CommandSpec]] = &[
     #[cfg(feature = "time-series")]
     types::series::COMMANDS,
     #[cfg(feature = "sketches")]
-    types::sketches::COMMANDS,
+    types::sketches::bloom::COMMANDS,
+    #[cfg(feature = "sketches")]
+    types::sketches::count_min::COMMANDS,
+    #[cfg(feature = "sketches")]
+    types::sketches::cuckoo::COMMANDS,
+    #[cfg(feature = "sketches")]
+    types::sketches::t_digest::COMMANDS,
+    #[cfg(feature = "sketches")]
+    types::sketches::top_k::COMMANDS,
     #[cfg(feature = "vector-sets")]
     types::vector_sets::COMMANDS,
 ];

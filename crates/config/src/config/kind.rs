@@ -50,6 +50,8 @@ pub(super) enum Kind {
     Renames,
     /// Redis' pairs of seconds and changes.
     SavePoints,
+    /// A number above 0 and below 1.
+    Probability,
     /// Numbers from 0 to 100 separated by spaces.
     Percentiles,
     /// Redis' `<class> <hard> <soft> <seconds>` groups.
@@ -151,6 +153,7 @@ impl Kind {
             Kind::Lines => "a list of texts".to_owned(),
             Kind::Renames => "a command and an empty new name, as in FLUSHALL \"\"".to_owned(),
             Kind::SavePoints => "pairs of seconds and changes, or nothing".to_owned(),
+            Kind::Probability => "a number above 0 and below 1".to_owned(),
             Kind::Percentiles => "a list of numbers from 0 to 100".to_owned(),
             Kind::OutputBufferLimits => {
                 "<class> <hard limit> <soft limit> <soft seconds> for the classes normal, replica and pubsub"

@@ -455,6 +455,25 @@ parameters! {
         /// Bytes per second at which value files are checked for damage, at most once a day; 0 disables the check.
         disk_tier_scrub_rate: u64 = "4mb", memory(0, LARGEST), Live;
     }
+    "Bloom and cuckoo filters" {
+        /// False-positive rate of a Bloom filter that is created without one. A rate above 0.25 counts as 0.25.
+        bf_error_rate: f64 = "0.01", Kind::Probability, ClusterWide;
+        /// Capacity of a Bloom filter that is created without one.
+        bf_initial_size: u64 = "100", integer(1, 1 << 30), ClusterWide;
+        /// Default factor by which each sub-filter of a Bloom filter is larger than the one before; 0 for no growth.
+        bf_expansion_factor: u16 = "2", integer(0, 1 << 15), ClusterWide;
+        /// Capacity of a cuckoo filter that is created without one.
+        cf_initial_size: u64 = "1024", integer(2, 1 << 30), ClusterWide;
+        /// Default number of items in a bucket of a cuckoo filter.
+        cf_bucket_size: u8 = "2", integer(1, 255), ClusterWide;
+        /// Default number of items that a cuckoo filter moves to make room, before it adds a sub-filter.
+        cf_max_iterations: u16 = "20", integer(1, 65535), ClusterWide;
+        /// Default factor by which each sub-filter of a cuckoo filter is larger than the one before; 0 for no growth. It
+        /// is rounded up to a power of two.
+        cf_expansion_factor: u16 = "1", integer(0, 1 << 15), ClusterWide;
+        /// Number of sub-filters at which a cuckoo filter refuses further items.
+        cf_max_expansions: u32 = "32", integer(1, 65536), ClusterWide;
+    }
     "Search" {
         /// Milliseconds that a query may take, including its wait for an index that is being built; 0 is no limit. The
         /// query's option TIMEOUT overrides it.

@@ -156,6 +156,7 @@ pub(super) fn toml_value(kind: &Kind, text: &str) -> Value {
         Kind::Bool => (text == "yes").into(),
         Kind::List | Kind::Endpoints => text.split_ascii_whitespace().collect(),
         Kind::Lines | Kind::Renames => text.lines().collect(),
+        Kind::Probability => number(text),
         Kind::Percentiles => text.split_ascii_whitespace().map(number).collect(),
         _ => text.into(),
     }

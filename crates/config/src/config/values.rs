@@ -213,6 +213,18 @@ fn is_endpoint(word: &str) -> bool {
     has_host && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
+/// A probability.
+impl Field for f64 {
+    fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
+        let number = text.parse::<f64>().ok().filter(|it| *it > 0.0 && *it < 1.0);
+        number.ok_or(ValueError::NOT_A_PROBABILITY)
+    }
+
+    fn to_text(&self, _kind: &Kind) -> String {
+        self.to_string()
+    }
+}
+
 /// Percentiles.
 impl Field for Vec<f64> {
     fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {

@@ -18,10 +18,13 @@ thread_local! {
 }
 
 /// Executes a command whose only key is its first argument.
-pub fn run(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
+pub fn run(
+    call: &mut Call<'_, '_>,
+    handler: impl Fn(&mut command::Call<'_, '_>) -> Outcome,
+) -> CommandResult {
     // This counts the hit or miss and the use of the key, which `find` does not.
     call.transaction.get(call.database, call.request.arg(1));
-    execute(call, handler)
+    execute(call, &handler)
 }
 
 /// Executes a command whose keys are where its description says.
@@ -29,7 +32,7 @@ pub fn run_on_keys(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
     for key in table::find(call.request)?.spec.keys.of(call.request) {
         call.transaction.get(call.database, key);
     }
-    execute(call, handler)
+    execute(call, &handler)
 }
 
 /// Returns the writes to linked keys that must follow the renaming of a key, with [`writes::change`].
@@ -49,9 +52,12 @@ pub fn prepare_rename(
     Ok(writes)
 }
 
-fn execute(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
+fn execute(
+    call: &mut Call<'_, '_>,
+    handler: &dyn Fn(&mut command::Call<'_, '_>) -> Outcome,
+) -> CommandResult {
     WRITES.with_borrow_mut(|writes| {
-        let done = evaluate(call, &handler, writes).and_then(|()| writes::make(call, writes));
+        let done = evaluate(call, handler, writes).and_then(|()| writes::make(call, writes));
         writes.clear();
         done
     })

@@ -196,13 +196,13 @@ fn an_unfit_copy_stops_with_its_place() {
     let target = Server::subject();
     let mut to = target.connect();
     let checksum = [&FILE[..FILE.len() - 1], b"\x01"].concat();
-    // The id of the type `MBbloom--`, and a value without content.
-    let module = b"REDIS0009\x07\x03doc\x81\x30\x16\xe5\xa2\x89\xbe\xf8\x04\x00";
+    // The id of Valkey's type `bloomfltr`, and a value without content.
+    let module = b"REDIS0009\x07\x03doc\x81\x6e\x5a\x28\x99\xf9\x6d\xac\x01\x00";
     for (file, words) in [
         (&checksum[..], "checksum"),
         (&FILE[..18], "at byte 16"),
         (b"REDIS0099", "version 99"),
-        (module, "\"doc\" of database 0 has the type MBbloom--"),
+        (module, "\"doc\" of database 0 has the type bloomfltr"),
     ] {
         let _link = MadeUp::followed_by(&mut to).copy(file.len(), file);
         wait_for(&mut to, "master_last_error", words);
@@ -230,9 +230,9 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
     let mut link = source.answer(&from, &[b"+CONTINUE\r\n", begun, b"EXEC\r\n"]);
     run_all(&mut to, "SELECT 2");
     coterie_harness::wait_until("the transaction", || to.run("GET n").text() == "2");
-    link.write_all(b"BF.ADD seen 1\r\n").unwrap();
-    wait_for(&mut to, "master_last_error", "sent BF.ADD");
-    refused(&mut to, "REPLICAOF NO ONE", "BF.ADD");
+    link.write_all(b"BF.LOAD seen 1\r\n").unwrap();
+    wait_for(&mut to, "master_last_error", "sent BF.LOAD");
+    refused(&mut to, "REPLICAOF NO ONE", "BF.LOAD");
 
     for (stream, words) in [
         (

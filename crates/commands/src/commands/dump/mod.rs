@@ -220,7 +220,12 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
 fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError> {
     let value = rdb::verified(payload)
         .and_then(rdb::decode_any)
-        .map_err(CommandError::err)?;
+        .map_err(|error| match (&error, rdb::module_type(payload)) {
+            (rdb::DecodeError::Module, Some(name)) => {
+                CommandError::err(format!("{error} (type {name})"))
+            }
+            _ => CommandError::err(error),
+        })?;
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
