@@ -178,3 +178,24 @@ fn a_dump_that_ends_in_zeros_is_refused() {
             .is_error("ERR DUMP payload")
     );
 }
+
+#[test]
+fn an_add_that_was_a_duplicate_at_the_source_adds_nothing() {
+    let commands = encode(&[
+        "XADD x IDMP p a 1-0 f 1",
+        "XADD x IDMP p a * f 1",
+        "XADD x NOMKSTREAM MAXLEN ~ 9 LIMIT 5 idmpauto p ACKED * f 1",
+        "XADD x IDMP p a MAXLEN 0 * f 1",
+        "XADD x IDMP * * 2-0 * 2",
+        "XADD x 3-0 IDMPAUTO p * 3",
+    ]);
+    let entries = "1-0 f 1 2-0 * 2 3-0 IDMPAUTO p * 3";
+    let (server, mut client) = server();
+    import(&server, &commands, "").unwrap();
+    assert_eq!(run(&mut client, &["XRANGE x - +"]), entries);
+    client.expect_ok("FLUSHALL");
+    let source = Source::start(&file("REDIS0015", &[]));
+    source.attach(&mut client);
+    source.send(&commands);
+    assert_eq!(run(&mut client, &["XRANGE x - +"]), entries);
+}

@@ -16,7 +16,7 @@ use crate::executor::{Pipeline, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::valkey_json;
+use crate::redis_replication::{is_repeated_add, valkey_json};
 use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, element_effect};
 
@@ -56,6 +56,9 @@ impl<'n> Replay<'n> {
     /// # Errors
     /// The error that it is answered with.
     pub async fn run(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
+        if is_repeated_add(request) {
+            return Ok(());
+        }
         let Some(moved) = ListMove::parse(request) else {
             return self.reply_to(database, request).await.map(drop);
         };

@@ -7,6 +7,8 @@ pub mod inbound;
 pub mod list_move;
 mod normalize;
 pub mod outbound;
+mod repeated_add;
 pub mod valkey_json;
 
 pub use normalize::normalize;
+pub use repeated_add::is_repeated_add;

@@ -23,6 +23,7 @@ use crate::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
 use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::redis_replication::is_repeated_add;
 use crate::redis_replication::list_move::ListMove;
 use crate::redis_replication::{normalize, valkey_json};
 
@@ -138,6 +139,9 @@ impl<'a> Applier<'a> {
         let mut has_crossing = false;
         for (database, change) in changes {
             check_slots(change.request(), master)?;
+            if is_repeated_add(change.request()) {
+                continue;
+            }
             let change = normalize(change.request()).unwrap_or(change);
             let request = change.request();
             if let Some(moved) = ListMove::parse(request) {
