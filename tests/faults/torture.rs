@@ -48,6 +48,12 @@ pub fn survive(faults: &str, options: &str) -> String {
         assert!(acknowledged > 0, "{text}");
     }
     assert!(figures(&text, "transactions committed:")[0] > 1, "{text}");
+    if !options.contains("--older") {
+        assert!(
+            matches!(figures(&text, "additions checked:")[..], [1.., 8]),
+            "{text}"
+        );
+    }
     text
 }
 
@@ -184,11 +190,12 @@ fn writes_on_both_sides_of_a_cut_are_a_violation() {
         directory.path(),
         1,
     );
-    // The run ends with the first round in which either checker objects.
+    // The run ends with the first round in which a checker objects.
     let verdicts = [
         "no order of the requests explains",
         "VIOLATION: lost",
         "VIOLATION: stale",
+        "VIOLATION: surplus",
         "VIOLATION: torn",
         "VIOLATION: unserializable",
     ];

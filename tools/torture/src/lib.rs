@@ -3,6 +3,7 @@
 //! A [run](run::run) consists of rounds. In each, clients (`load`) work while the `cluster` suffers one of the `faults`
 //! and recovers; then their [`history`] is [checked](check). `docs/internals/testing.md` is the manual.
 
+mod additions;
 pub mod check;
 mod cluster;
 mod connection;

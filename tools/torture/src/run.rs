@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::additions::Additions;
 use crate::check::{Flaw, judge};
 use crate::cluster::Cluster;
 use crate::error::{During, Error, Result};
@@ -29,6 +30,7 @@ use crate::watcher::Watcher;
 const OPTIONS_FILE: &str = "options.json";
 const HISTORY_FILE: &str = "history.json";
 const TRANSACTIONS_FILE: &str = "transactions.json";
+const ADDITIONS_FILE: &str = "additions.json";
 /// The layouts that a cluster goes through, beginning where the seed says.
 const LAYOUTS: [&str; 4] = ["sharded", "auto", "sharded", "single"];
 
@@ -138,9 +140,34 @@ impl Run<'_> {
                 self.load.keys().begin_round(round);
                 let spans_partitions = self.cluster.spans_partitions();
                 self.load.banks().begin_round(round, spans_partitions);
+                if spans_partitions && options.older.is_none() {
+                    let prepared = self.prepare_additions(round);
+                    self.note_violation(prepared)?;
+                }
                 self.play_round(fault)?;
             }
         }
+    }
+
+    /// Creates a round's keys on all replicas and the standby, so that no fault may undo that.
+    fn prepare_additions(&mut self, round: u64) -> Result {
+        let adder = self.load.adder(self.cluster.members()[0]);
+        self.cluster
+            .wait_for("new sketches and series", |_| adder.prepare(round))?;
+        self.cluster.wait_for_equal_replicas()?;
+        match &mut self.standby {
+            Some(standby) => Regions::new(&mut self.cluster, standby).wait_until_equal(),
+            None => Ok(()),
+        }
+    }
+
+    /// Keeps a violation for the report, and passes on any other error.
+    fn note_violation(&mut self, result: Result) -> Result {
+        match result {
+            Err(Error::Violation(violation)) => self.violations.push(violation),
+            other => other?,
+        }
+        Ok(())
     }
 
     fn layout(&self) -> &'static str {
@@ -182,13 +209,17 @@ impl Run<'_> {
                 self.cluster
                     .wait_for("all held keys to be released", |_| load.audit(reader))
             })
+            .and_then(|()| {
+                self.cluster
+                    .wait_for("all additions to be read", |_| load.adder(reader).audit())
+            })
             .and_then(|()| self.cluster.check_constants(reader));
         drop(read_back);
-        match recovered.and_then(|()| self.check_copies()) {
-            Err(Error::Violation(violation)) => self.violations.push(violation),
-            other => other?,
-        }
-        self.judge_transactions(&harm, keeps_one_leader && !harm.has_joined);
+        let copied = recovered.and_then(|()| self.check_copies());
+        self.note_violation(copied)?;
+        let is_atomic = (keeps_one_leader && !harm.has_joined) || harm.was_promoted;
+        self.judge_transactions(&harm, is_atomic);
+        self.judge_additions(&harm, is_atomic);
         self.judge_round(fault, &harm, began);
         Ok(())
     }
@@ -247,14 +278,26 @@ impl Run<'_> {
             .try_for_each(|(watcher, cluster)| watcher.check(cluster))
     }
 
-    fn judge_transactions(&mut self, harm: &Harm, had_one_leader: bool) {
+    fn judge_transactions(&mut self, harm: &Harm, is_atomic: bool) {
         let mut banks = self.load.banks();
         self.summary.transactions += banks.committed();
         if let Some(outage) = harm.outage {
-            banks.allow_loss(outage, had_one_leader || harm.was_promoted);
+            banks.allow_loss(outage, is_atomic);
         }
         let anomalies = banks.all.values().filter_map(|bank| bank.check().err());
         self.violations.extend(anomalies.map(|it| it.to_string()));
+    }
+
+    fn judge_additions(&mut self, harm: &Harm, is_atomic: bool) {
+        for history in self.load.additions().values_mut() {
+            if history.round > self.summary.total.rounds {
+                *self.summary.additions.entry(history.kind).or_default() += history.acknowledged();
+                if let Some(outage) = harm.outage {
+                    history.allow_loss(outage, is_atomic);
+                }
+            }
+            self.violations.extend(history.check().err());
+        }
     }
 
     fn judge_round(&mut self, fault: Fault, harm: &Harm, began: Micros) {
@@ -304,6 +347,10 @@ impl Run<'_> {
             &directory.join(TRANSACTIONS_FILE),
             &self.load.banks().all.values().collect::<Vec<_>>(),
         )?;
+        write(
+            &directory.join(ADDITIONS_FILE),
+            &self.load.additions().values().collect::<Vec<_>>(),
+        )?;
         println!(
             "judge the history again: coterie-torture check {}",
             directory.display()
@@ -326,6 +373,14 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     serde_json::from_slice(&fs::read(path).during(path.display())?).during(path.display())
 }
 
+/// Reads a file that earlier versions of the tool did not write.
+fn read_optional<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>> {
+    match path.exists() {
+        true => read(path),
+        false => Ok(Vec::new()),
+    }
+}
+
 /// Returns the options that repeat a run which was kept, up to its violation.
 pub fn kept_options(directory: &Path) -> Result<Options> {
     read(&directory.join(OPTIONS_FILE))
@@ -346,13 +401,12 @@ pub fn check(directory: &Path) -> Result<bool> {
             .iter()
             .for_each(|event| println!("  {event}"));
     }
-    // Earlier versions of the tool did not write this file.
-    let path = directory.join(TRANSACTIONS_FILE);
-    let banks: Vec<Bank> = if path.exists() {
-        read(&path)?
-    } else {
-        Vec::new()
-    };
+    let additions: Vec<Additions> = read_optional(&directory.join(ADDITIONS_FILE))?;
+    for anomaly in additions.iter().filter_map(|it| it.check().err()) {
+        flawed += 1;
+        println!("{anomaly}");
+    }
+    let banks: Vec<Bank> = read_optional(&directory.join(TRANSACTIONS_FILE))?;
     for bank in &banks {
         if let Err(anomaly) = bank.check() {
             flawed += 1;
@@ -361,7 +415,7 @@ pub fn check(directory: &Path) -> Result<bool> {
     }
     println!(
         "{flawed} of {} histories are not accepted",
-        histories.len() + banks.len()
+        histories.len() + additions.len() + banks.len()
     );
     Ok(flawed == 0)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
+use crate::additions::Kind;
 use crate::faults::Harm;
 use crate::history::{Event, Micros, Outcome, Request};
 use crate::options::{Fault, name};
@@ -53,6 +54,8 @@ pub struct Summary {
     errors: BTreeMap<String, u64>,
     messages: u64,
     pub transactions: usize,
+    /// Acknowledged additions to each type that the server has.
+    pub additions: BTreeMap<Kind, usize>,
     pub layout_changes: u64,
     pub watched: Vec<watcher::Figures>,
     /// States of the standby that were checked; `None` without one.
@@ -143,6 +146,8 @@ impl fmt::Display for Summary {
         writeln!(f, "* at nodes that the fault has spared\n")?;
         writeln!(f, "errors at all nodes: {:?}", self.errors)?;
         writeln!(f, "transactions committed: {}", self.transactions)?;
+        let (additions, types) = (self.additions.values().sum::<usize>(), self.additions.len());
+        writeln!(f, "additions checked: {additions} to {types} types")?;
         writeln!(f, "layout changes: {}", self.layout_changes)?;
         writeln!(f, "messages heard: {}", self.messages)?;
         if !self.watched.is_empty() {

@@ -4,6 +4,7 @@ use std::io;
 
 use coterie_protocol::watch::EventType;
 
+use crate::additions::Additions;
 use crate::cluster::Cluster;
 use crate::connection::{Connection, Roaming};
 use crate::error::{Error, Result};
@@ -83,7 +84,9 @@ impl Watcher {
     }
 
     fn compare(&self, connection: &mut Connection) -> io::Result<()> {
-        for checks in self.mirror.checks("*").chunks(PIPELINE) {
+        // The mirror does not model the types of these keys.
+        let pattern = format!("[^{}]*", Additions::PREFIX);
+        for checks in self.mirror.checks(&pattern).chunks(PIPELINE) {
             let lines = checks
                 .iter()
                 .map(|it| it.command.join(&b' ').escape_ascii().to_string());

@@ -1,10 +1,12 @@
 //! Clients and subscribers at all nodes.
 
+mod adder;
 mod banks;
 mod client;
 mod keys;
 mod requests;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
@@ -14,11 +16,13 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::additions::Additions;
 use crate::connection::{Connection, numbers, text};
 use crate::history::{Event, Micros, Outcome, Request};
 use crate::network::{Remote, lock};
 use crate::options::Options;
 use crate::system::now;
+use adder::Adder;
 use banks::{Banks, Teller};
 use client::Client;
 use keys::{Key, Keys};
@@ -33,6 +37,8 @@ const RUSH: Micros = 150_000;
 const ROUNDS_KEPT: u64 = 2;
 /// Share of the steps of a client that are transactions of a bank.
 const BANK_SHARE: f64 = 0.25;
+/// Share of the other steps that are those of an [`Adder`].
+const ADDER_SHARE: f64 = 0.25;
 
 /// Pause between two steps of a further client.
 const STEP_PAUSE: Duration = Duration::from_millis(10);
@@ -47,6 +53,7 @@ pub struct Load {
     pause: Micros,
     keys: Mutex<Keys>,
     banks: Mutex<Banks>,
+    additions: Mutex<BTreeMap<adder::Name, Additions>>,
     values: AtomicI64,
     rushes_until: AtomicU64,
     is_on: AtomicBool,
@@ -70,6 +77,7 @@ impl Load {
             pause: (clients * 1_000_000).checked_div(options.rate).unwrap_or(0),
             keys: Mutex::default(),
             banks: Mutex::default(),
+            additions: Mutex::default(),
             values: AtomicI64::new(1),
             rushes_until: AtomicU64::new(0),
             is_on: AtomicBool::new(false),
@@ -82,6 +90,14 @@ impl Load {
 
     pub fn banks(&self) -> MutexGuard<'_, Banks> {
         lock(&self.banks)
+    }
+
+    pub fn additions(&self) -> MutexGuard<'_, BTreeMap<adder::Name, Additions>> {
+        lock(&self.additions)
+    }
+
+    pub fn adder(&self, node: usize) -> Adder<'_> {
+        Adder::new(self, node)
     }
 
     /// Reads and writes every key of the banks through a node.
@@ -127,10 +143,12 @@ impl Load {
 
     fn work(&self, number: usize, mut random: StdRng) {
         let mut client = Client::new(self, number, number / self.clients_per_node);
+        let mut adder = self.adder(number / self.clients_per_node);
         let mut teller = Teller::new(self, number / self.clients_per_node);
         while self.is_on.load(Relaxed) {
             let result = match random.random_bool(BANK_SHARE) {
                 true => teller.step(random.random()),
+                false if random.random_bool(ADDER_SHARE) => adder.step(&mut random),
                 false => client.step(&mut random),
             };
             if result.is_err() {

@@ -30,6 +30,17 @@ const REFUSALS: [&str; 9] = [
 /// What `EXEC` puts before an error of its own.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
 
+impl Status {
+    /// Returns what an error reply says about its request.
+    pub(crate) fn of_error(error: &str) -> Status {
+        match error.to_owned() {
+            error if error.starts_with("NOQUORUM") => Status::Unknown(error),
+            error if REFUSALS.iter().any(|it| error.starts_with(it)) => Status::Aborted(error),
+            error => Status::Unexpected(error),
+        }
+    }
+}
+
 /// A transaction under way. The caller sends its commands one at a time, on a RESP2 connection that watches nothing.
 pub struct Attempt {
     id: Id,
@@ -179,11 +190,7 @@ impl Attempt {
 
     fn outcome(&self) -> Result<Vec<Operation>, Status> {
         if let Some(error) = self.error() {
-            return Err(match error.to_owned() {
-                error if error.starts_with("NOQUORUM") => Status::Unknown(error),
-                error if REFUSALS.iter().any(|it| error.starts_with(it)) => Status::Aborted(error),
-                error => Status::Unexpected(error),
-            });
+            return Err(Status::of_error(error));
         }
         let last = self.replies.get(self.commands.len() - 1);
         let last = last.ok_or_else(|| Status::Unknown("broken connection".to_owned()))?;

@@ -24,7 +24,7 @@ pub(super) enum Operation {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Status {
+pub(crate) enum Status {
     Committed,
     /// It had no effect, and will have none.
     Aborted(String),

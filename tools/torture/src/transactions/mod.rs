@@ -20,4 +20,5 @@ mod workload;
 
 pub use attempt::Attempt;
 pub use bank::Bank;
+pub(crate) use bank::Status;
 pub use check::Anomaly;
