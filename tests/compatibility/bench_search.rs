@@ -1,4 +1,4 @@
-//! Runs the bench's cases on JSON and search with tantivy and faiss, on a little generated data.
+//! Runs the bench's cases on JSON, search, arrays and vector sets with their peers, on a little generated data.
 
 use std::{
     fs,
@@ -7,7 +7,10 @@ use std::{
     process::Command,
 };
 
-use coterie_harness::install::{install_once, run};
+use coterie_harness::{
+    Program,
+    install::{install_once, run},
+};
 
 use crate::bench::{PAGE, bench, is_empty, number, rows, text};
 
@@ -55,15 +58,12 @@ fn glosses() -> String {
     (0..10_000).map(gloss).collect()
 }
 
-#[test]
-fn one_command_replaces_only_its_section_of_the_page() {
-    const BEFORE: &str =
-        "# Benchmarks\n\n## JSON and search\n\nkept\n\n## JSON and search at 0.01 times the size\n";
-    const AFTER: &str = "\n## JSON and search at 10 times the size\n\nkept\n";
+/// Returns the page after a run whose last option takes the repository.
+fn rewritten(page: &str, options: &[&str]) -> String {
     let (dir, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, root) = (dir.path(), root.path());
     fs::create_dir_all(root.join("docs/reference")).unwrap();
-    fs::write(root.join(PAGE), [BEFORE, "old figures\n", AFTER].concat()).unwrap();
+    fs::write(root.join(PAGE), page).unwrap();
     fs::write(root.join("data.noun"), glosses()).unwrap();
     let mut command = bench(dir, &["--search-scale", "0.01", "--seconds", "0.02"]);
     for flag in [
@@ -73,19 +73,50 @@ fn one_command_replaces_only_its_section_of_the_page() {
     ] {
         command.arg(format!("--coterie-arg=--{flag}"));
     }
-    command.arg("--write-search").arg(root);
+    command.arg("--redis-server").arg(Program::Redis8.path());
+    command.args(options).arg(root);
     command.arg("--wordnet").arg(root);
     let output = command.arg("--search-peers").arg(peers()).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
 
     let page = fs::read_to_string(root.join(PAGE)).unwrap();
-    assert!(page.starts_with(BEFORE) && page.ends_with(AFTER), "{page}");
-    assert!(!page.contains("old figures"), "{page}");
     assert!(!page.contains(root.to_str().unwrap()), "{page}");
-    for title in ["A phrase", "KNN", "`HSET`", "One node", "The leader"] {
-        let row = rows(&page).into_iter().find(|it| it[0].starts_with(title));
+    assert!(is_empty(dir));
+    page
+}
+
+fn expect_figures(page: &str, titles: &[&str]) {
+    for title in titles {
+        let row = rows(page).into_iter().find(|it| it[0].starts_with(title));
         let last = row.expect(title).pop().unwrap();
         assert!(number(last.split(' ').next().unwrap()) > 0.0, "{page}");
     }
-    assert!(is_empty(dir));
+}
+
+#[test]
+fn one_command_replaces_only_its_section_of_the_page() {
+    const BEFORE: &str =
+        "# Benchmarks\n\n## JSON and search\n\nkept\n\n## JSON and search at 0.01 times the size\n";
+    const AFTER: &str = "\n## JSON and search at 10 times the size\n\nkept\n";
+    let page = rewritten(
+        &[BEFORE, "old figures\n", AFTER].concat(),
+        &["--write-search"],
+    );
+    assert!(page.starts_with(BEFORE) && page.ends_with(AFTER), "{page}");
+    assert!(!page.contains("old figures"), "{page}");
+    expect_figures(
+        &page,
+        &["A phrase", "KNN", "`HSET`", "One node", "The leader"],
+    );
+}
+
+#[test]
+fn the_section_on_further_types_has_those_that_redis_has() {
+    const BEFORE: &str = "# Benchmarks\n\n## JSON and search\n\nkept\n";
+    let page = rewritten(BEFORE, &["--search-one-node", "--write-types"]);
+    assert!(
+        page.starts_with(BEFORE) && !page.contains("BF.ADD"),
+        "{page}"
+    );
+    expect_figures(&page, &["`ARSET`", "`VADD`, `Q8`", "`VSIM`, `NOQUANT`"]);
 }

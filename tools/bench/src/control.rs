@@ -173,12 +173,26 @@ impl Control {
             .ok_or_else(|| Error::WrongReply(format!("INFO persistence has no {field}")))
     }
 
-    pub(crate) fn has_unlinked_vectors(&mut self) -> Result<bool> {
-        let info = self.text(&[b"INFO", b"search"])?;
-        let mut counts = info
+    /// Returns whether vectors wait to be linked, or values to be freed.
+    pub(crate) fn has_background_work(&mut self) -> Result<bool> {
+        const COUNTS: [&str; 3] = [
+            "search_unlinked_vectors",
+            "maintenance_pending_keys",
+            "lazyfree_pending_objects",
+        ];
+        let info = self.text(&[b"INFO", b"everything"])?;
+        let mut fields = info.lines().filter_map(|it| it.split_once(':'));
+        Ok(fields.any(|(name, count)| COUNTS.contains(&name) && count != "0"))
+    }
+
+    /// Returns the allocated bytes, once no checkpoint holds any.
+    pub(crate) fn used_memory(&mut self) -> Result<f64> {
+        self.wait_for_zero("rdb_bgsave_in_progress")?;
+        let info = self.text(&[b"INFO", b"memory"])?;
+        let bytes = info
             .lines()
-            .filter_map(|it| it.strip_prefix("search_unlinked_vectors:"));
-        Ok(counts.any(|it| it != "0"))
+            .find_map(|it| it.strip_prefix("used_memory:")?.parse().ok());
+        bytes.ok_or_else(|| Error::WrongReply("INFO memory has no used_memory".into()))
     }
 
     /// Waits until `field` of INFO persistence is 0.

@@ -155,7 +155,7 @@ impl Group {
         self.wait_until_asleep()?;
         for server in &self.servers {
             // Linking pauses while a saved index waits for the disk.
-            while server.control()?.has_unlinked_vectors()? {
+            while server.control()?.has_background_work()? {
                 self.wait_until_asleep()?;
             }
         }

@@ -26,7 +26,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Instant};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Entry, Settings, bullmq, embedded, regions, search, tier},
+    cases::{Entry, Settings, bullmq, embedded, regions, search, tier, types},
     error::{Context, Error, Result},
     report::{Outcome, combined},
     server::{Launcher, Product},
@@ -61,6 +61,10 @@ struct Args {
     #[arg(long, value_name = "DIR", requires = "search_peers")]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page"])]
     write_search: Option<PathBuf>,
+    /// Measure the cases types-*, and write only their section of that page.
+    #[arg(long, value_name = "DIR")]
+    #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page", "write_search"])]
+    write_types: Option<PathBuf>,
     /// Leave a section out of the page (repeat as needed).
     #[arg(long, value_name = "SECTION", requires = "write_page")]
     without: Vec<page::Section>,
@@ -132,6 +136,8 @@ struct Args {
     kvrocks: Option<PathBuf>,
     #[command(flatten)]
     search: search::Options,
+    #[command(flatten)]
+    types: types::Options,
     /// Server to compare with redis-server.
     #[arg(long, value_enum, default_value = "coterie", hide = true)]
     subject: Subject,
@@ -170,6 +176,7 @@ fn run(args: &Args) -> Result<()> {
     let mut cases = match args.write_page {
         Some(_) => cases::select(&page::cases(&args.without))?,
         None if args.write_search.is_some() => cases::select(&[format!("{}*", search::PREFIX)])?,
+        None if args.write_types.is_some() => cases::select(&[format!("{}*", types::PREFIX)])?,
         None => cases::select(&args.cases)?,
     };
     if args.list {
@@ -185,11 +192,14 @@ fn run(args: &Args) -> Result<()> {
         return page::write(root, &measure_for_page(args, &settings, &cases)?);
     }
     cases.retain(|case| is_wanted(args, &settings, &case.name));
-    if let Some(root) = &args.write_search {
+    if let Some(root) = args.write_search.as_ref().or(args.write_types.as_ref()) {
         // A wrong directory must not show only after minutes.
-        page::search::read(root)?;
+        page::sections::read(root)?;
         let run = measure_for_page(args, &settings, &cases)?;
-        return page::search::write(root, &run, &args.search);
+        return match args.write_search {
+            Some(_) => page::search::write(root, &run, &args.search),
+            None => page::types::write(root, &run, &args.search),
+        };
     }
     let facts = facts(args, &settings, &cases)?;
     let outcomes = measure(args, &facts, &cases, |_| settings.clone())?;
@@ -206,6 +216,9 @@ fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
         _ if name.starts_with(bullmq::NAME) => args.bullmq.is_some(),
         search::FAILOVER if args.search.search_one_node => false,
         _ if name.starts_with(search::PREFIX) => args.search.search_peers.is_some(),
+        _ if name.starts_with(types::PREFIX) => {
+            (args.write_types.is_some() || !args.cases.is_empty()) && types::can_run(name, settings)
+        }
         embedded::NAME => embedded::program(settings).exists(),
         _ if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
             !args.cases.is_empty()
@@ -323,6 +336,7 @@ fn settings(args: &Args) -> Result<Settings> {
         scenarios: args.scenarios.clone(),
         bullmq: args.bullmq.clone(),
         search: args.search.clone(),
+        types: args.types.clone(),
     })
 }
 
@@ -360,8 +374,11 @@ fn facts(args: &Args, settings: &Settings, cases: &[Entry]) -> Result<Vec<(Strin
     };
     facts.push(("processors".into(), cpus));
     let (rounds, seconds, keys) = (settings.rounds, settings.seconds, settings.many_keys);
-    let mut runs = format!("median of {rounds} interleaved rounds of {seconds} s");
-    if count(search::PREFIX) < cases.len() {
+    let mut runs = format!("median of {rounds} interleaved rounds");
+    if count(types::PREFIX) < cases.len() {
+        runs += &format!(" of {seconds} s");
+    }
+    if count(search::PREFIX) + count(types::PREFIX) < cases.len() {
         runs += &format!("; {keys} keys in the cases with one server");
     }
     facts.push(("runs".into(), runs));

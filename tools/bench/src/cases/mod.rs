@@ -5,6 +5,7 @@ pub mod bullmq;
 mod checkpoint;
 mod cluster;
 mod commands;
+mod comparison;
 pub mod embedded;
 mod failover;
 mod import;
@@ -19,6 +20,7 @@ mod sizes;
 mod stalls;
 pub mod tier;
 mod timeline;
+pub mod types;
 
 use std::path::PathBuf;
 
@@ -61,6 +63,7 @@ pub struct Settings {
     /// Directory in which BullMQ is installed.
     pub bullmq: Option<PathBuf>,
     pub search: search::Options,
+    pub types: types::Options,
 }
 
 impl Settings {
@@ -96,6 +99,10 @@ pub trait Case {
     }
     /// Measures one contender once.
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample>;
+    /// Measures the last metrics after all rounds, if that destroys a contender's data.
+    fn conclude(&mut self, _contender: usize) -> Result<Sample> {
+        Ok(Sample::new())
+    }
 }
 
 type Make = dyn Fn(&Settings) -> Box<dyn Case>;
@@ -143,6 +150,10 @@ impl Entry {
                 );
                 samples[contender].push(measure(&mut *case, settings, contender)?);
             }
+        }
+        for (contender, rounds) in samples.iter_mut().enumerate() {
+            let last = case.conclude(contender)?;
+            rounds.iter_mut().for_each(|sample| sample.extend(&last));
         }
         Ok(Outcome {
             case: self.name.clone(),
@@ -204,6 +215,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(failover::entries());
     cases.extend(scenarios::entries());
     cases.extend(search::entries());
+    cases.extend(types::entries());
     cases.extend(tier::entries());
     cases.extend(regions::entries());
     cases

@@ -3,9 +3,11 @@
 mod figures;
 mod prerequisites;
 pub mod search;
+pub mod sections;
 #[cfg(test)]
 mod tests;
 mod text;
+pub mod types;
 
 use std::{ffi::OsString, fs, path::Path, process::Command};
 
@@ -116,9 +118,9 @@ pub fn settings_of(case: &str, settings: &Settings) -> Settings {
 pub fn command(arguments: impl Iterator<Item = OsString>) -> String {
     let placeholder = |option: &str| match option {
         "--coterie" | "--redis-server" | "--valkey-server" | "--kvrocks" | "--picture"
-        | "--valkey-json" => Some("PATH"),
+        | "--valkey-json" | "--redis-module" => Some("PATH"),
         "--write-page" | "--bullmq" | "--dir" | "--scenarios" | "--write-search"
-        | "--search-peers" | "--wordnet" => Some("DIR"),
+        | "--write-types" | "--search-peers" | "--wordnet" => Some("DIR"),
         _ => None,
     };
     let mut words = vec!["coterie-bench".to_owned()];
@@ -146,7 +148,7 @@ pub fn today() -> Result<String> {
 
 /// Writes the page and the README's figures, or neither if a figure is missing.
 pub fn write(root: &Path, run: &Run) -> Result<()> {
-    let page = text::page(run)? + search::sections(&search::read(root).unwrap_or_default());
+    let page = text::page(run)? + sections::tail(&sections::read(root).unwrap_or_default());
     let readme = with_headline(root, &text::headline(run)?)?;
     for (file, text) in [(PAGE, page), (README, readme)] {
         let path = root.join(file);

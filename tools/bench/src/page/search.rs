@@ -1,20 +1,18 @@
 //! `--write-search`: the page's sections on JSON and search, each of which comes from a run of its own.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use super::{
-    PAGE, Run,
+    Run,
     figures::{Row, rounded},
-    text::{provenance, table},
+    sections::{self, SEARCH, columns, relative},
+    text::table,
 };
 use crate::{
     cases::search::{COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, UNINDEXED, VALKEY, VECTORS},
-    error::{Context, Result},
-    report::number,
+    error::Result,
 };
 
-const HEADING: &str = "\n## JSON and search";
-const COLUMNS: [&str; 3] = ["One node", "Three nodes", "Through a follower"];
 /// Each row has a title, a case and a metric.
 const COMPARED: [[&str; 3]; 9] = [
     ["Indexing a gloss", TEXT, "indexing us"],
@@ -42,40 +40,19 @@ const SCALED: &str = "\
 The method is the same. Further texts repeat the glosses, and each further vector blends an embedding with two of its 100 nearest.
 ";
 
-/// Returns the sections on search, which end the page.
-pub(super) fn sections(page: &str) -> &str {
-    page.find(HEADING).map_or("", |start| &page[start..])
-}
-
-pub fn read(root: &Path) -> Result<String> {
-    let path = root.join(PAGE);
-    fs::read_to_string(&path).context(format!("reading {path:?}"))
-}
-
 /// Replaces or adds the section for the scale of a run.
 pub fn write(root: &Path, run: &Run, options: &Options) -> Result<()> {
     let (heading, method) = match options.search_scale {
-        1.0 => (format!("{HEADING}\n"), METHOD),
-        scale => (format!("{HEADING} at {scale} times the size\n"), SCALED),
+        1.0 => (SEARCH.to_owned(), METHOD),
+        scale => (format!("{SEARCH} at {scale} times the size"), SCALED),
     };
     let (costs, waits) = (costs(run, options)?, waits(run, options)?);
-    let (provenance, page) = (provenance(run), read(root)?);
-    let (before, old) = page.split_once(&heading).unwrap_or((&page, ""));
-    let after = sections(old);
-    let page = format!("{before}{heading}\n{method}\n{costs}\n{waits}\n{provenance}{after}");
-    let path = root.join(PAGE);
-    fs::write(&path, page).context(format!("writing {path:?}"))?;
-    println!("wrote {}", path.display());
-    Ok(())
+    sections::write(root, run, &heading, &[method, &costs, &waits])
 }
 
 fn costs(run: &Run, options: &Options) -> Result<String> {
-    let columns = if options.search_one_node {
-        1
-    } else {
-        COLUMNS.len()
-    };
-    let (labels, mut rows) = (&COTERIE[..columns], Vec::new());
+    let columns = columns(options);
+    let (labels, mut rows) = (&COTERIE[..columns.len()], Vec::new());
     for [title, case, metric] in COMPARED {
         let (name, peers) = match case {
             TEXT => ("tantivy", ["tantivy"; 3]),
@@ -96,10 +73,7 @@ fn costs(run: &Run, options: &Options) -> Result<String> {
     for command in ["SET", "HSET"] {
         rows.push(unindexed(run, command, labels)?);
     }
-    Ok(table(
-        &[&["CPU µs", "Peer"], &COLUMNS[..columns]].concat(),
-        rows,
-    ))
+    Ok(table(&[&["CPU µs", "Peer"], columns].concat(), rows))
 }
 
 fn unindexed(run: &Run, command: &str, labels: &[&str]) -> Result<Row> {
@@ -135,8 +109,4 @@ fn waits(run: &Run, options: &Options) -> Result<String> {
         "Text and KNN queries",
     ];
     Ok(table(&header, rows))
-}
-
-fn relative(ours: f64, theirs: f64) -> String {
-    format!("{} ({})", rounded(ours), number(ours / theirs, 2))
 }

@@ -15,7 +15,7 @@ const TRIAL: &str = "**These figures come from a trial run, and are not meaningf
 const INTRODUCTION: &str = "\
 # Benchmarks
 
-This command measured the figures in one run and wrote this page, except for JSON and search, which name their own.
+This command measured the figures in one run and wrote this page, except for the last sections, which name their own.
 [Performance](../internals/performance.md) explains how to repeat it, and lists further cases and the known slow paths.
 ";
 const METHOD: &str = "\

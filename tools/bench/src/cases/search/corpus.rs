@@ -6,7 +6,7 @@ use crate::{error::Result, resp::write_command};
 pub const TEXT_INDEX: &str = "FT.CREATE texts PREFIX 1 text: SCHEMA text TEXT";
 pub const VECTOR_INDEX: &str = "FT.CREATE vectors PREFIX 1 vector: SCHEMA vector VECTOR HNSW 10 \
     TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200";
-const VECTOR_BYTES: usize = 384 * size_of::<f32>();
+pub const VECTOR_BYTES: usize = 384 * size_of::<f32>();
 
 /// An encoded command.
 pub type Request = Vec<u8>;

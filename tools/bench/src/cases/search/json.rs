@@ -5,11 +5,11 @@ use std::{iter::repeat_with, rc::Rc, time::Duration};
 use super::{
     Side,
     corpus::{Request, request},
-    targets::{Target, targets},
+    targets::{Target, targets, with_modules},
 };
 use crate::{
     cases::Settings,
-    error::{Context, Error, Result},
+    error::{Error, Result},
     generator::Until,
     proc::resident,
     report::{Metric, compared},
@@ -70,15 +70,7 @@ fn valkey(settings: &Settings) -> Result<Vec<Target>> {
     let Some(module) = &settings.search.valkey_json else {
         return Ok(Vec::new());
     };
-    let module = module
-        .canonicalize()
-        .context(format!("finding {module:?}"))?;
-    let mut settings = settings.clone();
-    settings
-        .launcher
-        .shared_args
-        .extend(["--loadmodule".into(), module.into()]);
-    targets(&settings, Product::Valkey)
+    targets(&with_modules(settings, &[module])?, Product::Valkey)
 }
 
 /// Returns a node's resident bytes for a document. The first half does not count, because it also fills buffers.

@@ -1,22 +1,24 @@
 //! JSON documents and indexes, beside valkey-json, tantivy, faiss, and Coterie without indexes.
 
-mod corpus;
+pub(super) mod corpus;
 mod json;
-mod peers;
-mod queries;
+pub(super) mod peers;
+pub(super) mod queries;
 mod recovery;
-mod targets;
+pub(super) mod targets;
 mod unindexed;
 
 use std::path::PathBuf;
 
 pub use peers::versions;
-pub use targets::{COTERIE, VALKEY};
+pub use targets::{COTERIE, REDIS, VALKEY};
 
 use crate::{
-    cases::{Case, Entry, Settings},
+    cases::{
+        Entry, Settings,
+        comparison::{Comparison, Side},
+    },
     error::Result,
-    report::{Metric, Sample},
 };
 
 pub const PREFIX: &str = "search-";
@@ -39,10 +41,10 @@ pub struct Options {
     /// The module valkey-json, as the peer in the case search-json.
     #[arg(long, value_name = "PATH", requires = "valkey_server")]
     pub valkey_json: Option<PathBuf>,
-    /// Factor for the size of the data in the cases search-*.
+    /// Factor for the size of the data in the cases search-* and types-*.
     #[arg(long, value_name = "FACTOR", default_value_t = 1.0, value_parser = scale)]
     pub search_scale: f64,
-    /// Leave out the clusters of the cases search-*, which take most of their time.
+    /// Leave out the clusters of the cases search-* and types-*, which take most of their time.
     #[arg(long)]
     pub search_one_node: bool,
 }
@@ -62,11 +64,9 @@ impl Options {
 }
 
 pub fn entries() -> Vec<Entry> {
-    let entry = |name, description: &str, metrics, prepare: Prepare| {
-        Entry::new(name, description, move |_| Comparison {
-            metrics,
-            prepare,
-            sides: Vec::new(),
+    let entry = |name, description: &str, metrics, prepare: fn(&Settings) -> Result<Vec<Side>>| {
+        Entry::new(name, description, move |_| {
+            Comparison::new(metrics, prepare)
         })
     };
     vec![
@@ -107,51 +107,4 @@ pub fn entries() -> Vec<Entry> {
             recovery::failover,
         ),
     ]
-}
-
-/// Starts and loads the contenders of a case.
-type Prepare = fn(&Settings) -> Result<Vec<Side>>;
-
-/// A contender, with the function that measures it once.
-struct Side {
-    label: &'static str,
-    measure: Box<dyn FnMut() -> Result<Sample>>,
-}
-
-impl Side {
-    fn new(label: &'static str, measure: impl FnMut() -> Result<Sample> + 'static) -> Side {
-        let measure = Box::new(measure);
-        Side { label, measure }
-    }
-}
-
-/// A case that loads its data only once, because that takes longer than all rounds.
-struct Comparison {
-    metrics: &'static [Metric],
-    prepare: Prepare,
-    sides: Vec<Side>,
-}
-
-impl Case for Comparison {
-    fn metrics(&self) -> &'static [Metric] {
-        self.metrics
-    }
-
-    fn labels(&self) -> Vec<String> {
-        self.sides.iter().map(|it| it.label.to_owned()).collect()
-    }
-
-    fn subjects(&self) -> usize {
-        let own = self.sides.iter().filter(|it| COTERIE.contains(&it.label));
-        own.count().max(1)
-    }
-
-    fn prepare(&mut self, settings: &Settings) -> Result<()> {
-        self.sides = (self.prepare)(settings)?;
-        Ok(())
-    }
-
-    fn measure(&mut self, _: &Settings, contender: usize) -> Result<Sample> {
-        (self.sides[contender].measure)()
-    }
 }

@@ -6,7 +6,7 @@ use super::{
     Side,
     corpus::{self, Request, TEXT_INDEX, VECTOR_INDEX},
     peers::Peers,
-    targets::{Target, targets},
+    targets::{Target, load_in_turns, targets},
 };
 use crate::{
     cases::Settings,
@@ -33,8 +33,6 @@ pub const VECTORS: &[Metric] = &[
 const KINDS: [&str; 3] = ["term", "conjunction", "phrase"];
 const RECALL: f64 = 0.99;
 const WIDTH_MAX: usize = 1 << 14;
-/// The contenders take so many turns at loading, so that other processes disturb them alike.
-const TURNS: usize = 8;
 
 pub fn text(settings: &Settings) -> Result<Vec<Side>> {
     let peers = Peers::start(settings)?;
@@ -72,12 +70,14 @@ pub fn vectors(settings: &Settings) -> Result<Vec<Side>> {
     let (linking, loaded) = load(settings, (&peers, "add_vectors"), VECTOR_INDEX, &writes)?;
     let faiss = peers.clone();
     let knn = move |width: usize| faiss.numbers::<2>(&format!("knn {width}"));
-    let (width, recall) = narrowest(|width| Ok(knn(width)?[1]))?;
+    let (width, recall) = narrowest(RECALL, |width| Ok(knn(width)?[1]))?;
     let mut sides = vec![Side::new("faiss", move || {
         Ok(vec![linking, knn(width)?[0], recall, width as f64])
     })];
     for (target, linking) in loaded {
-        let (width, recall) = narrowest(|width| recall_at(&target, &peers, width))?;
+        let (width, recall) = narrowest(RECALL, |width| {
+            recall_of(&target, &peers, &corpus::vector_queries(&peers, width)?)
+        })?;
         let queries = corpus::vector_queries(&peers, width)?;
         sides.push(Side::new(target.label, move || {
             Ok(vec![
@@ -102,24 +102,12 @@ fn load(
     for target in targets.iter().filter(|it| !it.is_follower) {
         target.execute(index)?;
     }
-    let (mut peer, mut sums) = (0.0, vec![(0.0, 0.0); targets.len()]);
-    for turn in 0..TURNS {
-        let [first, end] = [turn, turn + 1].map(|it| writes.len() * it / TURNS);
-        peer += peers.numbers::<1>(&format!("{method} {first} {end}"))?[0];
-        // A leader and its follower share the turns, in an order that favors neither as the index grows.
-        let is_followers = turn.count_ones() % 2 == 1;
-        for (target, (micros, count)) in targets.iter().zip(&mut sums) {
-            if target.group.servers().len() == 1 || target.is_follower == is_followers {
-                *micros += target.load(&writes[first..end])?;
-                *count += (end - first) as f64;
-            }
-        }
-    }
-    let means = sums.into_iter().map(|(micros, count)| micros / count);
-    Ok((
-        peer / writes.len() as f64,
-        targets.into_iter().zip(means).collect(),
-    ))
+    let mut peer = 0.0;
+    let loaded = load_in_turns(targets, writes, |turn| {
+        peer += peers.numbers::<1>(&format!("{method} {} {}", turn.start, turn.end))?[0];
+        Ok(())
+    })?;
+    Ok((peer / writes.len() as f64, loaded))
 }
 
 fn mean_matches(target: &Target, queries: &[Request]) -> Result<f64> {
@@ -130,8 +118,8 @@ fn mean_matches(target: &Target, queries: &[Request]) -> Result<f64> {
     Ok(sum / queries.len() as f64)
 }
 
-fn recall_at(target: &Target, peers: &Peers, width: usize) -> Result<f64> {
-    let replies = target.replies(&corpus::vector_queries(peers, width)?)?;
+pub fn recall_of(target: &Target, peers: &Peers, queries: &[Request]) -> Result<f64> {
+    let replies = target.replies(queries)?;
     let found = replies
         .iter()
         .flatten()
@@ -140,12 +128,12 @@ fn recall_at(target: &Target, peers: &Peers, width: usize) -> Result<f64> {
     Ok(recall)
 }
 
-/// Returns the least width of a search that reaches [`RECALL`], to within 4%, and its recall.
-fn narrowest(recall_at: impl Fn(usize) -> Result<f64>) -> Result<(usize, f64)> {
+/// Returns the least width of a search that reaches a recall, to within 4%, and its recall.
+pub fn narrowest(goal: f64, recall_at: impl Fn(usize) -> Result<f64>) -> Result<(usize, f64)> {
     let (mut missed, mut reached, mut width) = (0, None, 64);
     while width <= WIDTH_MAX {
         match recall_at(width)? {
-            recall if recall >= RECALL => reached = Some((width, recall)),
+            recall if recall >= goal => reached = Some((width, recall)),
             _ => missed = width,
         }
         width = match reached {
@@ -155,6 +143,6 @@ fn narrowest(recall_at: impl Fn(usize) -> Result<f64>) -> Result<(usize, f64)> {
         };
     }
     Err(Error::WrongReply(format!(
-        "the recall is below {RECALL} even at width {WIDTH_MAX}"
+        "the recall is below {goal} even at width {WIDTH_MAX}"
     )))
 }

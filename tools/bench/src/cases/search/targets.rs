@@ -1,12 +1,12 @@
-//! The servers of the cases search-*, and the CPU time that requests cost them.
+//! The servers of the cases search-* and types-*, and the CPU time that requests cost them.
 
-use std::{rc::Rc, time::Duration};
+use std::{ops::Range, path::Path, rc::Rc, time::Duration};
 
 use super::corpus::{Request, request};
 use crate::{
     cases::Settings,
     control::Control,
-    error::Result,
+    error::{Context, Result},
     generator::{Generator, Pacing, Until},
     group::{COPIES, Group},
     server::{Contender, Durability, Launcher, Product},
@@ -19,8 +19,11 @@ pub const COTERIE: [&str; 3] = [
     "Coterie x3, at a follower",
 ];
 pub const VALKEY: [&str; 2] = ["Valkey", "Valkey x3"];
-const CONNECTIONS: usize = 16;
+pub const REDIS: [&str; 2] = ["Redis", "Redis x3"];
+pub const CONNECTIONS: usize = 16;
 const PIPELINE: usize = 30;
+/// The contenders take so many turns at loading, so that other processes disturb them alike.
+const TURNS: usize = 8;
 
 /// A group of servers, and the one to which clients connect.
 pub struct Target {
@@ -41,6 +44,7 @@ pub fn start(launcher: &Launcher, product: Product, nodes: usize) -> Result<Grou
 pub fn targets(settings: &Settings, product: Product) -> Result<Vec<Target>> {
     let labels: &[_] = match product {
         Product::Coterie => &COTERIE,
+        Product::Redis => &REDIS,
         _ => &VALKEY,
     };
     let mut groups = vec![Rc::new(start(&settings.launcher, product, 1)?)];
@@ -54,6 +58,45 @@ pub fn targets(settings: &Settings, product: Product) -> Result<Vec<Target>> {
         is_follower: label == COTERIE[2],
     });
     Ok(targets.collect())
+}
+
+/// Returns settings with which servers load these modules.
+pub fn with_modules(settings: &Settings, modules: &[impl AsRef<Path>]) -> Result<Settings> {
+    let mut settings = settings.clone();
+    for module in modules.iter().map(AsRef::as_ref) {
+        let module = module
+            .canonicalize()
+            .context(format!("finding {module:?}"))?;
+        settings
+            .launcher
+            .shared_args
+            .extend(["--loadmodule".into(), module.into()]);
+    }
+    Ok(settings)
+}
+
+/// Sends the writes to each group. Returns each target with a node's CPU microseconds for a write.
+pub fn load_in_turns(
+    targets: Vec<Target>,
+    writes: &[Request],
+    mut begin_turn: impl FnMut(Range<usize>) -> Result<()>,
+) -> Result<Vec<(Target, f64)>> {
+    let mut sums = vec![(0.0, 0.0); targets.len()];
+    for turn in 0..TURNS {
+        let [first, end] = [turn, turn + 1].map(|it| writes.len() * it / TURNS);
+        begin_turn(first..end)?;
+        // A leader and its follower share the turns, in an order that favors neither as the index grows.
+        let is_followers = turn.count_ones() % 2 == 1;
+        for (target, (micros, count)) in targets.iter().zip(&mut sums) {
+            let is_shared = Rc::strong_count(&target.group) > 1;
+            if !is_shared || target.is_follower == is_followers {
+                *micros += target.load(&writes[first..end])?;
+                *count += (end - first) as f64;
+            }
+        }
+    }
+    let means = sums.into_iter().map(|(micros, count)| micros / count);
+    Ok(targets.into_iter().zip(means).collect())
 }
 
 impl Target {
