@@ -166,6 +166,7 @@ impl Prepared {
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
         node.checkpoint_scheduled.store(has_spilled, Relaxed);
         tiering::start(&node, is_tier_configured)?;
+        coterie_executor::node::maintenance::start(&node)?;
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
         }

@@ -44,6 +44,10 @@ impl Chunk {
         }
     }
 
+    pub fn is_cold(&self) -> bool {
+        matches!(self.bytes, ChunkBytes::Cold(_))
+    }
+
     /// A command must [load](crate::command::Resources::load) them first.
     pub fn bytes(&self) -> &[u8] {
         match &self.bytes {
@@ -86,6 +90,8 @@ pub struct Chunks {
     by_first: CowMap<u64, Chunk>,
     count: u64,
     length: usize,
+    cold_len: usize,
+    cold_length: usize,
     allocated_bytes: usize,
 }
 
@@ -106,6 +112,21 @@ impl Chunks {
     /// Returns the length of all their bytes, wherever those are.
     pub fn length(&self) -> usize {
         self.length
+    }
+
+    /// Returns the number of chunks on disk.
+    pub fn cold_len(&self) -> usize {
+        self.cold_len
+    }
+
+    /// Returns the length of their bytes.
+    pub fn cold_length(&self) -> usize {
+        self.cold_length
+    }
+
+    /// Returns the chunks from a rank on.
+    pub fn starting_at(&self, rank: usize) -> impl DoubleEndedIterator<Item = &Chunk> + Clone {
+        self.by_first.between(rank..self.len()).map(|it| &it.1)
     }
 
     pub fn allocated_bytes(&self) -> usize {
@@ -136,6 +157,10 @@ impl Chunks {
         self.remove(chunk.first..=chunk.last, |_| true);
         self.count += u64::from(chunk.count);
         self.length += chunk.length();
+        if chunk.is_cold() {
+            self.cold_len += 1;
+            self.cold_length += chunk.length();
+        }
         self.allocated_bytes += chunk.allocated_bytes();
         self.by_first.insert(chunk.first, chunk);
     }
@@ -156,6 +181,10 @@ impl Chunks {
         for (_, chunk) in firsts.iter().filter_map(|it| self.by_first.remove(it)) {
             self.count -= u64::from(chunk.count);
             self.length -= chunk.length();
+            if chunk.is_cold() {
+                self.cold_len -= 1;
+                self.cold_length -= chunk.length();
+            }
             self.allocated_bytes -= chunk.allocated_bytes();
         }
     }

@@ -4,13 +4,14 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, into_effects};
 use super::deferred::{Deferred, OnDamage};
-use super::filling::{SLICE_BYTES, is_large, put_entry};
+use super::filling::{SLICE_BYTES, is_large};
 use super::long_commands::Needs;
 use super::{Engine, Piece};
 use crate::order::Position;
 use crate::seams::batch_limit;
 use crate::store::cold::UnreadableKey;
 use crate::store::effect::{Effect, Effects};
+use crate::store::module::Derived;
 use crate::store::{Entry, Partition, PartitionGuard};
 use crate::wal::LogOffset;
 
@@ -47,7 +48,7 @@ impl Engine {
                 version: guard.version(),
                 operations: None,
             },
-            deferred: Deferred::new(database),
+            deferred: Deferred::new(database, Derived::Omitted),
             large: Vec::new(),
             effects: Vec::new(),
             taken: 0,
@@ -87,8 +88,9 @@ impl Chunk {
     pub fn add(&mut self, partition: &Partition, entry: &Entry) {
         if is_large(entry) {
             self.large.push(entry.key().to_vec());
-        } else if !self.deferred.add(partition, entry) {
-            put_entry(entry, &mut self.piece.block);
+        } else {
+            self.deferred
+                .add_or_put(partition, entry, &mut self.piece.block);
         }
     }
 

@@ -1,5 +1,5 @@
-//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values, and long lists and
-//! streams. The values stay where they are, and no address is encoded.
+//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values, long lists and
+//! streams, and large module values. The values stay where they are, and no address is encoded.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,9 +8,9 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::Engine;
 use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
-use super::filling::put_entry;
-use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
+use crate::store::cold::{ColdError, PinnedQueue, UnreadableKey, encode_damaged};
 use crate::store::effect::Effect;
+use crate::store::module::{Derived, Transfer};
 use crate::store::{Entry, Partition, Shelves, ValueType};
 
 /// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
@@ -73,9 +73,40 @@ impl Header {
 
 struct LongKey {
     header: Header,
-    shelves: Shelves,
-    /// Effects for its attributes and expiry.
-    tail: Vec<u8>,
+    rest: Rest,
+}
+
+enum Rest {
+    /// With the effects for the attributes and expiry.
+    Shelves(Shelves, Vec<u8>),
+    Module(Transfer),
+}
+
+impl Rest {
+    fn verify(&self) -> Result<(), ColdError> {
+        match self {
+            Rest::Shelves(shelves, _) => shelves.verify(VERIFIED_SHELVES_MAX),
+            Rest::Module(transfer) => transfer.verify(VERIFIED_SHELVES_MAX),
+        }
+    }
+
+    /// Appends the effects of one shelf or part. Returns whether there are more. Blocks.
+    fn encode_next(
+        &mut self,
+        key: &[u8],
+        in_bulk: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, ColdError> {
+        let (shelves, tail) = match self {
+            Rest::Shelves(shelves, tail) => (shelves, tail),
+            Rest::Module(transfer) => return transfer.encode_next(key, out),
+        };
+        let has_more = shelves.encode_next(key, in_bulk, out)?;
+        if !has_more {
+            out.append(tail);
+        }
+        Ok(has_more)
+    }
 }
 
 /// Keys of one database, as they were at one moment.
@@ -87,10 +118,11 @@ pub struct Deferred {
     whole_bytes: usize,
     long: VecDeque<LongKey>,
     is_begun: bool,
+    derived: Derived,
 }
 
 impl Deferred {
-    pub(super) fn new(database: DatabaseId) -> Self {
+    pub(super) fn new(database: DatabaseId, derived: Derived) -> Self {
         Deferred {
             database,
             whole: PinnedQueue::default(),
@@ -98,6 +130,7 @@ impl Deferred {
             whole_bytes: 0,
             long: VecDeque::new(),
             is_begun: false,
+            derived,
         }
     }
 
@@ -112,13 +145,35 @@ impl Deferred {
             entry.encode_attributes_and_expiry(entry.key(), &mut tail);
             self.long.push_back(LongKey {
                 header,
-                shelves,
-                tail,
+                rest: Rest::Shelves(shelves, tail),
+            });
+        } else if !partition.is_replicated()
+            && let Some(transfer) = entry.transfer(self.derived)
+        {
+            self.long.push_back(LongKey {
+                header: Header::of(entry),
+                rest: Rest::Module(transfer),
             });
         } else {
             return false;
         }
         true
+    }
+
+    /// Takes a snapshot of an entry, or else appends it to a block.
+    pub(super) fn add_or_put(&mut self, partition: &Partition, entry: &Entry, block: &mut Vec<u8>) {
+        if !self.add(partition, entry) {
+            self.put(entry, block);
+        }
+    }
+
+    fn put(&self, entry: &Entry, block: &mut Vec<u8>) {
+        encode_entry((entry.version(), entry.access()), block, |block| {
+            entry.encode(block);
+            if self.derived == Derived::Included {
+                entry.encode_derived(block);
+            }
+        });
     }
 
     /// Adds a copy of any entry.
@@ -140,7 +195,7 @@ impl Deferred {
     /// for it to salvage them.
     fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
         for long in std::mem::take(&mut self.long) {
-            match long.shelves.verify(VERIFIED_SHELVES_MAX) {
+            match long.rest.verify() {
                 Ok(()) => self.long.push_back(long),
                 Err(error) => {
                     let error = UnreadableKey::new(self.database, &long.header.key, error);
@@ -165,9 +220,9 @@ impl Deferred {
             self.pass_on_damaged_shelves(block)?;
         }
         let mut whole = std::mem::take(&mut self.whole);
-        for header in self.headers.drain(..) {
+        for header in std::mem::take(&mut self.headers) {
             match whole.read(&engine.store) {
-                Ok(read) => put_entry(&read.expect("each header has an entry").1, block),
+                Ok(read) => self.put(&read.expect("each header has an entry").1, block),
                 Err(error) => header.give_up(error, on_damage, block)?,
             }
         }
@@ -175,17 +230,17 @@ impl Deferred {
             return Ok(());
         };
         let in_bulk = engine.peers_read_bulk.load(Relaxed);
+        let mut effects = Vec::new();
+        let has_more = long
+            .rest
+            .encode_next(&long.header.key, in_bulk, &mut effects);
         // A receiver must never take a part for the value of that version (R22).
-        let version = match long.shelves.has_several() {
-            true => Version::ZERO,
-            false => long.header.version,
+        let version = match has_more {
+            Ok(false) => long.header.version,
+            _ => Version::ZERO,
         };
-        let has_more = encode_entry((version, long.header.access), block, |block| {
-            let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
-            if has_more == Ok(false) {
-                block.append(&mut long.tail);
-            }
-            has_more
+        encode_entry((version, long.header.access), block, |block| {
+            block.append(&mut effects)
         });
         match has_more {
             Ok(true) => self.long.push_front(long),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::checkpoint::{begin_plain, encode_entry, restore_plain};
+use super::checkpoint::{begin_plain, encode_entry, entries_of, restore_plain};
 use super::deferred::{Deferred, OnDamage};
 use super::long_commands::Needs;
 use super::ordered::numbers;
@@ -13,6 +13,7 @@ use super::recovery::Problem;
 use super::{Engine, TakesLong};
 use crate::order::{Outdated, Position, Term};
 use crate::store::effect::Effect;
+use crate::store::module::Derived;
 use crate::store::{AccessClock, Entry, Partition, PartitionGuard};
 use crate::wal::LogOffset;
 
@@ -120,9 +121,7 @@ impl Engine {
             let entry = guard
                 .find(piece.database, key, 0)
                 .expect("a locked key stays");
-            if !deferred.add(guard, entry) {
-                put_entry(entry, &mut piece.block);
-            }
+            deferred.add_or_put(guard, entry, &mut piece.block);
         }
     }
 
@@ -138,12 +137,12 @@ impl Engine {
             .filter(|copy| copy.leads() && copy.promised() == term)?;
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(database);
+        let mut deferred = Deferred::new(database, Derived::Included);
         let to = guard.scan_entries(database, from, |entry| {
             if is_large(entry) {
                 large.push(entry.key().to_vec());
-            } else if !deferred.add(guard, entry) {
-                put_entry(entry, &mut block);
+            } else {
+                deferred.add_or_put(guard, entry, &mut block);
             }
             block.len() > SLICE_BYTES || !large.is_empty() || deferred.is_full()
         });
@@ -224,7 +223,8 @@ impl Engine {
             return Ok(None);
         }
         // A piece without a range may continue a list that has been spilled meanwhile.
-        let is_long = block.len() > LONG_PIECE_BYTES || from == to && guard.may_have_stubs();
+        let is_long = block.len() > LONG_PIECE_BYTES
+            || from == to && (guard.may_have_stubs() || continues_module(block));
         let held = is_long.then(|| self.hold_for_long(&guard));
         let access = self.access_at(guard.time());
         crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
@@ -263,9 +263,11 @@ pub(super) fn is_large(entry: &Entry) -> bool {
     !entry.is_stub() && entry.allocated_bytes() > LONG_PIECE_BYTES
 }
 
-pub(super) fn put_entry(entry: &Entry, block: &mut Vec<u8>) {
-    let about = (entry.version(), entry.access());
-    encode_entry(about, block, |block| entry.encode(block));
+/// Returns whether a block has a further part of a module value. A short one may complete a large graph, which takes long.
+pub fn continues_module(block: &[u8]) -> bool {
+    entries_of(block)
+        .iter()
+        .any(|it| matches!(it.first_effect(), Some(Effect::ModuleEdit { .. })))
 }
 
 /// Applies the payload of a [`FILLED`] record.

@@ -74,7 +74,7 @@ pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpo
 pub use eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
 pub use expiry::ExpiryCycle;
 pub use filling::LONG_PIECE_BYTES;
-pub use filling::Piece;
+pub use filling::{Piece, continues_module};
 pub use followed::Change;
 pub use group::Takeover;
 pub use modes::Modes;

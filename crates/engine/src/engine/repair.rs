@@ -11,6 +11,7 @@ use super::deferred::Deferred;
 use super::history::{History, LoggedChange};
 use crate::order::{Position, Term};
 use crate::store::effect::{Effects, Timing};
+use crate::store::module::Derived;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 
 /// Returns the position of a replica if that determines the keys of a database.
@@ -42,7 +43,7 @@ impl Engine {
             return None;
         }
         let position = shared_position(&guard, database)?;
-        let mut snapshot = Deferred::new(database);
+        let mut snapshot = Deferred::new(database, Derived::Included);
         if let Some(entry) = guard.find(database, key, 0)
             && !snapshot.add(&guard, entry)
         {

@@ -7,7 +7,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, encode_entry};
 use super::deferred::Deferred;
-use super::filling::{SLICE_BYTES, is_large, put_entry};
+use super::filling::{SLICE_BYTES, is_large};
 use super::history::LoggedChange;
 use super::long_commands::Needs;
 use super::records::{REPLAYED, REWOUND};
@@ -16,6 +16,7 @@ use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::Partition;
 use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys, Progress, is_replayed};
 use crate::store::effect::{Effect, MalformedEffect, Timing};
+use crate::store::module::Derived;
 use crate::wal::RecordHeader;
 
 /// How a replica differs from an earlier point of its history.
@@ -204,7 +205,7 @@ impl Engine {
         let database = keys.first_database().unwrap_or(DatabaseId::DEFAULT);
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(database);
+        let mut deferred = Deferred::new(database, Derived::Included);
         while block.len() < SLICE_BYTES
             && !deferred.is_full()
             && large.is_empty()
@@ -215,8 +216,7 @@ impl Engine {
             });
             match guard.find(database, &key, 0) {
                 Some(entry) if is_large(entry) => large.push(key.into_vec()),
-                Some(entry) if deferred.add(&guard, entry) => {}
-                Some(entry) => put_entry(entry, &mut block),
+                Some(entry) => deferred.add_or_put(&guard, entry, &mut block),
                 None => {}
             }
         }

@@ -21,6 +21,7 @@ pub mod last_backup;
 pub mod latency;
 pub mod leads;
 pub mod load;
+pub mod maintenance;
 pub mod memory;
 pub mod messages;
 pub mod monitor;

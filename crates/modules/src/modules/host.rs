@@ -10,6 +10,7 @@ use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Resour
 use super::writes;
 use crate::engine::Transaction;
 use crate::engine::links::{Links, Needed};
+use crate::executor::cold::shelves::{INCOMPLETE, Loader};
 use crate::executor::{Call, CommandError, CommandResult, Haste, table};
 use crate::node::Node;
 
@@ -78,6 +79,7 @@ fn evaluate(
             database: call.database,
             haste: call.haste,
             links: &links,
+            loader: call.loader(),
             work: Cell::new(0),
             interruption: Cell::new(None),
             missing: RefCell::default(),
@@ -115,6 +117,7 @@ struct Server<'c, 'x> {
     links: &'c Links,
     /// The linked keys that the handler has asked for beyond those.
     missing: RefCell<Links>,
+    loader: Loader<'c>,
     /// In nanoseconds.
     work: Cell<usize>,
     interruption: Cell<Option<CommandError>>,
@@ -132,6 +135,9 @@ impl Server<'_, '_> {
 impl Host for Server<'_, '_> {
     fn get(&self, key: &[u8]) -> Outcome<Option<&dyn Value>> {
         let entry = self.transaction.find(self.database, key);
+        if entry.is_some_and(|it| it.is_partial()) {
+            self.check(Err(INCOMPLETE))?;
+        }
         entry
             .map(|it| Ok(&**it.module().ok_or(Error::WrongType)?))
             .transpose()
@@ -170,7 +176,12 @@ impl Host for Server<'_, '_> {
 
 impl Resources for Server<'_, '_> {
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
-        self.allow_work(chunks.map(Chunk::length).sum())
+        let mut bytes = 0;
+        self.check(
+            self.loader
+                .load_chunks(chunks.inspect(|it| bytes += it.length())),
+        )?;
+        self.allow_work(bytes)
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {

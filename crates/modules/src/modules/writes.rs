@@ -5,13 +5,14 @@ pub use coterie_types::command::Write;
 use coterie_types::command::Writes;
 use smallvec::SmallVec;
 
-use crate::executor::{Call, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::Effect;
 
 /// Makes the changes, and then publishes the events.
 pub(super) fn make(call: &mut Call<'_, '_>, writes: &Writes) -> CommandResult {
-    change(call, writes.iter())?;
+    let mut effects = effects_of(call, writes.iter())?;
+    apply(call, &mut effects, writes.is_verbatim)?;
     if call.transaction.tells_events() {
         for (key, write) in writes.iter() {
             if let Write::Notify(class, name) = write {
@@ -27,7 +28,16 @@ pub fn change<'w>(
     call: &mut Call<'_, '_>,
     writes: impl Iterator<Item = (&'w [u8], Write<'w>)>,
 ) -> CommandResult {
-    let mut effects = SmallVec::<[Effect<'_>; 2]>::new();
+    let mut effects = effects_of(call, writes)?;
+    apply(call, &mut effects, false)
+}
+
+#[inline]
+fn effects_of<'w>(
+    call: &Call<'_, '_>,
+    writes: impl Iterator<Item = (&'w [u8], Write<'w>)>,
+) -> Result<SmallVec<[Effect<'w>; 2]>, CommandError> {
+    let mut effects = SmallVec::new();
     for (key, write) in writes {
         if let Write::Change(tag, _) = write {
             call.allow_type(tag)?;
@@ -50,10 +60,10 @@ pub fn change<'w>(
             Write::Notify(..) => continue,
         });
     }
-    apply(call, &mut effects)
+    Ok(effects)
 }
 
-fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>]) -> CommandResult {
+fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>], is_verbatim: bool) -> CommandResult {
     if effects.is_empty() {
         return Ok(());
     }
@@ -67,6 +77,13 @@ fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>]) -> CommandResult {
             .allow_bytes(values.map(|it| it.encoded_bytes_max()).sum())?;
     }
     call.reserve_bytes(by_key().map(|it| call.bytes_in_log(it)).sum())?;
+    // A new value is sent whole, since the replica may have other defaults.
+    let is_edit = |it: &Effect<'_>| matches!(it, Effect::ModuleEdit { .. });
+    if is_verbatim && effects.iter().all(is_edit) && by_key().count() == 1 {
+        call.transaction
+            .apply_verbatim(call.database, effects, call.request);
+        return Ok(());
+    }
     for effects in by_key() {
         call.transaction.apply_another(call.database, effects);
     }

@@ -46,10 +46,10 @@ impl ColdKeys {
         self.long.as_ref().is_some_and(|it| it.is_begun)
     }
 
-    /// Reads one value or one shelf. Blocks.
+    /// Reads one value or one shelf. Redis' encoding of a module value needs all its chunks, which may have `cold_bytes_max`. Blocks.
     pub fn advance(
         &mut self,
-        store: &Store,
+        (store, cold_bytes_max): (&Store, usize),
         encoder: &FileEncoder,
         out: &mut Output,
     ) -> Result<(), UnreadableKey> {
@@ -71,6 +71,11 @@ impl ColdKeys {
                 });
                 return Ok(());
             }
+            let loaded = match entry.cold_shelf_bytes() <= cold_bytes_max {
+                true => entry.load_shelves(),
+                false => Err(ColdError::Unavailable("it is too large for memory".into())),
+            };
+            loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
             put_database(database, &mut out.bytes);
             if !encoder.put_key(&entry, &mut out.tally, &mut out.bytes) {
                 put_emptied(encoder, &entry, out);

@@ -1,5 +1,7 @@
 //! Payloads of `DUMP`, each in the oldest RDB version that holds the whole value.
 
+use coterie_types::RdbPlace;
+
 use super::export::{Format, put_expiring};
 use super::reader::Read;
 use super::write::put_value;
@@ -24,6 +26,20 @@ pub fn encode(entry: &Entry, is_compact: bool, now_ms: u64) -> Vec<u8> {
         _ if is_ambiguous(entry) => sign_as(out, MINIMAL_BACKLEN_VERSION),
         _ => sign(out),
     }
+}
+
+/// Encodes a module value that travels without the other keys; `None` for any other value.
+#[doc(hidden)]
+pub fn encode_module(entry: &Entry) -> Option<Vec<u8>> {
+    let (place, mut out) = (
+        RdbPlace {
+            key: entry.key(),
+            is_alone: true,
+        },
+        Vec::new(),
+    );
+    super::module::put_module(&**entry.module()?, place, &mut out);
+    Some(sign(out))
 }
 
 /// Converts what [`encode`] makes of a hash with expiring fields to a plain hash; `None` for any other payload.

@@ -1,10 +1,11 @@
 //! Encodes a list or stream that may be larger than memory, a shelf at a time.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen};
 use super::stream::{Node, put_groups, put_state};
-use super::{encode_exact, kinds, put_number, sign};
+use super::{encode_exact, exact, kinds, put_number, sign};
 use crate::store::cold::ColdError;
 use crate::store::{Entry, Fields, Kind, Shelves, StreamId, StreamMark};
 
@@ -105,18 +106,19 @@ impl Pass {
     }
 }
 
-/// The payloads that recreate a value on a Coterie node, each with the number of elements before it. The first is for
+/// The payloads that recreate a value on a Coterie node, each with the number of elements or parts before it. The first is for
 /// `RESTORE`, and any others are for `COTERIE.BACKUP APPEND`.
 pub struct Payloads<'a> {
     /// `None` after the last one.
     entry: Option<&'a Entry>,
     pass: Option<Pass>,
+    module: Option<AssertUnwindSafe<exact::Values>>,
     part_bytes: usize,
     index: usize,
 }
 
 impl<'a> Payloads<'a> {
-    /// Splits a long list or stream into parts of about this size. Any other value has one, as from [`encode_exact`].
+    /// Splits a long list, stream or module value into parts of about this size. Any other value has one, as from [`encode_exact`].
     pub fn of(entry: &'a Entry, part_bytes: usize) -> Self {
         let is_long = entry.has_cold_shelves() || entry.is_collection_above(part_bytes);
         let pass = is_long
@@ -125,6 +127,9 @@ impl<'a> Payloads<'a> {
         Payloads {
             entry: Some(entry),
             pass,
+            module: entry
+                .module()
+                .map(|it| AssertUnwindSafe(exact::Values::of(it.clone(), part_bytes))),
             part_bytes,
             index: 0,
         }
@@ -162,6 +167,13 @@ impl Iterator for Payloads<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let (entry, index) = (self.entry.take()?, self.index);
+        if let Some(values) = &mut self.module {
+            let next = values.next()?.inspect(|_| self.entry = Some(entry));
+            return Some(
+                next.map(|(index, value)| (index as usize, exact::payload(value)))
+                    .map_err(io::Error::other),
+            );
+        }
         Some(
             self.encode(entry)
                 .map(|it| (index, it))

@@ -11,6 +11,8 @@ mod checksum;
 pub mod cold;
 mod collections;
 pub mod dump;
+#[doc(hidden)]
+pub mod exact;
 pub mod export;
 pub mod file;
 mod listpack;

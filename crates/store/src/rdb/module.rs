@@ -14,12 +14,12 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 /// The lowest bits of an ID have the version of the encoding.
 const VERSION_BITS: u32 = 10;
 
-const END: u64 = 0;
+pub(super) const END: u64 = 0;
 const SIGNED: u64 = 1;
 const UNSIGNED: u64 = 2;
 const FLOAT: u64 = 3;
 const DOUBLE: u64 = 4;
-const TEXT: u64 = 5;
+pub(super) const TEXT: u64 = 5;
 
 /// A decoded value of any type. [`Value`] was released as exhaustive.
 pub enum AnyValue {
@@ -48,14 +48,17 @@ pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> 
     }
     let id = reader.number().map_err(|_| DecodeError::Module)?;
     let data_type = type_of(id).ok_or(DecodeError::Module)?;
-    let mut fields = Vec::new();
+    let (mut fields, budget) = (Vec::new(), reader.budget());
     while let Some(field) = field(reader)? {
         reader.charge(size_of::<RdbField<'_>>())?;
         fields.push(field);
     }
     let version = (id % (1 << VERSION_BITS)) as u16;
     let value = (data_type.read_rdb(version, &fields)).map_err(|_| DecodeError::Malformed)?;
-    Reader::new(&[], BYTES_MAX).charge_element(value.encoded_bytes_max())?;
+    // An exact payload is logged as it is, however large its value is going to be.
+    if data_type.tag() != module::Partial::TAG {
+        Reader::new(&[], budget).charge_element(value.encoded_bytes_max())?;
+    }
     Ok(AnyValue::Module(value))
 }
 
@@ -100,7 +103,7 @@ pub(super) fn put_module(value: &dyn module::Value, place: RdbPlace<'_>, out: &m
     put_number(END, out);
 }
 
-fn id_of(data_type: &dyn DataType) -> u64 {
+pub(super) fn id_of(data_type: &dyn DataType) -> u64 {
     let place = |character| ALPHABET.iter().position(|it| *it == character);
     let digits = data_type.name().bytes().filter_map(place);
     let name = digits.fold(0, |id, digit| id << 6 | digit as u64);

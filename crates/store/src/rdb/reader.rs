@@ -60,6 +60,10 @@ impl<'a> Reader<'a> {
         self.bytes
     }
 
+    pub(super) fn budget(&self) -> usize {
+        self.budget
+    }
+
     /// Deducts bytes from the budget. Has to be called before they are allocated.
     pub fn charge(&mut self, bytes: usize) -> Read<()> {
         let left = self.budget.checked_sub(bytes);

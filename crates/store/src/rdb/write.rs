@@ -66,6 +66,9 @@ pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: 
 /// fields, and when consumers were last active.
 pub fn encode_exact(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
+    if let Some(value) = entry.module() {
+        return super::exact::whole(&**value);
+    }
     if let Some(stream) = entry.stream() {
         out.push(kinds::STREAM_LISTPACKS_3);
         // Backups have checksums of these bytes.

@@ -5,6 +5,7 @@ use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use super::cold::ColdError;
+use super::module::visit_encoding;
 use super::{Attribute, Entry, Kind};
 
 /// Checksum of 160 bits, as in Redis. Those of different keys are combined by exclusive or.
@@ -79,7 +80,7 @@ fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) -> Result<(), ColdErro
     let value_type = entry.value_type();
     hash.update(&[value_type.to_byte()]);
     match value_type.kind() {
-        _ if let Some(value) = entry.module() => hash.update(&value.encoded()),
+        _ if let Some(value) = entry.module() => visit_encoding(value, |it| hash.update(it))?,
         Kind::String => hash.update(entry.value()),
         // Positions of list elements are left out: only their order counts.
         Kind::List => entry.try_for_each_element(|_, value, _| add_text(hash, value))?,

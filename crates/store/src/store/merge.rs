@@ -32,7 +32,7 @@ impl Partition {
             let context = replica.context(database);
             self.make_keyspace(database);
             for mut entry in old.into_entries() {
-                if entry.has_cold_parts() && entry.kind() != Kind::String {
+                if entry.has_cold_shelves() || entry.is_stub() && entry.kind() != Kind::String {
                     self.require_to_merge(&mut entry);
                 }
                 let key = entry.key().to_vec();
@@ -248,6 +248,9 @@ impl Partition {
             state.note_use(access);
         }
         self.put_back(database, key, hash, state, before);
+        if let Effect::ModulePut { .. } = effect {
+            self.note_module(database, key);
+        }
         crate::seams::plant!(
             MergesWithoutMarks,
             self.change(database, |it, _| it.subscribers.forget(key))

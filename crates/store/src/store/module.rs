@@ -1,16 +1,56 @@
 //! Module values in a partition. `coterie_types` has the traits through which the store reaches them.
 //!
-//! A module value is stored, merged and moved to disk like a string: as a whole. Entries share it by reference, which makes
+//! A module value is stored and merged like a string, but a large one is copied in parts. Entries share it by reference, which makes
 //! the copies for rollbacks cheap, and an edit works on a snapshot while another entry still has the value.
+
+mod maintenance;
+mod partial;
+#[cfg(test)]
+mod tests;
+mod transfer;
 
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
-pub use coterie_types::{Change, DataType, Malformed, Tag, Value, edit, register, registered};
+pub use coterie_types::chunks::Chunk;
+pub use coterie_types::{Change, DataType, Malformed, Tag, Value, registered};
 
+pub(super) use self::maintenance::Notes;
+pub use self::maintenance::Turn;
+pub(crate) use self::partial::PartialType;
+pub use self::partial::{Part, Partial};
+pub(crate) use self::transfer::Step;
+pub use self::transfer::{Derived, Transfer, visit_encoding};
 use super::cold::{Stub, damaged};
 use super::effect::{Effect, Kind, StringEncoding};
 use super::{AccessClock, Entry, Partition, Parts};
+
+/// Size of the largest value that a database may have when it becomes eventually consistent, where values travel in one piece.
+pub const MERGED_BYTES_MAX: usize = 256 << 20;
+
+/// See [`coterie_types::register`].
+pub fn register(data_type: &'static dyn DataType) {
+    coterie_types::register(&PartialType);
+    coterie_types::register(data_type);
+}
+
+/// Like [`coterie_types::edit`]. The last part of a partial value leaves the whole one.
+#[inline]
+pub fn edit(value: &mut Arc<dyn Value>, edit: &[u8]) -> Result<(), Malformed> {
+    coterie_types::edit(value, edit)?;
+    if let Some(finished) = value.downcast::<Partial>().filter(|it| it.next.is_empty()) {
+        *value = finished.value.clone();
+    }
+    Ok(())
+}
+
+/// Returns a value for a change that its other holders don't see.
+pub(super) fn unshared(value: &mut Arc<dyn Value>) -> Option<&mut dyn Value> {
+    if Arc::strong_count(value) > 1 {
+        *value = value.snapshot();
+    }
+    Arc::get_mut(value)
+}
 
 /// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,6 +127,11 @@ pub(super) fn known_tag(number: u8) -> Option<Tag> {
     known
 }
 
+/// Returns whether an encoded value is a partial one of a type that this program lacks.
+pub(super) fn hides_unknown_type(tag: Tag, bytes: &[u8]) -> bool {
+    tag == Partial::TAG && partial::tag_within(bytes).is_some_and(|it| known_tag(it.0).is_none())
+}
+
 /// Decodes a value. Records are checksummed, so one that fails shows a bug: the key then counts as damaged.
 pub(super) fn decode(tag: Tag, bytes: &[u8]) -> Result<Arc<dyn Value>, Box<Stub>> {
     let decoded = tag.data_type().and_then(|it| it.decode(bytes).ok());
@@ -94,6 +139,11 @@ pub(super) fn decode(tag: Tag, bytes: &[u8]) -> Result<Arc<dyn Value>, Box<Stub>
 }
 
 impl Entry {
+    /// Whether it has a module value whose last part has not arrived.
+    pub fn is_partial(&self) -> bool {
+        self.module_tag() == Some(Partial::TAG)
+    }
+
     /// Returns the type that clients see.
     #[inline]
     pub fn value_type(&self) -> ValueType {
@@ -114,6 +164,21 @@ impl Entry {
 }
 
 impl Partition {
+    /// Returns whether an effect is a part that its key does not wait for. Recovery replays the records of a resynchronization
+    /// whatever the versions say, so over a checkpoint that may have the part, and later edits too.
+    pub(super) fn is_stale_part(&self, database: DatabaseId, effect: &Effect<'_>) -> bool {
+        let Effect::ModuleEdit {
+            tag: Partial::TAG,
+            key,
+            edit,
+        } = *effect
+        else {
+            return false;
+        };
+        let value = self.find(database, key, 0).and_then(Entry::own_module);
+        Part::decode(edit).is_ok_and(|part| !value.is_some_and(|it| part.continues(&**it)))
+    }
+
     /// Applies an [`Effect::ModulePut`] or an [`Effect::ModuleEdit`].
     pub(super) fn apply_module(
         &mut self,
@@ -121,6 +186,7 @@ impl Partition {
         effect: &Effect<'_>,
         (version, access): (Version, &AccessClock),
     ) {
+        let mut is_notable = true;
         let outcome = match *effect {
             Effect::ModulePut {
                 tag,
@@ -157,6 +223,7 @@ impl Partition {
                     {
                         outcome = edit(value, bytes)
                             .map_err(|_| Box::new(damaged(ValueType::Module(tag))));
+                        is_notable = outcome.is_ok() && maintenance::is_notable(&**value);
                     }
                 });
                 outcome
@@ -165,6 +232,8 @@ impl Partition {
         };
         if let (Err(stub), Some(key)) = (outcome, effect.key()) {
             self.replace_by_stub(database, key, *stub);
+        } else if is_notable && let Some(key) = effect.key() {
+            self.note_module(database, key);
         }
     }
 }

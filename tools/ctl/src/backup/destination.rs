@@ -23,6 +23,9 @@ const PART_BYTES: usize = 256 << 10;
 /// Size of all waiting keys from which on they are sent. The keys of a file come in no order.
 const WAITING_BYTES: usize = 64 << 20;
 
+/// The beginning of the error of a database that takes module values only in one piece.
+const TAKES_NO_PARTS: &str = "ERR An eventually consistent database";
+
 /// The answer to `COTERIE.BACKUP DIGEST`.
 pub struct Found {
     pub time_ms: u64,
@@ -243,7 +246,7 @@ impl Destination {
         }
     }
 
-    /// The same for a key of a backup. A long list or stream is sent in parts, since it may be larger than memory.
+    /// The same for a key of a backup. A long list, stream or module value is sent in parts, since it may be larger than memory.
     pub fn add_entry(
         &mut self,
         database: DatabaseId,
@@ -251,7 +254,10 @@ impl Destination {
         progress: &mut Progress,
     ) -> Result<(), BackupError> {
         match self.add_parts(database, entry, PART_BYTES, progress) {
-            Err(BackupError::Key { error, .. }) if is_unavailable(&error, "append") => {
+            Err(BackupError::Key { error, .. })
+                if is_unavailable(&error, "append")
+                    || entry.module_tag().is_some() && error.starts_with(TAKES_NO_PARTS) =>
+            {
                 self.add_parts(database, entry, usize::MAX, progress)
             }
             added => added,

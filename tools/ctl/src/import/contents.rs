@@ -126,6 +126,8 @@ impl Contents {
         configured: u32,
     ) -> Result<(), Failure> {
         match item {
+            // The reader has checked the whole value.
+            Item::Key(key) if key.is_module_part() => {}
             Item::Key(key) => {
                 let value = key.string().is_none().then(|| key.any_value()).transpose();
                 let value = value.map_err(|error| snapshot.damaged(error))?;

@@ -25,6 +25,7 @@ use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::distributed::Breakpoint;
+use crate::store::module::visit_encoding;
 use crate::store::{Entry, Kind};
 use crate::wal::checkpoint::Checkpoint;
 
@@ -240,7 +241,8 @@ fn describe(
     let entry = peek(transaction, database, key)?.ok_or(CommandError::NoSuchKey)?;
     let mut serialized = 0;
     match entry.value_type().kind() {
-        _ if let Some(value) = entry.module() => serialized = serialized_length(&value.encoded()),
+        _ if let Some(value) = entry.module() => visit_encoding(value, |it| serialized += it.len())
+            .map_err(|error| unreadable(key, error))?,
         Kind::String => serialized = serialized_length(entry.value()),
         _ => entry
             .try_for_each_element(|element, value, _| {

@@ -1,19 +1,21 @@
-//! `COTERIE.BACKUP APPEND`: continues a list or stream that is too long for one `RESTORE`.
+//! `COTERIE.BACKUP APPEND`: continues a list, stream or module value that is too long for one `RESTORE`.
 
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_u64;
 
 use super::{decode, positioned};
 use crate::commands::keys::{Copied, Value};
+use crate::executor::admission::resources::check_allocation;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb;
 use crate::store::effect::{Effect, Kind};
 use crate::store::events::EventClasses;
+use crate::store::module::{self, Part, Partial};
 use crate::store::{Entry, StreamId};
 
 /// A part does not fit the key.
 #[derive(Debug, thiserror::Error)]
-#[error("the payload does not continue the list or stream; restore the key from its first part on")]
+#[error("the payload does not continue the value; restore the key from its first part on")]
 pub struct Mismatch;
 
 /// The elements that a part adds to a key, and the attributes of a stream.
@@ -67,10 +69,57 @@ impl Continuation {
     }
 }
 
+/// Returns the effect that adds a part to a module value, and the memory by which that grows. `None` if the key has the part
+/// already, or is gone.
+pub(super) fn module_effect<'a>(
+    key: &'a [u8],
+    entry: Option<&Entry>,
+    index: u64,
+    edit: &'a [u8],
+) -> Result<Option<(Effect<'a>, usize)>, Mismatch> {
+    let part = Part::decode(edit)
+        .ok()
+        .filter(|it| it.index == index)
+        .ok_or(Mismatch)?;
+    let Some(entry) = entry else { return Ok(None) };
+    let value = entry.module().ok_or(Mismatch)?;
+    if part.is_in(&**value) {
+        return Ok(None);
+    }
+    // It is tried on a snapshot, since a logged edit that fails would damage the key.
+    let (tag, mut trial) = (Partial::TAG, value.clone());
+    if !part.continues(&**value) || module::edit(&mut trial, edit).is_err() {
+        return Err(Mismatch);
+    }
+    let growth = trial
+        .allocated_bytes()
+        .saturating_sub(value.allocated_bytes());
+    Ok(Some((Effect::ModuleEdit { tag, key, edit }, growth)))
+}
+
+fn append_module(call: &mut Call<'_, '_>, key: &[u8], index: u64, part: &[u8]) -> CommandResult {
+    call.allow_type(Partial::TAG)?;
+    let entry = call.transaction.peek(call.database, key);
+    if let Some((effect, growth)) =
+        module_effect(key, entry, index, part).map_err(CommandError::err)?
+    {
+        check_allocation(call.node, growth)?;
+        call.reserve(&[effect], 0)?;
+        call.transaction.apply(call.database, &effect);
+        call.notify(EventClasses::GENERIC, "restore", key);
+    }
+    call.reply.ok();
+    Ok(())
+}
+
 pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
     let (request, database) = (call.request, call.database);
     let key = request.arg(2);
     let length = parse_u64(request.arg(3)).ok_or(CommandError::NotInteger)?;
+    if let Some(part) = rdb::exact::part_of(request.arg(4)) {
+        rdb::verified(request.arg(4)).map_err(CommandError::err)?;
+        return append_module(call, key, length, &part);
+    }
     let rdb::AnyValue::Core(part) = decode(call, request.arg(4))? else {
         return Err(CommandError::WrongType);
     };

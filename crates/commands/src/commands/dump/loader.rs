@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 
-use super::append::{Continuation, Mismatch};
+use super::append::{Continuation, Mismatch, module_effect};
 use super::kept;
 use crate::commands::keys::Copied;
 use crate::engine::{Moment, Scope, Transaction};
 use crate::executor::call::bytes_max;
 use crate::node::Node;
+use crate::rdb::exact;
 use crate::rdb::file::{FileError, Item, Key};
 use crate::store::cold::UnreadableKey;
 use crate::store::effect::{Effect, StringEncoding};
@@ -165,15 +166,21 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
     Ok(apply(transaction, log, key, &copied.effects(&key.name)))
 }
 
-/// Continues a long list or stream.
+/// Continues a long list, stream or module value.
 fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
-    let part = key.value().map_err(NotLoaded::Damaged)?;
     let database = transaction.moment().database;
     transaction.read_under_locks();
     transaction
         .load(database, &key.name)
         .map_err(|error| NotLoaded::Unreadable(UnreadableKey::new(database, &key.name, error)))?;
     let entry = transaction.peek(database, &key.name);
+    if key.is_module_part() {
+        let payload = key.payload();
+        let part = exact::part_of(&payload).ok_or(Mismatch)?;
+        let effect = module_effect(&key.name, entry, key.elements_before(), &part)?;
+        return Ok(effect.map_or(Put::Stored, |it| apply(transaction, log, key, &[it.0])));
+    }
+    let part = key.value().map_err(NotLoaded::Damaged)?;
     let more = Continuation::new(entry, key.elements_before(), part, Actor::default())?;
     Ok(more.map_or(Put::Stored, |more| {
         apply(transaction, log, key, &more.effects(&key.name))

@@ -15,6 +15,7 @@ use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, AnyValue};
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
+use crate::store::module::Partial;
 use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
 
 pub use table::COMMANDS;
@@ -26,9 +27,17 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     match call.transaction.get(call.database, call.request.arg(1)) {
         None => call.reply.null(),
         Some(entry) => {
+            if let Some(value) = entry.module() {
+                // Its encoding includes the derived state, which has to catch up first.
+                call.haste.allow_bytes(match value.needs_maintenance() {
+                    true => usize::MAX,
+                    false => value.encoded_bytes_max(),
+                })?;
+            }
             loader.load_whole(entry)?;
             let is_compact = is_held_compactly(entry, &config);
             let payload = match config.redis_version.is_before_7_2() {
+                _ if let Some(payload) = rdb::dump::encode_module(entry) => payload,
                 true => rdb::encode(entry, is_compact),
                 false => rdb::dump::encode(entry, is_compact, now_ms),
             };
@@ -229,7 +238,13 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
-            call.allow_type(module.data_type().tag())?;
+            match module.data_type().tag() {
+                // A backup may have it from before its database became eventually consistent.
+                tag if tag != Partial::TAG && rdb::exact::is_head(payload) => {
+                    call.allow_modules()?
+                }
+                tag => call.allow_type(tag)?,
+            }
             crate::executor::admission::resources::check_allocation(
                 call.node,
                 module.allocated_bytes(),

@@ -92,7 +92,7 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     let old = call.transaction.overwritten_kind(database, to);
     // The copy replaces what `to` had.
     let relinked = relinked.iter().filter(|it| it.0 != to);
-    copy_value(call, from, database, to)?;
+    copy_value(call, from, database, to, Source::Deleted)?;
     coterie_modules::modules::writes::change(call, relinked)?;
     call.transaction
         .apply(database, &Effect::Delete { key: from });
@@ -122,7 +122,7 @@ fn copy(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     }
     let old = call.transaction.overwritten_kind(database, to);
-    copy_value(call, from, database, to)?;
+    copy_value(call, from, database, to, Source::Kept)?;
     let transaction = &mut *call.transaction;
     if replaces {
         transaction.notify(database, EventClasses::NEW, "new", to);
@@ -175,7 +175,7 @@ fn move_key(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
-    copy_value(call, key, target, key)?;
+    copy_value(call, key, target, key, Source::Deleted)?;
     call.transaction
         .apply(call.database, &Effect::Delete { key });
     call.notify(EventClasses::GENERIC, "move_from", key);
@@ -244,9 +244,24 @@ impl Copied {
     }
 }
 
-/// Returns whether so much of a value is on disk that its name is logged instead, which restarts copies of its partition.
-fn is_copied_by_name(entry: &Entry, config: &Config) -> bool {
-    entry.cold_shelf_bytes() as u64 > (config.maxmemory / 32).clamp(2 << 20, 64 << 20)
+/// What becomes of the key that is copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Kept,
+    Deleted,
+}
+
+/// Returns whether a value is so large, or so much of it on disk, that its name is logged instead, which restarts copies of its partition.
+fn is_copied_by_name(entry: &Entry, source: Source, config: &Config) -> bool {
+    const BYTES_MAX: u64 = 64 << 20;
+    // Two keys must not go on sharing their derived state.
+    let is_large = source == Source::Deleted
+        && entry
+            .module()
+            .is_some_and(|it| it.encoded_bytes_max() as u64 > BYTES_MAX);
+    !entry.is_partial()
+        && (is_large
+            || entry.cold_shelf_bytes() as u64 > (config.maxmemory / 32).clamp(2 << 20, BYTES_MAX))
 }
 
 /// Gives the key `to` the value and expiry of the key `from`. Also reserves room in the log for deleting the latter.
@@ -255,12 +270,13 @@ fn copy_value(
     from: &[u8],
     database: DatabaseId,
     to: &[u8],
+    source: Source,
 ) -> CommandResult {
     let entry = call.transaction.find(call.database, from);
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
     let deletion = Effect::encoded_bytes_max(from.len(), 0);
-    if entry.has_cold_shelves()
-        && is_copied_by_name(entry, &call.node.config.load())
+    if (entry.has_cold_shelves() || entry.is_large_module())
+        && is_copied_by_name(entry, source, &call.node.config.load())
         && call.transaction.can_copy(from, to)
     {
         let source = CopiedKey::new(call.database, from);

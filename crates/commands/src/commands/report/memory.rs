@@ -178,6 +178,10 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         Field::new("mem_allocator", Value::text(allocator_name())),
         Field::new("lazyfree_pending_objects", Value::count(unreclaimed)),
         Field::new("lazyfreed_objects", Value::count(reclaimed)),
+        Field::new(
+            "maintenance_pending_keys",
+            Value::count(node.engine.store().unmaintained_keys() as u64),
+        ),
     ];
     fields.retain(|field| MemoryFigures::is_known(field.name));
     fields.extend(scripts(node));

@@ -45,7 +45,7 @@ const STUBS: u8 = 6;
 const STAMPED_STUBS: u8 = 7;
 /// Form of a block that contains another one.
 const COMPRESSED: u8 = 8;
-/// Form of a block whose entries are the stubs of the next shelves of a list or stream.
+/// Form of a block whose entries are the stubs of the next shelves of a list or stream, or of the chunks of a module value.
 const SHELVES: u8 = 9;
 /// Form of a block with the time of a partition `u64`. Without one, that is the time of the version at which its walk began.
 const TIME: u8 = 10;

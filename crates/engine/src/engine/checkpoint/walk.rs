@@ -15,6 +15,7 @@ use super::cold::Stubs;
 use super::manifest::Manifest;
 use crate::engine::{Engine, Modes};
 use crate::seams::Limit;
+use crate::store::module::Derived;
 use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices, Walker};
 use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 
@@ -254,7 +255,12 @@ impl<'a> Walk<'a, '_> {
             let partition = self.lock()?;
             self.begin_block(&partition, database);
             if partition.is_replicated() {
-                encode_whole(&partition, (database, &entry, true), &mut self.block);
+                encode_whole(
+                    &partition,
+                    (database, &entry, true),
+                    Derived::Omitted,
+                    &mut self.block,
+                );
                 drop(partition);
             } else {
                 drop(partition);
@@ -281,17 +287,20 @@ impl<'a> Walk<'a, '_> {
         large: &mut Vec<Vec<u8>>,
     ) -> Option<u64> {
         self.begin_block(partition, database);
+        let derived = self.derived();
         let (block, stubs, gone) = (&mut self.block, &mut self.stubs, &mut self.gone);
         let mut entries = 0;
         let mut encode = |entry: &Entry, is_live| {
             entries += 1;
-            if entry.is_collection_above(COLLECTION_BYTES.get()) {
+            if entry.is_collection_above(COLLECTION_BYTES.get())
+                || entry.is_large_module() && !partition.is_replicated()
+            {
                 large.push(entry.key().to_vec());
             } else {
                 forget(gone, database, entry.key());
                 match entry.is_stub() {
                     true => stubs.add(partition, database, entry),
-                    false => encode_whole(partition, (database, entry, is_live), block),
+                    false => encode_whole(partition, (database, entry, is_live), derived, block),
                 }
             }
             entries >= SLICE_ENTRIES.get() || block.len() + stubs.block.len() > BLOCK_BYTES.get()
@@ -312,10 +321,11 @@ impl<'a> Walk<'a, '_> {
         next
     }
 
-    /// Writes a key with a large collection, if it still exists.
+    /// Writes a key with a large collection or module value, if it still exists.
     fn write_large(&mut self, database: DatabaseId, key: &[u8]) -> Result<(), Interruption> {
         let mut begun = None;
         let mut replaced = 0;
+        let derived = self.derived();
         loop {
             let mut partition = self.lock()?;
             self.begin_block(&partition, database);
@@ -328,12 +338,24 @@ impl<'a> Walk<'a, '_> {
                     self.stubs.add(&partition, database, entry);
                     break;
                 }
+                if !partition.is_replicated()
+                    && let Some(transfer) = entry.transfer(derived)
+                {
+                    let snapshot = entry.duplicate();
+                    drop(partition);
+                    return self.write_module(database, &snapshot, transfer);
+                }
                 if let Some(snapshot) = shelves::Snapshot::of(entry) {
                     drop(partition);
                     return self.write_shelves(database, key, snapshot);
                 }
                 if replaced > MOST_REPLACED || !entry.is_collection_above(COLLECTION_BYTES.get()) {
-                    encode_whole(&partition, (database, entry, is_live), &mut self.block);
+                    encode_whole(
+                        &partition,
+                        (database, entry, is_live),
+                        derived,
+                        &mut self.block,
+                    );
                     break;
                 }
                 begun = Some(Slices::of(entry));
@@ -372,6 +394,13 @@ impl<'a> Walk<'a, '_> {
             self.write_block()?;
         }
         Ok(())
+    }
+
+    fn derived(&self) -> Derived {
+        match self.walker {
+            Walker::Checkpoint => Derived::Included,
+            Walker::Backup => Derived::Omitted,
+        }
     }
 
     fn begin_block(&mut self, partition: &Partition, database: DatabaseId) {
@@ -415,6 +444,7 @@ fn forget(gone: &mut BTreeMap<(DatabaseId, Vec<u8>), Gone>, database: DatabaseId
 fn encode_whole(
     partition: &Partition,
     (database, entry, is_live): (DatabaseId, &Entry, bool),
+    derived: Derived,
     block: &mut Vec<u8>,
 ) {
     let about = (entry.version(), entry.access());
@@ -423,6 +453,9 @@ fn encode_whole(
             partition.encode_entry(database, entry, is_live, block);
         } else {
             entry.encode_as(entry.key(), true, block);
+            if derived == Derived::Included {
+                entry.encode_derived(block);
+            }
         }
     });
 }

@@ -9,7 +9,8 @@ use super::Tiering;
 use super::sweep::{Lock, Sweep};
 use crate::engine::Engine;
 use crate::engine::preloading::Window;
-use crate::store::{Databases, Entry, Kind, Partition};
+use crate::store::module::MERGED_BYTES_MAX;
+use crate::store::{ColdShelf, Databases, Entry, Half, Kind, Partition, ShelfCopy};
 use crate::tier::{Address, Loaded};
 
 /// A sample ends after this many entries, or with this many bytes of keys or of values.
@@ -146,14 +147,32 @@ impl Engine {
             return Err(io::ErrorKind::Interrupted.into());
         }
         tiering.source.attach(&self.store);
-        for copy in copies {
-            let addresses = spiller
-                .output
-                .writer(tiering)
-                .append(&[(key, &copy.encode()[..])])?;
-            scratch.install_shelf(database, key, &copy, addresses[0]);
+        // Each write is padded, so small shelves go together.
+        for batch in copies.chunks(ColdShelf::BATCH) {
+            let values = Vec::from_iter(batch.iter().map(ShelfCopy::encode));
+            let records = Vec::from_iter(values.iter().map(|it| (key, &it[..])));
+            let addresses = spiller.output.writer(tiering).append(&records)?;
+            for (copy, address) in batch.iter().zip(addresses) {
+                scratch.install_shelf(database, key, copy, address);
+            }
         }
         Ok(())
+    }
+
+    /// Returns a key that keeps some databases from merging, since its value could not travel in one piece. Blocks.
+    pub fn unmergeable_key(&self, databases: &Databases) -> Option<Vec<u8>> {
+        let lock: Lock<'_, '_> = &|id| Some(self.store.lock(id));
+        let select = |entry: &Entry, half| {
+            let value =
+                (half == Half::Ordered && entry.is_large_module()).then(|| entry.module())??;
+            (value.encoded_bytes_max() > MERGED_BYTES_MAX).then_some(())
+        };
+        let (mut sweep, mut found) = (Sweep::default(), Vec::new());
+        while sweep.next_with_half((&self.store, lock), &mut found, select) {}
+        let (first, ()) = found
+            .into_iter()
+            .find(|it| databases.contains(it.0.database))?;
+        Some(first.key.into_vec())
     }
 
     /// Finds what has to be read before some databases of a partition can merge, where only strings are on disk. Blocks.

@@ -1,4 +1,4 @@
-//! Chooses the shelves of long lists and streams that go to disk, and limits those that reads bring back.
+//! Chooses the shelves of long lists, streams and module values that go to disk, and limits those that reads bring back.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -121,13 +121,13 @@ impl Tiering {
     ) -> Option<Vec<Outgoing<'f>>> {
         let entry = partition
             .find(found.database, &found.key, 0)
-            .filter(|it| !it.is_stub())?;
+            .filter(|it| !it.is_stub() && !partition.is_replicated())?;
         if !entry.goes_by_shelf() {
             let len = entry
                 .list()
                 .map(|it| it.len())
                 .or_else(|| Some(entry.stream()?.len()))?;
-            if !self.spills_always() || len < TRIAL_LEN || partition.is_replicated() {
+            if !self.spills_always() || len < TRIAL_LEN {
                 return None;
             }
             partition.unpack_list(found.database, &found.key);

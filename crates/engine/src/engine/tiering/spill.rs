@@ -17,7 +17,7 @@ use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
 use crate::clock::Clock;
 use crate::engine::Engine;
-use crate::store::{AccessClock, Entry, Partition, Store};
+use crate::store::{AccessClock, Entry, Half, Partition, Store};
 use crate::tier::{Address, RECORD_BYTES_MAX};
 
 /// A smaller value saves little beside its stub, and a larger one takes too long to copy under a lock.
@@ -57,8 +57,8 @@ enum Eligible {
 
 /// Returns the bytes of an entry that may go.
 #[inline]
-fn spillable(entry: &Entry, eligible: Eligible) -> Option<u64> {
-    if entry.goes_by_shelf() {
+fn spillable(entry: &Entry, half: Half, eligible: Eligible) -> Option<u64> {
+    if half == Half::Ordered && entry.goes_by_shelf() {
         return match eligible {
             _ if entry.key().len() > RECORD_BYTES_MAX / 2 => None,
             Eligible::All => Ends::Go.spillable(entry),
@@ -121,11 +121,13 @@ impl Spiller {
     ) -> Vec<Candidate> {
         let (mut candidates, end) = (Vec::new(), self.seen_bytes + bytes);
         while self.seen_bytes < end || candidates.len() < CHOICE_MIN {
-            let has_more = self.hand.next(data, &mut candidates, |entry| {
-                let bytes = spillable(entry, eligible)?;
-                self.seen_bytes += bytes;
-                Some((bytes, entry.access()))
-            });
+            let has_more = self
+                .hand
+                .next_with_half(data, &mut candidates, |entry, half| {
+                    let bytes = spillable(entry, half, eligible)?;
+                    self.seen_bytes += bytes;
+                    Some((bytes, entry.access()))
+                });
             if !has_more {
                 self.is_scarce = self.seen_bytes <= scarce_bytes;
                 (self.hand, self.seen_bytes) = (Sweep::default(), 0);
@@ -141,8 +143,8 @@ impl Spiller {
 fn shortage(data: (&Store, Lock<'_, '_>), eligible: Eligible, bytes: u64) -> Option<Spilled> {
     let (mut sweep, mut seen) = (Sweep::default(), 0);
     while seen <= bytes {
-        let has_more = sweep.next::<()>(data, &mut Vec::new(), |entry| {
-            seen += spillable(entry, eligible)?;
+        let has_more = sweep.next_with_half::<()>(data, &mut Vec::new(), |entry, half| {
+            seen += spillable(entry, half, eligible)?;
             None
         });
         if !has_more {
@@ -369,8 +371,8 @@ impl Engine {
         let (first, mut candidates) = (sweep.partition(store), Vec::new());
         let mut has_more = true;
         while has_more && !tiering.is_closed() {
-            has_more = sweep.next((store, lock), &mut candidates, |entry| {
-                Some((spillable(entry, Eligible::All)?, entry.access()))
+            has_more = sweep.next_with_half((store, lock), &mut candidates, |entry, half| {
+                Some((spillable(entry, half, Eligible::All)?, entry.access()))
             });
             if let Some(only) = only {
                 candidates.retain(|(found, _)| (found.database, &found.key[..]) == only);

@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
 
-use crate::store::{Entry, PartitionGuard, Store};
+use crate::store::{Entry, Half, PartitionGuard, Store};
 
 /// A way to lock a partition, or to pass it over.
 pub(super) type Lock<'l, 's> = &'l dyn Fn(PartitionId) -> Option<PartitionGuard<'s>>;
@@ -42,9 +42,19 @@ impl Sweep {
     /// Appends those keys of the next slice for which `select` returns something. Returns `false` at the end.
     pub fn next<T>(
         &mut self,
-        (store, lock): (&Store, Lock<'_, '_>),
+        data: (&Store, Lock<'_, '_>),
         found: &mut Vec<(Found, T)>,
         mut select: impl FnMut(&Entry) -> Option<T>,
+    ) -> bool {
+        self.next_with_half(data, found, |entry, _| select(entry))
+    }
+
+    /// The same, but `select` also learns which half has the key.
+    pub fn next_with_half<T>(
+        &mut self,
+        (store, lock): (&Store, Lock<'_, '_>),
+        found: &mut Vec<(Found, T)>,
+        mut select: impl FnMut(&Entry, Half) -> Option<T>,
     ) -> bool {
         let Some(id) = self.partition(store) else {
             return false;
@@ -62,7 +72,7 @@ impl Sweep {
                 continue;
             };
             let next = keyspace.scan_segment(self.position, |entry| {
-                if let Some(selected) = select(entry) {
+                if let Some(selected) = select(entry, half) {
                     let key = Found {
                         partition: id,
                         database,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use coterie_protocol::{DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Request, Stamp, Version};
 use smallvec::SmallVec;
 
 use super::Transaction;
@@ -108,6 +108,25 @@ impl Transaction<'_> {
         }
         guard.apply(database, effect, version, access);
         0
+    }
+
+    /// The same for edits in place of which Redis replicas get the request.
+    #[inline]
+    pub fn apply_verbatim(
+        &mut self,
+        database: DatabaseId,
+        effects: &[Effect<'_>],
+        request: Request<'_>,
+    ) {
+        let is_tapped = self.guards.iter().any(|it| it.is_tapped());
+        let Some(key) = effects.first().filter(|_| is_tapped).and_then(Effect::key) else {
+            self.apply_another(database, effects);
+            return;
+        };
+        let index = self.guard(key);
+        self.guards[index].begin_verbatim(database, key, &Vec::from_iter(request.iter()));
+        self.apply_another(database, effects);
+        self.guards[index].end_verbatim();
     }
 
     #[inline(never)]

@@ -4,6 +4,7 @@
 //! [`ahead`] adds the values of the commands that follow.
 
 pub mod ahead;
+pub mod chunks;
 pub mod delay;
 pub mod shelves;
 mod streams;

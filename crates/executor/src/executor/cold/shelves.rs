@@ -17,7 +17,16 @@ use crate::store::{Blocks, ColdShelf, Entry, Part, Shelved};
 const COPIES: usize = 4;
 
 pub(super) const TOO_LONG: CommandError = CommandError::line(
-    "OOM This command needs the whole list or stream, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag while 'change-log-size' is off.",
+    "OOM This command needs the whole value, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag while 'change-log-size' is off.",
+);
+
+const TOO_LARGE: CommandError = CommandError::line(
+    "ERR This command needs the whole value in one piece, which would exceed 1 GiB. It can be renamed within its hash tag while 'change-log-size' is off.",
+);
+
+/// The reply to a command that uses a partial module value.
+pub const INCOMPLETE: CommandError = CommandError::line(
+    "ERR The value is incomplete, because its restore or import has not finished. Wait for that, or delete the key.",
 );
 
 /// The order in which a command goes through elements.
@@ -30,8 +39,8 @@ pub enum Direction {
 /// Loads shelves while a view borrows the transaction. Its errors are a miss, an unreadable shelf, or too many for memory.
 #[derive(Clone, Copy)]
 pub struct Loader<'n> {
-    node: &'n Node,
-    may_block: bool,
+    pub(super) node: &'n Node,
+    pub(super) may_block: bool,
 }
 
 impl<'c> Call<'c, '_> {
@@ -81,6 +90,15 @@ fn whole_bytes_max(maxmemory: u64, machine: u64) -> u64 {
 impl Loader<'_> {
     /// Loads all shelves of a key, for a command that copies it.
     pub fn load_whole(self, entry: &Entry) -> CommandResult {
+        if entry.is_partial() {
+            return Err(INCOMPLETE);
+        }
+        if entry
+            .module()
+            .is_some_and(|it| it.encoded_bytes_max() > crate::rdb::BYTES_MAX)
+        {
+            return Err(TOO_LARGE);
+        }
         self.load_whole_with(entry, 0)
     }
 
@@ -96,14 +114,18 @@ impl Loader<'_> {
         let missing = Vec::from_iter(entry.cold_shelves().filter(|it| !it.is_loaded()));
         let mut left: usize = missing.iter().map(|it| it.bytes()).sum();
         let source = self.node.engine.store().shelf_source();
-        for shelf in missing {
-            // Other commands may be doing the same.
-            let loaded = source.map_or(0, |it| it.loaded_bytes());
-            if (COPIES * (loaded + left) + element_bytes * entry.element_count()) as u64 > limit {
-                return Err(TOO_LONG);
+        for batch in missing.chunks(ColdShelf::BATCH) {
+            let _loaded = ColdShelf::preload_chunks(batch);
+            for &shelf in batch {
+                // Other commands may be doing the same.
+                let loaded = source.map_or(0, |it| it.loaded_bytes());
+                if (COPIES * (loaded + left) + element_bytes * entry.element_count()) as u64 > limit
+                {
+                    return Err(TOO_LONG);
+                }
+                self.load([shelf])?;
+                left -= shelf.bytes();
             }
-            self.load([shelf])?;
-            left -= shelf.bytes();
         }
         Ok(())
     }
@@ -122,32 +144,45 @@ impl Loader<'_> {
     /// Loads one of a series of shelves whose total size is not known beforehand.
     #[inline]
     pub fn load_another(self, shelf: Option<&ColdShelf>) -> CommandResult {
-        if self.may_block
-            && shelf.is_some_and(|it| !it.is_loaded())
-            && let Some(source) = self.node.engine.store().shelf_source()
-        {
-            check_size(self.node, source.loaded_bytes())?;
+        if shelf.is_some_and(|it| !it.is_loaded()) {
+            self.check_loaded()?;
         }
         self.load(shelf)
     }
 
+    /// Fails a long command if the loaded shelves fill the memory.
+    pub(super) fn check_loaded(self) -> CommandResult {
+        let source = self
+            .node
+            .engine
+            .store()
+            .shelf_source()
+            .filter(|_| self.may_block);
+        check_size(self.node, source.map_or(0, |it| it.loaded_bytes()))
+    }
+
     #[cold]
     fn load_missing(self, mut shelves: Vec<&ColdShelf>) -> CommandResult {
-        shelves.sort_unstable_by_key(|it| it.address());
-        shelves.dedup_by_key(|it| it.address());
+        // The copies of a key have shelves of their own at the same addresses.
+        shelves.sort_unstable_by_key(|it| (it.address(), std::ptr::from_ref(*it)));
+        shelves.dedup_by_key(|it| std::ptr::from_ref(*it));
         check_size(self.node, shelves.iter().map(|it| it.bytes()).sum())?;
         let mut missing = Missing::default();
-        for shelf in shelves {
-            match shelf.load(if self.may_block {
-                Wait::Block
-            } else {
-                Wait::No
-            }) {
-                Err(ColdError::NotLoaded(address)) => {
-                    missing.addresses.push(address);
-                    missing.bytes += shelf.bytes();
+        let wait = if self.may_block {
+            Wait::Block
+        } else {
+            Wait::No
+        };
+        for batch in shelves.chunks(ColdShelf::BATCH) {
+            let _loaded = self.may_block.then(|| ColdShelf::preload_chunks(batch));
+            for shelf in batch {
+                match shelf.load(wait) {
+                    Err(ColdError::NotLoaded(address)) => {
+                        missing.addresses.push(address);
+                        missing.bytes += shelf.bytes();
+                    }
+                    loaded => loaded.map_err(|error| unreadable(shelf.key(), error))?,
                 }
-                loaded => loaded.map_err(|error| unreadable(shelf.key(), error))?,
             }
         }
         let engine = &self.node.engine;

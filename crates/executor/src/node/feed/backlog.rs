@@ -1,12 +1,12 @@
 //! The stream of commands as replicas read it, and the part of it that is kept.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
 
-use super::Replica;
+use super::{Module, Replica};
 use crate::rdb::export::Format;
 use crate::rdb::module_type;
 use crate::store::tap::{Told, put_argument};
@@ -69,8 +69,8 @@ pub struct Writer {
     field_expiries: Vec<usize>,
     /// The database that all replicas have selected.
     selected: Option<DatabaseId>,
-    /// Whether `bytes` create a JSON document.
-    pub has_json: bool,
+    /// The modules whose values `bytes` create.
+    pub modules: BTreeSet<Module>,
     /// Whether `bytes` flush or swap a database.
     pub has_flush: bool,
 }
@@ -135,7 +135,9 @@ impl Writer {
         match words.next() {
             Some(b"FLUSHDB" | b"SWAPDB") => self.has_flush = true,
             Some(b"RESTORE") => {
-                self.has_json |= words.nth(2).and_then(module_type).as_deref() == Some("ReJSON-RL");
+                let name = words.nth(2).and_then(module_type);
+                self.modules
+                    .extend(name.as_deref().and_then(Module::of_type));
             }
             _ => {}
         }
@@ -143,7 +145,8 @@ impl Writer {
 
     /// Takes what was written.
     pub fn take(&mut self) -> Chunk {
-        (self.has_json, self.has_flush) = (false, false);
+        self.modules.clear();
+        self.has_flush = false;
         let mut bytes = std::mem::take(&mut self.bytes);
         bytes.shrink_to_fit();
         let plain = (!self.field_expiries.is_empty()).then(|| {

@@ -7,40 +7,88 @@ use super::{Chunk, Writer};
 
 /// A module that replicas may need.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Module {
-    Json,
-    Search,
+pub struct Module {
+    name: &'static str,
+    contents: &'static str,
+    /// One of its commands that changes nothing, and never fails.
+    command: &'static [&'static [u8]],
+    /// The names of its data types.
+    types: &'static [&'static str],
 }
 
+const KEY: &[u8] = b"coterie:probe";
+
+const MODULES: [Module; 6] = [
+    Module::SEARCH,
+    Module {
+        name: "json",
+        contents: "JSON documents",
+        command: &[b"JSON.TYPE", KEY],
+        types: &["ReJSON-RL"],
+    },
+    Module {
+        name: "bf",
+        contents: "filters and sketches",
+        command: &[b"CF.EXISTS", KEY, KEY],
+        types: &[
+            "MBbloom--",
+            "MBbloomCF",
+            "CMSk-TYPE",
+            "TopK-TYPE",
+            "TDIS-TYPE",
+        ],
+    },
+    Module {
+        name: "timeseries",
+        contents: "time series",
+        command: &[b"TS.QUERYINDEX", b"coterie=probe"],
+        types: &["TSDB-TYPE"],
+    },
+    Module {
+        name: "vectorset",
+        contents: "vector sets",
+        command: &[b"VCARD", KEY],
+        types: &["vectorset"],
+    },
+    // They are built into Redis 8.8, but any other server lacks them in the same way.
+    Module {
+        name: "array",
+        contents: "arrays",
+        command: &[b"ARLEN", KEY],
+        types: &["array"],
+    },
+];
+
 impl Module {
-    pub fn name(self) -> &'static str {
-        match self {
-            Module::Json => "json",
-            Module::Search => "search",
-        }
+    pub const SEARCH: Module = Module {
+        name: "search",
+        contents: "indexes",
+        command: &[b"FT._LIST"],
+        types: &[],
+    };
+
+    /// Returns the one that has a data type.
+    pub(super) fn of_type(name: &str) -> Option<Module> {
+        MODULES.into_iter().find(|it| it.types.contains(&name))
     }
 
-    /// Returns a command of the module that changes nothing.
-    fn command(self) -> &'static [&'static [u8]] {
-        match self {
-            Module::Json => &[b"JSON.TYPE", b"coterie:probe"],
-            Module::Search => &[b"FT._LIST"],
-        }
+    pub fn name(self) -> &'static str {
+        self.name
+    }
+
+    /// Returns whether a replica without it lacks keys.
+    pub fn has_types(self) -> bool {
+        !self.types.is_empty()
     }
 
     /// Returns whether a command of a master's stream only belongs to a probe.
     pub fn is_probe(name: &[u8]) -> bool {
-        [Module::Json, Module::Search]
-            .iter()
-            .any(|it| it.command()[0] == name)
+        MODULES.iter().any(|it| it.command[0] == name)
     }
 
     /// Returns what a replica lacks without it.
     pub fn contents(self) -> &'static str {
-        match self {
-            Module::Json => "JSON documents",
-            Module::Search => "indexes",
-        }
+        self.contents
     }
 }
 
@@ -63,7 +111,7 @@ impl Probe {
         writer.command(&[b"PING"]);
         let first = ask(&mut writer);
         writer.command(&[b"MULTI"]);
-        writer.command(module.command());
+        writer.command(module.command);
         ask(&mut writer);
         writer.command(&[b"EXEC"]);
         let failure = [first, ask(&mut writer)];

@@ -9,7 +9,7 @@ use coterie_protocol::PartitionId;
 
 use super::source::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
 use crate::lock::Mutex;
-use crate::node::Node;
+use crate::node::{Node, usable_memory};
 use crate::rdb::cold::{ColdKeys, Output};
 use crate::rdb::export::Tally;
 use crate::rdb::tap::FileEncoder;
@@ -98,9 +98,12 @@ impl Walk {
         may_split: bool,
     ) -> Result<Output, SourceError> {
         let (store, began, mut out) = (node.engine.store(), Instant::now(), Output::default());
+        // A value is in memory several times while it is encoded.
+        let cold_bytes_max = (usable_memory() / 8) as usize;
         while rest.has_keys() && out.bytes.len() < PIECE_BYTES && began.elapsed() < PIECE_WITHIN {
             if !rest.cold.is_empty() {
-                rest.cold.advance(store, &self.encoder, &mut out)?;
+                rest.cold
+                    .advance((store, cold_bytes_max), &self.encoder, &mut out)?;
             } else if let Some(&id) = rest.partitions.front() {
                 if !store.lock(id).advance_snapshot(&self.snapshot) {
                     rest.partitions.pop_front();
@@ -122,7 +125,8 @@ impl Walk {
             if out.bytes.len() > bytes_max {
                 return Err(LoadError::TooLarge(bytes_max).into());
             }
-            rest.cold.advance(store, &self.encoder, &mut out)?;
+            rest.cold
+                .advance((store, cold_bytes_max), &self.encoder, &mut out)?;
         }
         for key in &out.emptied {
             store.lock(store.partition_of(key)).restate_streams(key);

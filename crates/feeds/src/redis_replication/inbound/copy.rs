@@ -9,6 +9,7 @@ use coterie_protocol::text::parse_u64;
 use super::connection::skip_newlines;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
+use crate::aside::aside;
 use crate::rdb::file::{FileReader, Item, Key};
 use crate::redis_replication::definitions::is_of_search;
 
@@ -17,6 +18,8 @@ const MARK_BYTES: usize = 40;
 const HEAD_BYTES_MAX: usize = 1024;
 /// Size of commands after which no more are made at once. Hashes with a template are far larger than their records.
 const TAKEN_BYTES_MAX: usize = 4 << 20;
+/// Size of input that may take long to read.
+const LONG_BYTES: usize = 1 << 20;
 
 /// How the end of the file is told.
 enum Framing {
@@ -60,6 +63,20 @@ impl FullCopy {
     /// Returns the number of bytes of the file that were used.
     pub(super) fn offset(&self) -> u64 {
         self.file.offset()
+    }
+
+    /// Like [`FullCopy::take`], but on another thread if the input may have a large module value, which is decoded and split.
+    pub(super) async fn take_aside(
+        &mut self,
+        input: &mut BytesMut,
+    ) -> Result<Vec<Change>, Trouble> {
+        if input.len() < LONG_BYTES {
+            return self.take(input);
+        }
+        let (mut copy, mut bytes) = (std::mem::take(self), std::mem::take(input));
+        let changes;
+        (changes, *self, *input) = aside(move || (copy.take(&mut bytes), copy, bytes)).await;
+        changes
     }
 
     /// Takes whole records out of the input. Returns the commands that store them, each of which can be repeated.

@@ -151,7 +151,7 @@ impl Link {
             FullCopy::new(round.node.engine.tiering().is_on()),
         );
         loop {
-            let changes = copy.take(&mut connection.input)?;
+            let changes = copy.take_aside(&mut connection.input).await?;
             // The earlier data stays until there is something to replace it.
             if !changes.is_empty() || copy.is_whole {
                 round.begin_copy().await?;

@@ -68,10 +68,14 @@ async fn wait_for(
 /// Returns the replicas of a feed that tell how far they are, and can store all keys.
 fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
     let mut replicas = feed.map(Feed::replicas).unwrap_or_default();
-    let lacks_json = |replica: &Replica| {
-        feed.is_some_and(|it| it.missing_modules(replica).contains(&Module::Json))
+    let lacks_keys = |replica: &Replica| {
+        feed.is_some_and(|it| {
+            it.missing_modules(replica)
+                .into_iter()
+                .any(Module::has_types)
+        })
     };
-    replicas.retain(|replica| replica.acknowledges && !lacks_json(replica));
+    replicas.retain(|replica| replica.acknowledges && !lacks_keys(replica));
     replicas
 }
 

@@ -157,8 +157,8 @@ impl Pump {
             self.append_indexes(&before, &Catalog::default(), None);
             before = Arc::default();
         }
-        if self.writer.has_json {
-            self.probe(Module::Json);
+        for module in std::mem::take(&mut self.writer.modules) {
+            self.probe(module);
         }
         self.append();
         if !Arc::ptr_eq(&before, &after) {
@@ -172,7 +172,7 @@ impl Pump {
             tracing::warn!("outbound replication: {warning}");
         }
         for chunk in indexes::changes(before, after, only) {
-            self.probe(Module::Search);
+            self.probe(Module::SEARCH);
             self.append_chunk(chunk);
             self.writer.forget_database();
         }

@@ -128,7 +128,8 @@ pub(super) fn load(call: &mut Call<'_, '_>, writings: &[Writing<'_>]) -> Command
         else {
             continue;
         };
-        if entry.has_cold_shelves()
+        // An edit of a module value reads no chunk.
+        if entry.has_cold_shelves() && entry.module_tag().is_none()
             || entry.is_cold() && bytes + entry.value_bytes() > LOADED_BYTES_MAX
         {
             call.haste.allow_files()?;

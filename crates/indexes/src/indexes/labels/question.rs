@@ -8,11 +8,12 @@ use coterie_protocol::{OwnedRequest, Request};
 use coterie_search::Definition;
 use coterie_series::Series;
 use coterie_series::query::{Kind, Query};
-use coterie_types::chunks::{Chunk, ChunkBytes};
+use coterie_types::chunks::Chunk;
 use coterie_types::command::{Error, Outcome, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::tags;
+use crate::executor::cold::chunks::load_chunks_blocking;
 use crate::executor::{CommandError, table};
 use crate::indexes::load::Loader;
 use crate::indexes::local::{Data, Task};
@@ -219,9 +220,9 @@ impl Budget<'_> {
 
 impl Resources for Budget<'_> {
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
-        let cold = Vec::from_iter(chunks.filter(|it| matches!(it.bytes, ChunkBytes::Cold(_))));
+        let cold = Vec::from_iter(chunks.filter(|it| it.is_cold()));
         self.check(self.pace.allow(cold.is_empty()))?;
-        Ok(())
+        self.check(load_chunks_blocking(self.node, &mut cold.into_iter()))
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {

@@ -150,6 +150,17 @@ impl Replication {
 
     /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
     async fn fits_memory(&self, all: &[Due]) -> bool {
+        if let Some(due) = all
+            .first()
+            .filter(|_| self.engine.store().may_have_unmergeable())
+        {
+            let (engine, merged) = (self.engine.clone(), due.merged.clone());
+            if let Some(key) = aside(move || engine.unmergeable_key(&merged)).await {
+                let key = key[..key.len().min(128)].escape_ascii();
+                tracing::warn!(%key, "databases remain linearizable: a value is too large to be merged");
+                return false;
+            }
+        }
         let Some(due) = all.first().filter(|_| self.engine.store().may_have_stubs()) else {
             return true;
         };

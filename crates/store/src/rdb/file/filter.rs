@@ -5,7 +5,7 @@ use crc::{Digest, Table};
 use super::layout::opcodes;
 use super::{FileError, FileReader, Item};
 use crate::rdb::export::TALLY;
-use crate::rdb::{CHECKSUM, kinds, put_number};
+use crate::rdb::{CHECKSUM, put_number};
 
 /// The filter of one file, which has to begin with an auxiliary field, as exports do.
 pub struct ModuleFilter {
@@ -50,7 +50,7 @@ impl ModuleFilter {
     fn copy_items(&mut self, out: &mut Vec<u8>) -> Result<Option<()>, FileError> {
         let mut start = 0;
         loop {
-            let (length, item) = self.reader.read(&self.pending[self.used..])?;
+            let (length, item) = self.reader.read_unsplit(&self.pending[self.used..])?;
             self.used += length;
             let mut skip = |database| {
                 self.skipped += 1;
@@ -61,7 +61,7 @@ impl ModuleFilter {
             match item {
                 None => break,
                 Some(Item::Foreign { database, .. }) => skip(database),
-                Some(Item::Key(key)) if key.kind == kinds::MODULE => skip(key.database),
+                Some(Item::Key(key)) if super::large::is_module(key.kind) => skip(key.database),
                 // It counts the skipped keys too.
                 Some(Item::Aux { name, .. }) if *name == *TALLY.as_bytes() => {}
                 Some(Item::End) => {

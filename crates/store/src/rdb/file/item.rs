@@ -67,9 +67,34 @@ pub struct Key<'a> {
 
 impl<'a> Key<'a> {
     /// Returns 0, unless this continues a list or stream that is [read in parts](super::FileReader::in_parts). It then
-    /// has to be appended to that many elements, as by `COTERIE.BACKUP APPEND`.
+    /// has to be appended to that many elements, as by `COTERIE.BACKUP APPEND`. A large module value always comes in parts,
+    /// which count as one element each.
     pub fn elements_before(&self) -> u64 {
         self.preceding.unwrap_or(0)
+    }
+
+    /// Returns whether this continues a module value, and is no value by itself.
+    #[doc(hidden)]
+    pub fn is_module_part(&self) -> bool {
+        self.kind == kinds::MODULE && self.elements_before() > 0
+    }
+
+    /// Returns a first part that has no bytes yet.
+    pub(super) fn without_value(&self) -> Key<'static> {
+        Key {
+            database: self.database,
+            name: Cow::Owned(self.name.to_vec()),
+            expires_at_ms: self.expires_at_ms,
+            idle_seconds: self.idle_seconds,
+            frequency: self.frequency,
+            offset: self.offset,
+            announced: self.announced,
+            preceding: Some(0),
+            kind: self.kind,
+            dialect: self.dialect,
+            template: None,
+            encoded: Cow::Borrowed(&[]),
+        }
     }
 
     /// Decodes the value.

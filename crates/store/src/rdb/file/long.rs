@@ -48,20 +48,7 @@ pub(super) struct Long {
 impl Long {
     pub(super) fn new(key: Key<'_>, nodes: u64) -> Self {
         Long {
-            key: Key {
-                database: key.database,
-                name: Cow::Owned(key.name.into_owned()),
-                expires_at_ms: key.expires_at_ms,
-                idle_seconds: key.idle_seconds,
-                frequency: key.frequency,
-                offset: key.offset,
-                announced: key.announced,
-                preceding: Some(0),
-                kind: key.kind,
-                dialect: key.dialect,
-                template: None,
-                encoded: Cow::Borrowed(&[]),
-            },
+            key: key.without_value(),
             nodes_left: nodes,
             last_id: StreamId::MIN,
             head: (0, Vec::new()),

@@ -6,6 +6,7 @@
 mod error;
 mod filter;
 mod item;
+mod large;
 mod layout;
 mod long;
 mod piece;
@@ -19,6 +20,7 @@ use super::module::{module_name, type_of};
 use super::reader::{Read, Reader};
 use super::template::Templates;
 use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
+use large::Large;
 use layout::opcodes;
 use long::Long;
 use walk::{Stop, Walk};
@@ -63,6 +65,7 @@ pub struct FileReader {
     walk: Walk,
     is_in_parts: bool,
     long: Option<Long>,
+    large: Option<Large>,
     has_ended: bool,
 }
 
@@ -80,6 +83,7 @@ impl Default for FileReader {
             walk: Walk::default(),
             is_in_parts: false,
             long: None,
+            large: None,
             has_ended: false,
         }
     }
@@ -106,6 +110,26 @@ impl FileReader {
     /// # Errors
     /// The file is damaged or too new. The reader is of no further use then.
     pub fn read<'a>(&mut self, bytes: &'a [u8]) -> Result<(usize, Option<Item<'a>>), FileError> {
+        if let Some(part) = self.next_part() {
+            return Ok((0, Some(part)));
+        }
+        let (used, item) = self.read_unsplit(bytes)?;
+        self.large = match &item {
+            Some(Item::Key(key)) => Large::of(key)?,
+            _ => None,
+        };
+        Ok((used, self.next_part().or(item)))
+    }
+
+    fn next_part(&mut self) -> Option<Item<'static>> {
+        self.large.as_mut()?.next_part().map(Item::Key)
+    }
+
+    /// Like [`FileReader::read`], but leaves module values as they are.
+    fn read_unsplit<'a>(
+        &mut self,
+        bytes: &'a [u8],
+    ) -> Result<(usize, Option<Item<'a>>), FileError> {
         if self.has_ended {
             return Ok((0, Some(Item::End)));
         }
@@ -176,6 +200,7 @@ impl FileReader {
             let nodes_max = long::nodes_per_part(first).filter(|_| self.is_in_parts);
             self.walk
                 .begin(parts.ok_or(Problem::UnknownType(first))?, nodes_max);
+            self.walk.bytes_max = large::record_bytes_max(first);
         }
         let walked = self.walk.finish(bytes, &self.templates);
         let (length, nodes_left) = walked.map_err(|stop| match stop {

@@ -33,6 +33,8 @@ pub struct Walk {
     nodes_max: Option<u64>,
     /// Number of nodes since the last pause.
     nodes: u64,
+    /// Length at which the record counts as too large.
+    pub bytes_max: usize,
 }
 
 impl Walk {
@@ -76,7 +78,11 @@ impl Walk {
                 continue;
             };
             let at = self.passed;
-            let mut cursor = Cursor { bytes, at };
+            let mut cursor = Cursor {
+                bytes,
+                at,
+                bytes_max: self.bytes_max,
+            };
             let then = cursor.pass(part, templates)?;
             self.passed = cursor.at;
             level.next += usize::from(!matches!(then, Then::Again));
@@ -105,6 +111,7 @@ enum Then {
 struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
+    bytes_max: usize,
 }
 
 impl<'a> Cursor<'a> {
@@ -171,7 +178,7 @@ impl<'a> Cursor<'a> {
     fn take(&mut self, count: u64) -> Result<&'a [u8], Stop> {
         let end = count.saturating_add(self.at as u64);
         // Or a damaged length would have the caller keep all that follows.
-        if end > BYTES_MAX as u64 {
+        if end > self.bytes_max as u64 {
             return Err(Stop::TooLarge);
         }
         let taken = self.bytes.get(self.at..end as usize).ok_or(Stop::Short)?;

@@ -1,15 +1,18 @@
 //! A shelf on disk: its stub, its record, and reading it.
 //!
 //! The record has the key that the list or stream had then. Its value is the blocks as they are in memory, each behind its length as
-//! a varint.
+//! a varint. A chunk of a module value is a shelf too, of [`Kind::String`], and its record has just its bytes.
 
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+
+use coterie_types::chunks::{Chunk, ChunkBytes, ColdBytes};
 
 use super::{Block, BlockView, ShelfSource, varint};
 use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::Kind;
-use crate::tier::Address;
+use crate::tier::{Address, Loaded};
 
 /// The facts about a cold shelf that need no read. Checkpoints store them.
 #[derive(Clone, Copy)]
@@ -25,17 +28,27 @@ pub(super) struct ShelfStub {
     pub bytes: u32,
 }
 
+/// The decoded record of a shelf.
+#[derive(Clone)]
+enum Decoded {
+    Blocks(Arc<Vec<Block>>),
+    Chunk(Arc<[u8]>),
+}
+
 /// A shelf on disk. It keeps its file from being deleted.
 pub struct ColdShelf {
     pub(super) stub: ShelfStub,
     key: Arc<[u8]>,
     source: Arc<ShelfSource>,
     /// Counted by the source, since readers can't update the memory account of the key.
-    loaded: OnceLock<Arc<Vec<Block>>>,
+    loaded: OnceLock<Decoded>,
     is_read_ahead: AtomicBool,
 }
 
 impl ColdShelf {
+    /// Number of shelves that should be given to [`ColdShelf::preload_chunks`] at once.
+    pub const BATCH: usize = 64;
+
     /// The address of a shelf whose record was found damaged. There is no such file.
     pub const LOST: Address = Address {
         file: 0,
@@ -56,7 +69,7 @@ impl ColdShelf {
     }
 
     /// The same shelf at an address, not loaded.
-    pub(super) fn at(&self, address: Address) -> Self {
+    pub(in crate::store) fn at(&self, address: Address) -> Self {
         ColdShelf::new(
             ShelfStub {
                 address,
@@ -68,7 +81,7 @@ impl ColdShelf {
     }
 
     /// The same shelf as a part of another key, not loaded.
-    pub(super) fn of_key(&self, key: &[u8]) -> Self {
+    pub(in crate::store) fn of_key(&self, key: &[u8]) -> Self {
         ColdShelf::new(self.stub, self.source.list(key), self.source.clone())
     }
 
@@ -113,43 +126,60 @@ impl ColdShelf {
 
     /// Loads the blocks, which then stay at least as long as the key is locked.
     pub fn load(&self, wait: Wait) -> Result<(), ColdError> {
-        self.try_blocks(wait).map(drop)
+        self.loaded(wait).map(drop)
     }
 
-    fn try_blocks(&self, wait: Wait) -> Result<&Arc<Vec<Block>>, ColdError> {
-        if let Some(blocks) = self.loaded.get() {
-            return Ok(blocks);
+    fn loaded(&self, wait: Wait) -> Result<&Decoded, ColdError> {
+        if let Some(decoded) = self.loaded.get() {
+            return Ok(decoded);
         }
-        let blocks = self.read(wait)?;
+        let decoded = self.decoded(wait)?;
         Ok(self.loaded.get_or_init(|| {
             self.source.add_loaded(self.bytes());
-            blocks
+            decoded
         }))
     }
 
-    /// The blocks, for code that can't fail.
+    /// The contents, for code that can't fail.
     ///
     /// # Panics
     /// If the shelf is not [loaded](ColdShelf::load), and a blocking read fails.
     #[cold]
-    pub(super) fn blocks(&self) -> &Arc<Vec<Block>> {
-        (self.try_blocks(Wait::Block)).unwrap_or_else(|error| {
+    fn contents(&self) -> &Decoded {
+        (self.loaded(Wait::Block)).unwrap_or_else(|error| {
             panic!("the shelf at {} is unreadable: {error}", self.address())
         })
     }
 
+    /// The same for a shelf of a list or stream.
+    pub(super) fn blocks(&self) -> &Arc<Vec<Block>> {
+        match self.contents() {
+            Decoded::Blocks(blocks) => blocks,
+            Decoded::Chunk(_) => unreachable!("a collection has no chunks"),
+        }
+    }
+
     /// Returns the blocks without keeping them.
     pub(super) fn read(&self, wait: Wait) -> Result<Arc<Vec<Block>>, ColdError> {
-        if let Some(blocks) = self.loaded.get() {
-            return Ok(blocks.clone());
+        match self.decoded(wait)? {
+            Decoded::Blocks(blocks) => Ok(blocks),
+            Decoded::Chunk(_) => Err(ColdError::Damaged),
+        }
+    }
+
+    fn decoded(&self, wait: Wait) -> Result<Decoded, ColdError> {
+        if let Some(decoded) = self.loaded.get() {
+            return Ok(decoded.clone());
         }
         if self.is_lost() {
             return Err(ColdError::Damaged);
         }
         let record = self.source.values.read(self.address(), &self.key, wait)?;
-        decode_record(&self.stub, &record)
-            .map(Arc::new)
-            .ok_or(ColdError::Damaged)
+        let decoded = match self.is_chunk() {
+            true => (record.len() == self.bytes()).then(|| Decoded::Chunk(record[..].into())),
+            false => decode_record(&self.stub, &record).map(|it| Decoded::Blocks(Arc::new(it))),
+        };
+        decoded.ok_or(ColdError::Damaged)
     }
 
     /// Appends the stub and the key, for a checkpoint.
@@ -176,9 +206,92 @@ impl ColdShelf {
             len: u32::from_le_bytes(take(&mut bytes)?),
             bytes: u32::from_le_bytes(take(&mut bytes)?),
         };
-        let has_elements = stub.first <= stub.last && stub.len > 0 && stub.bytes > 0;
-        (has_elements && matches!(stub.kind, Kind::List | Kind::Stream))
+        let fits_kind = match stub.kind {
+            Kind::List | Kind::Stream => stub.len > 0,
+            Kind::String => u64::try_from(stub.last).is_ok(),
+            _ => false,
+        };
+        (fits_kind && stub.first <= stub.last && stub.bytes > 0)
             .then(|| ColdShelf::new(stub, source.list(bytes), source.clone()))
+    }
+}
+
+/// Shelves that are chunks.
+impl ColdShelf {
+    pub(in crate::store) fn for_chunk(
+        chunk: &Chunk,
+        address: Address,
+        key: &[u8],
+        source: &Arc<ShelfSource>,
+    ) -> Self {
+        let stub = ShelfStub {
+            kind: Kind::String,
+            address,
+            first: chunk.first.into(),
+            last: chunk.last.into(),
+            len: chunk.count,
+            bytes: chunk.length() as u32,
+        };
+        ColdShelf::new(stub, source.list(key), source.clone())
+    }
+
+    /// Returns the shelf of a chunk that is on disk.
+    pub fn of(chunk: &Chunk) -> Option<&ColdShelf> {
+        match &chunk.bytes {
+            ChunkBytes::Resident(_) => None,
+            ChunkBytes::Cold(stub) => (&**stub as &dyn Any).downcast_ref(),
+        }
+    }
+
+    pub fn is_chunk(&self) -> bool {
+        self.kind() == Kind::String
+    }
+
+    pub(in crate::store) fn into_chunk(self) -> Chunk {
+        self.stub.chunk(ChunkBytes::Cold(Arc::new(self)))
+    }
+
+    /// Returns its chunk as a resident one, without keeping the bytes.
+    pub(in crate::store) fn read_chunk(&self, wait: Wait) -> Result<Chunk, ColdError> {
+        match self.decoded(wait)? {
+            Decoded::Chunk(bytes) => Ok(self.stub.chunk(ChunkBytes::Resident(bytes))),
+            Decoded::Blocks(_) => Err(ColdError::Damaged),
+        }
+    }
+
+    /// Reads the chunks among some shelves concurrently, since they are small. Loads find them until the result is dropped. Blocks.
+    pub fn preload_chunks(shelves: &[&ColdShelf]) -> Vec<Loaded> {
+        let missing = shelves
+            .iter()
+            .filter(|it| it.is_chunk() && !it.is_loaded() && !it.is_lost());
+        match &Vec::from_iter(missing.map(|it| it.address()))[..] {
+            [] | [_] => Vec::new(),
+            addresses => shelves[0].source.values.preload(addresses),
+        }
+    }
+}
+
+impl ShelfStub {
+    fn chunk(self, bytes: ChunkBytes) -> Chunk {
+        Chunk {
+            first: self.first as u64,
+            last: self.last as u64,
+            count: self.len,
+            bytes,
+        }
+    }
+}
+
+impl ColdBytes for ColdShelf {
+    fn length(&self) -> usize {
+        self.stub.bytes as usize
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match self.contents() {
+            Decoded::Chunk(bytes) => bytes,
+            Decoded::Blocks(_) => unreachable!("a module value has no blocks"),
+        }
     }
 }
 

@@ -42,11 +42,6 @@ impl Shelves {
         self.0.iter().map(|shelf| shelf.len).sum()
     }
 
-    /// Whether another shelf follows the next one.
-    pub fn has_several(&self) -> bool {
-        self.0.len() > 1
-    }
-
     /// The next shelf, if it is cold.
     pub fn next_cold(&self) -> Option<&ColdShelf> {
         self.0.front()?.cold()

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::cold::{ColdShelf, ShelfStub};
 use crate::lock::{Mutex, place};
+use crate::store::Kind;
 use crate::store::cold::ColdSource;
 use crate::tier::{Address, FileId};
 
@@ -16,6 +17,8 @@ use crate::tier::{Address, FileId};
 struct Records {
     /// The key of each such shelf. After `RENAME` or `COPY`, it is not the one in the record.
     holders: BTreeMap<Address, SmallVec<[Arc<[u8]>; 1]>>,
+    /// The first number of each chunk among them. A value can have too many chunks to search for an address.
+    chunks: BTreeMap<Address, u64>,
     /// A shared record counts once, but each lost shelf counts.
     live_bytes: BTreeMap<FileId, u64>,
 }
@@ -77,6 +80,11 @@ impl ShelfSource {
             .collect()
     }
 
+    /// The first number of the chunk at an address.
+    pub(in crate::store) fn chunk_at(&self, address: Address) -> Option<u64> {
+        self.records.lock().chunks.get(&address).copied()
+    }
+
     /// Memory that all cold shelves would take, in bytes.
     pub fn value_bytes(&self) -> usize {
         self.value_bytes.load(Relaxed)
@@ -96,6 +104,9 @@ impl ShelfSource {
                 u64::from(stub.address.size);
         }
         holders.push(key.clone());
+        if stub.kind == Kind::String {
+            records.chunks.insert(stub.address, stub.first as u64);
+        }
     }
 
     pub(super) fn add_loaded(&self, bytes: usize) {
@@ -114,6 +125,7 @@ impl ShelfSource {
         }
         if holders.is_empty() {
             records.holders.remove(&stub.address);
+            records.chunks.remove(&stub.address);
         } else if stub.address != ColdShelf::LOST {
             return;
         }

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_types::chunks::Chunk;
+
 use super::cold::{ShelfStub, encode_record};
 use super::shelf::{Contents, Shelf};
 use super::{Block, Blocks, ColdShelf, ShelfSource};
@@ -14,15 +16,40 @@ const SPILLED_BYTES_MAX: usize = 16 << 20;
 
 /// A shelf on its way to disk. It shares the blocks, so any change gives the list other ones.
 pub struct ShelfCopy {
-    blocks: Arc<Vec<Block>>,
+    original: Original,
     /// Memory of the blocks.
     pub bytes: usize,
 }
 
+enum Original {
+    Blocks(Arc<Vec<Block>>),
+    Chunk(Chunk),
+}
+
 impl ShelfCopy {
+    /// Returns `None` unless a chunk is resident, and has from `bytes_min` to as many bytes as a record takes.
+    pub(in crate::store) fn of_chunk(chunk: &Chunk, bytes_min: usize) -> Option<Self> {
+        let fits =
+            !chunk.is_cold() && (bytes_min.max(1)..=SPILLED_BYTES_MAX).contains(&chunk.length());
+        fits.then(|| ShelfCopy {
+            original: Original::Chunk(chunk.clone()),
+            bytes: chunk.length(),
+        })
+    }
+
+    pub(in crate::store) fn chunk(&self) -> Option<&Chunk> {
+        match &self.original {
+            Original::Blocks(_) => None,
+            Original::Chunk(chunk) => Some(chunk),
+        }
+    }
+
     /// Returns the value of its record.
     pub fn encode(&self) -> Vec<u8> {
-        encode_record(&self.blocks)
+        match &self.original {
+            Original::Blocks(blocks) => encode_record(blocks),
+            Original::Chunk(chunk) => chunk.bytes().to_vec(),
+        }
     }
 }
 
@@ -134,7 +161,7 @@ impl Blocks {
                 (least..=SPILLED_BYTES_MAX)
                     .contains(&bytes)
                     .then(|| ShelfCopy {
-                        blocks: blocks.clone(),
+                        original: Original::Blocks(blocks.clone()),
                         bytes,
                     })
             })
@@ -148,8 +175,11 @@ impl Blocks {
         key: &[u8],
         source: &Arc<ShelfSource>,
     ) -> bool {
-        let number = self.shelf_with(copy.blocks[0].first);
-        let is_same = |shelf: &&Shelf| matches!(&shelf.contents, Contents::Resident(blocks) if Arc::ptr_eq(blocks, &copy.blocks));
+        let Original::Blocks(copied) = &copy.original else {
+            return false;
+        };
+        let number = self.shelf_with(copied[0].first);
+        let is_same = |shelf: &&Shelf| matches!(&shelf.contents, Contents::Resident(blocks) if Arc::ptr_eq(blocks, copied));
         let Some(shelf) = self.shelves.get(number).filter(is_same) else {
             return false;
         };

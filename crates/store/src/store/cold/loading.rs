@@ -230,12 +230,16 @@ impl Partition {
         let loaded = match entry.is_stub() {
             true => (entry.read_value(self.source(), self.seed, Wait::Required))
                 .map(|value| entry.promote(value)),
+            false if entry.own_chunks().is_some() => entry.promote_chunks(Wait::Required),
             false => entry
                 .cold_shelves()
                 .try_for_each(|it| it.load(Wait::Required)),
         };
         if loaded.is_ok() {
             return;
+        }
+        if entry.own_chunks().is_some() {
+            return drop(entry.set_stub(super::damaged(entry.stored_type())));
         }
         if entry.kind() == Kind::String {
             return entry.edit_stub(Stub::damage);

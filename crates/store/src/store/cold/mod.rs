@@ -4,6 +4,7 @@
 //! value *promotes* it to an ordinary entry. Bytes on disk come from a [`ColdSource`], since the store does no I/O.
 
 mod checkpoint;
+mod chunks;
 mod loading;
 mod pinned;
 mod replicas;
@@ -24,6 +25,7 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use smallvec::SmallVec;
 
+pub(super) use self::chunks::read_chunks;
 pub use self::pinned::{Pinned, PinnedQueue, UnreadableKey};
 pub use self::replicas::encode_damaged;
 pub(super) use self::shelves::damaged;
@@ -82,6 +84,7 @@ pub(super) struct Shared {
     may_have_stubs: AtomicBool,
     /// Bytes that further expanded copies of compressed values may take.
     room_for_copies: AtomicIsize,
+    pub modules: super::module::Notes,
 }
 
 impl Shared {

@@ -41,9 +41,12 @@ impl UnreadableKey {
 }
 
 impl Entry {
-    /// Whether some of its value is on disk or compressed, so that a [`Pinned`] copy is cheap.
-    pub(crate) fn has_cold_parts(&self) -> bool {
-        self.is_stub() || self.has_cold_shelves()
+    /// Whether a [`Pinned`] copy is cheap, whereas encoding the value needs the disk or takes long.
+    pub(crate) fn is_read_unlocked(&self) -> bool {
+        self.is_stub()
+            || self.has_cold_shelves()
+            || self.is_large_module()
+            || self.own_module().is_some_and(|it| it.needs_maintenance())
     }
 }
 
@@ -66,6 +69,13 @@ impl Clone for Pinned {
 }
 
 impl Pinned {
+    /// Returns the database and the key of a module value.
+    pub(in crate::store) fn module_name(&self) -> Option<(DatabaseId, Vec<u8>)> {
+        self.entry
+            .module_tag()
+            .map(|_| (self.database, self.entry.key().to_vec()))
+    }
+
     /// Its memory in bytes, besides the blocks that it shares with the key.
     pub fn bytes(&self) -> usize {
         let stub = Some(&self.entry).filter(|it| it.is_stub());
@@ -181,7 +191,7 @@ impl Store {
         while let Some(from) = position.filter(|_| outcome.is_ok()) {
             let (partition, mut count) = (lock(), 0);
             position = partition.scan_entries(database, from, |entry| {
-                if entry.has_cold_parts() {
+                if entry.is_read_unlocked() {
                     cold.push(partition.pin(database, entry));
                 } else if outcome.is_ok() {
                     outcome = visit(database, entry);

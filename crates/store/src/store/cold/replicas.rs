@@ -77,6 +77,7 @@ impl Partition {
                 keyspace.insert(hash, new);
             }
         });
+        self.note_module(database, key);
     }
 
     /// Counts a use of a key, and keeps its value in memory if that is preloaded. The stub stays, so nothing is written again.

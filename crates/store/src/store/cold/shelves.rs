@@ -1,4 +1,4 @@
-//! Long lists and streams, whose entries stay in memory while their shelves go to disk.
+//! Long lists, streams and module values, whose entries stay in memory while their shelves go to disk.
 
 use std::sync::Arc;
 
@@ -24,15 +24,17 @@ impl Entry {
         self.own_collection()?.blocks()
     }
 
-    /// Whether it is a list or stream of which a part is on disk.
+    /// Whether it is a list, stream or module value of which a part is on disk.
     #[inline]
     pub fn has_cold_shelves(&self) -> bool {
         self.own_blocks().is_some_and(Blocks::has_cold)
+            || self.own_chunks().is_some_and(|it| it.cold_len() > 0)
     }
 
     /// Memory that this part would take, in bytes.
     pub fn cold_shelf_bytes(&self) -> usize {
         self.own_blocks().map_or(0, Blocks::cold_bytes)
+            + self.own_chunks().map_or(0, |it| it.cold_length())
     }
 
     /// The shelves on disk, loaded or not.
@@ -40,12 +42,14 @@ impl Entry {
         self.own_blocks()
             .into_iter()
             .flat_map(|it| it.cold_at(0..it.len()))
+            .chain(self.cold_chunks())
     }
 
     /// Whether it is spilled by shelf instead of as a whole.
     pub fn goes_by_shelf(&self) -> bool {
         self.own_blocks()
             .is_some_and(|it| it.has_cold() || it.allocated_bytes() > LONG_BYTES)
+            || self.goes_by_chunk()
     }
 
     /// Copies of the resident shelves. Those at the ends must have `end_bytes_min`.
@@ -53,6 +57,7 @@ impl Entry {
         self.own_blocks()
             .into_iter()
             .flat_map(move |it| it.copies(end_bytes_min))
+            .chain(self.chunk_copies(end_bytes_min))
     }
 
     /// A snapshot of the elements of a list or stream that is neither packed nor a stub.
@@ -62,7 +67,12 @@ impl Entry {
 
     /// Loads all cold shelves. Blocks.
     pub fn load_shelves(&self) -> Result<(), ColdError> {
-        self.cold_shelves().try_for_each(|it| it.load(Wait::Block))
+        Vec::from_iter(self.cold_shelves())
+            .chunks(ColdShelf::BATCH)
+            .try_for_each(|batch| {
+                let _loaded = ColdShelf::preload_chunks(batch);
+                batch.iter().try_for_each(|it| it.load(Wait::Block))
+            })
     }
 
     /// Like [`Entry::for_each_element`], with only one cold shelf in memory at a time. Blocks for those.
@@ -144,6 +154,13 @@ impl Store {
     pub fn shelf_source(&self) -> Option<&Arc<ShelfSource>> {
         self.cold.shelves.get()
     }
+}
+
+/// The part of a value that addresses a record.
+pub(super) enum Stored<'a> {
+    /// With its number.
+    Shelf(usize),
+    Chunk(&'a ColdShelf),
 }
 
 /// The stub of a value that is lost.
@@ -231,6 +248,11 @@ impl Partition {
         let Some(source) = self.cold.shared.shelves.get().cloned() else {
             return false;
         };
+        if let Some(chunk) = copy.chunk() {
+            let cold = ColdShelf::for_chunk(chunk, address, key, &source);
+            return self.has_spillable(database, key, chunk)
+                && self.set_chunk(database, key, cold.into_chunk());
+        }
         self.convert_blocks(database, key, |it| it.install(copy, address, key, &source))
             == Some(true)
     }
@@ -238,21 +260,24 @@ impl Partition {
     /// Frees the shelves of a key that reads have loaded.
     pub fn unload_shelves(&mut self, database: DatabaseId, key: &[u8]) {
         self.convert_blocks(database, key, Blocks::unload);
+        self.convert(database, key, |entry| {
+            entry.replace_cold_chunks(|it| it.is_loaded().then(|| it.at(it.address())))
+        });
     }
 
-    /// Returns the database in which a key has a shelf at an address, and the number of the shelf.
+    /// Returns the database in which a key has a shelf at an address, and that shelf.
     pub(super) fn shelf_stored_at(
         &self,
         key: &[u8],
         address: Address,
-    ) -> Option<(DatabaseId, usize)> {
-        self.databases().find_map(|it| {
-            Some((
-                it,
-                self.find_shelved(it, key)?
-                    .own_blocks()?
-                    .shelf_stored_at(address)?,
-            ))
+    ) -> Option<(DatabaseId, Stored<'_>)> {
+        self.databases().find_map(|database| {
+            let entry = self.find_shelved(database, key)?;
+            let stored = match entry.own_blocks() {
+                Some(blocks) => Stored::Shelf(blocks.shelf_stored_at(address)?),
+                None => Stored::Chunk(self.chunk_stored_at(entry, address)?),
+            };
+            Some((database, stored))
         })
     }
 
@@ -261,9 +286,14 @@ impl Partition {
         let mut is_found = false;
         // Copies of the key in other databases share the record.
         while from != to
-            && let Some((database, number)) = self.shelf_stored_at(key, from)
+            && let Some((database, stored)) = self.shelf_stored_at(key, from)
         {
-            self.convert_blocks(database, key, |it| it.relocate(number, to));
+            match stored {
+                Stored::Shelf(number) => {
+                    _ = self.convert_blocks(database, key, |it| it.relocate(number, to))
+                }
+                Stored::Chunk(cold) => _ = self.set_chunk(database, key, cold.at(to).into_chunk()),
+            }
             is_found = true;
         }
         is_found
@@ -271,8 +301,14 @@ impl Partition {
 
     /// Makes the shelf at an address resident if it is loaded or preloaded. Returns whether it did.
     pub fn promote_shelf(&mut self, key: &[u8], address: Address) -> bool {
-        let Some((database, number)) = self.shelf_stored_at(key, address) else {
-            return false;
+        let (database, number) = match self.shelf_stored_at(key, address) {
+            None => return false,
+            Some((database, Stored::Shelf(number))) => (database, number),
+            Some((database, Stored::Chunk(cold))) => {
+                return cold
+                    .read_chunk(Wait::No)
+                    .is_ok_and(|it| self.set_chunk(database, key, it));
+            }
         };
         let promoted = self.convert_blocks(database, key, |blocks| {
             blocks.cold_shelf(number)?.load(Wait::No).ok()?;
@@ -292,9 +328,9 @@ impl Partition {
         }
         let mut is_lost = false;
         while let Some((database, _)) = self.shelf_stored_at(key, address)
-            && let Some(kind) = self.find_shelved(database, key).map(Entry::kind)
+            && let Some(lost) = self.find_shelved(database, key).map(Entry::stored_type)
         {
-            self.replace_by_stub(database, key, damaged(kind));
+            self.replace_by_stub(database, key, damaged(lost));
             is_lost = true;
         }
         is_lost
@@ -331,6 +367,11 @@ impl Partition {
         self.make_keyspace(database);
         // Recovery may have spilled the elements so far as a whole.
         self.require(database, key, cold.kind());
+        if cold.is_chunk() {
+            let is_added =
+                self.set_chunk(database, key, cold.into_chunk()) || self.is_damaged(database, key);
+            return is_added.then_some(()).ok_or(MalformedEffect { at: 0 });
+        }
         self.unpack_list(database, key);
         self.change(database, |keyspace, _| {
             if keyspace.find(key, hash).is_none() {

@@ -6,7 +6,7 @@ use super::codec::{DATABASE, EXPIRY};
 use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding, Timing};
 use crate::store::Half;
 use crate::store::blocks::BlockView;
-use crate::store::module::known_tag;
+use crate::store::module::{hides_unknown_type, known_tag};
 
 /// Returns whether a payload begins as [`encode_expiry`](super::encode_expiry) begins it.
 pub fn is_expiry(payload: &[u8]) -> bool {
@@ -228,12 +228,19 @@ impl<'a> Effects<'a> {
                     first: self.bytes()?,
                     last: self.bytes()?,
                 },
-                tag @ (29 | 30) => Effect::ModulePut {
-                    tag: known_tag(self.byte()?)?,
-                    expire_at: if tag == 30 { Some(self.fixed()?) } else { None },
-                    key: self.bytes()?,
-                    value: self.bytes()?,
-                },
+                form @ (29 | 30) => {
+                    let tag = known_tag(self.byte()?)?;
+                    Effect::ModulePut {
+                        tag,
+                        expire_at: if form == 30 {
+                            Some(self.fixed()?)
+                        } else {
+                            None
+                        },
+                        key: self.bytes()?,
+                        value: self.bytes().filter(|it| !hides_unknown_type(tag, it))?,
+                    }
+                }
                 31 => Effect::ModuleEdit {
                     tag: known_tag(self.byte()?)?,
                     key: self.bytes()?,

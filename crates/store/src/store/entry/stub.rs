@@ -92,7 +92,9 @@ impl Entry {
             (_, Some(Form::Object(collection))) if !self.has_siblings() => {
                 collection.allocated_bytes() + self.cold_shelf_bytes()
             }
-            _ if let Some(value) = self.own_module() => value.allocated_bytes(),
+            _ if let Some(value) = self.own_module() => {
+                value.allocated_bytes() + self.cold_shelf_bytes()
+            }
             _ => self.value().len(),
         }
     }

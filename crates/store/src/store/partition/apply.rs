@@ -501,6 +501,9 @@ impl Partition {
     ) -> Result<(), MalformedEffect> {
         for effect in Effects::new(database, effects).of(Half::Ordered) {
             let (database, effect) = effect?;
+            if self.is_stale_part(database, &effect) {
+                break;
+            }
             // The effects before this one may have created a key that has expired by now, which `apply` would
             // remove.
             if !self.add(database, &effect, (version, clock)) {

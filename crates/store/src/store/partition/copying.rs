@@ -86,6 +86,7 @@ impl Partition {
         if let Some(blocks) = copy.collection_mut().and_then(|it| it.blocks_mut()) {
             blocks.set_key(key);
         }
+        copy.replace_cold_chunks(|it| Some(it.of_key(key)));
         let hash = self.hash(key);
         self.make_keyspace(database);
         self.change(database, |keyspace, garbage| {
@@ -95,6 +96,7 @@ impl Partition {
             keyspace.insert(hash, copy);
         });
         self.count_birth(database, hash);
+        self.note_module(database, key);
     }
 }
 

@@ -278,6 +278,7 @@ impl Partition {
                         keyspace.insert(hash, entry);
                     }
                 });
+                self.note_module(database, key);
             }
             Before::Packed(before) => {
                 let seed = self.seed;

@@ -129,8 +129,8 @@ impl Commands {
             }
         }
         for (database, key) in std::mem::take(&mut self.restated) {
-            match partition.held(database, &key) {
-                Some(entry) if entry.has_cold_parts() => self.list.push(Command {
+            match partition.held(database, &key).filter(|it| !it.is_partial()) {
+                Some(entry) if entry.is_read_unlocked() => self.list.push(Command {
                     pinned: Some(partition.pin(database, entry)),
                     ..Command::new(database, &[])
                 }),

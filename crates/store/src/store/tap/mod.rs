@@ -34,6 +34,8 @@ pub(super) struct Tap {
     copies: Vec<Copying>,
     /// The changes since the partition was locked.
     commands: Commands,
+    /// Whether a request has been told in place of the effects that are being applied.
+    is_muted: bool,
 }
 
 impl Partition {
@@ -79,11 +81,25 @@ impl Partition {
         let Some(key) = effect.key() else { return };
         self.with_tap(|tap, partition| {
             tap.preserve(partition, database, key);
-            if !tap.commands.is_restated(database, key) {
+            if !tap.is_muted && !tap.commands.is_restated(database, key) {
                 let old = partition.held(database, key);
                 keys::tell(&mut tap.commands.about(database, key), old, effect);
             }
         });
+    }
+
+    /// Tells a request in place of its effects on a key, which must be all until [`Partition::end_verbatim`].
+    pub fn begin_verbatim(&mut self, database: DatabaseId, key: &[u8], request: &[&[u8]]) {
+        self.with_tap(|tap, _| {
+            tap.is_muted = true;
+            if !tap.commands.is_restated(database, key) {
+                tap.commands.add(database, request);
+            }
+        });
+    }
+
+    pub fn end_verbatim(&mut self) {
+        self.with_tap(|tap, _| tap.is_muted = false);
     }
 
     /// Has a key sent whole, after changes that are about to be made.
@@ -153,6 +169,7 @@ impl Tap {
             outlets: Vec::new(),
             copies: Vec::new(),
             commands: Commands::default(),
+            is_muted: false,
         }
     }
 

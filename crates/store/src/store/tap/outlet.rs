@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use coterie_protocol::PartitionId;
+use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::commands::{Commands, Payload, end_transaction};
 use crate::lock::Mutex;
@@ -56,12 +56,49 @@ pub struct Cut {
     /// The cold keys that the commands lack, and their offsets.
     pinned: PinnedQueue,
     offsets: Vec<usize>,
+    /// The module values of the latest transactions that did nothing but send some whole. These become one transaction, which has
+    /// each key once.
+    restated: BTreeMap<(DatabaseId, Vec<u8>), Pinned>,
+    restated_bytes: usize,
 }
 
 impl Cut {
     /// Whether it needs [`Outlet::load`].
     pub fn has_cold_keys(&self) -> bool {
         !self.pinned.is_empty()
+    }
+
+    fn add(&mut self, mut unit: Unit) {
+        self.reached.extend(unit.reached);
+        let names: Option<Vec<_>> = unit.pinned.iter().map(|it| it.1.module_name()).collect();
+        let Some(names) = names.filter(|_| unit.commands.is_empty()) else {
+            self.end_restated();
+            return self.push(&mut unit.commands, unit.pinned.into_iter());
+        };
+        for (name, (_, pinned)) in names.into_iter().zip(unit.pinned) {
+            self.restated_bytes += pinned.bytes();
+            self.restated_bytes -= self
+                .restated
+                .insert(name, pinned)
+                .map_or(0, |it| it.bytes());
+        }
+    }
+
+    fn end_restated(&mut self) {
+        if std::mem::take(&mut self.restated_bytes) > 0 {
+            let all = std::mem::take(&mut self.restated).into_values();
+            self.push(&mut Vec::new(), all.map(|it| (0, it)));
+        }
+    }
+
+    /// Appends a transaction.
+    fn push(&mut self, commands: &mut Vec<u8>, pinned: impl Iterator<Item = (usize, Pinned)>) {
+        for (offset, pinned) in pinned {
+            self.offsets.push(self.commands.len() + offset);
+            self.pinned.push(pinned);
+        }
+        self.commands.append(commands);
+        end_transaction(&mut self.commands);
     }
 }
 
@@ -85,20 +122,14 @@ impl Outlet {
         }
     }
 
-    pub(super) fn add(&self, mut unit: Unit) {
+    pub(super) fn add(&self, unit: Unit) {
         let mut unread = self.unread.lock();
-        if unread.commands.len() + unread.pinned.bytes() > self.limit_bytes {
+        if unread.commands.len() + unread.pinned.bytes() + unread.restated_bytes > self.limit_bytes
+        {
             self.ended.get_or_init(|| Broken::Overflow);
         }
         if !self.is_ended() {
-            let start = unread.commands.len();
-            for (offset, pinned) in unit.pinned {
-                unread.offsets.push(start + offset);
-                unread.pinned.push(pinned);
-            }
-            unread.commands.append(&mut unit.commands);
-            end_transaction(&mut unread.commands);
-            unread.reached.extend(unit.reached);
+            unread.add(unit);
         }
     }
 
@@ -107,7 +138,8 @@ impl Outlet {
     /// # Errors
     /// The outlet has ended, so changes may be missing.
     pub fn cut(&self) -> Result<Cut, Broken> {
-        let cut = std::mem::take(&mut *self.unread.lock());
+        let mut cut = std::mem::take(&mut *self.unread.lock());
+        cut.end_restated();
         self.ended.get().map_or(Ok(cut), |reason| Err(*reason))
     }
 

@@ -114,7 +114,10 @@ impl Snapshot {
         tally: &mut Tally,
         out: &mut Vec<u8>,
     ) {
-        if entry.has_cold_parts() {
+        if entry.is_partial() {
+            return;
+        }
+        if entry.is_read_unlocked() {
             let pinned = partition.pin(database, entry);
             self.unread.lock().pinned.push(pinned);
         } else if !self.encoder.put_key(entry, tally, out) {

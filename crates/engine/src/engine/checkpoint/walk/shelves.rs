@@ -1,10 +1,11 @@
-//! Writes a list or stream that is partly on disk, from a snapshot and without a lock.
+//! Writes a list or stream that is partly on disk, or a large module value, from a snapshot and without a lock.
 
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{BLOCK_BYTES, Interruption, Walk};
 use crate::engine::checkpoint::blocks::{begin_plain, begin_shelves, encode_entry};
 use crate::store::cold::UnreadableKey;
+use crate::store::module::Transfer;
 use crate::store::{ColdShelf, Entry, Shelves};
 
 pub(super) struct Snapshot {
@@ -30,6 +31,49 @@ impl Snapshot {
 }
 
 impl Walk<'_, '_> {
+    /// Writes the parts of a module value. In a checkpoint, the addresses of its cold chunks follow them.
+    pub(super) fn write_module(
+        &mut self,
+        database: DatabaseId,
+        snapshot: &Entry,
+        mut transfer: Transfer,
+    ) -> Result<(), Interruption> {
+        let (key, about) = (snapshot.key(), (snapshot.version(), snapshot.access()));
+        if self.stubs.manifest.is_some() {
+            transfer.skip_cold();
+        }
+        self.write_block()?;
+        let mut has_more = true;
+        while has_more {
+            begin_plain(database, &mut self.block);
+            let read = encode_entry(about, &mut self.block, |block| {
+                transfer.encode_next(key, block)
+            });
+            has_more = read.map_err(|error| {
+                self.stubs
+                    .unreadable(UnreadableKey::new(database, key, error))
+            })?;
+            self.write_block()?;
+            self.pause()?;
+        }
+        for cold in snapshot.cold_shelves() {
+            let Some(manifest) = &mut self.stubs.manifest else {
+                break;
+            };
+            if !cold.is_lost() {
+                manifest.add(cold.address());
+            }
+            if self.block.is_empty() {
+                begin_shelves(database, &mut self.block);
+            }
+            encode_entry(about, &mut self.block, |block| cold.encode_stub(block));
+            if self.block.len() > BLOCK_BYTES.get() {
+                self.pause()?;
+            }
+        }
+        self.write_block()
+    }
+
     /// Writes the shelves in their order. A checkpoint gets the addresses of cold ones, and a backup their elements.
     pub(super) fn write_shelves(
         &mut self,

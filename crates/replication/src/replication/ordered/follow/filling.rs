@@ -5,6 +5,7 @@ use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 
 use super::{Follower, news_of};
 use crate::aside::aside;
+use crate::engine::continues_module;
 use crate::engine::preloading::edits;
 use crate::engine::salvage::has_damage;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
@@ -114,19 +115,19 @@ impl Follower {
         Ok(logged)
     }
 
-    /// Puts this many bytes into a copy that is being filled, on another thread if they are many or may meet a cold value.
+    /// Puts this many bytes into a copy that is being filled, on another thread if they are many or `may_block`, as on a cold value.
     async fn fill<R: Send + 'static>(
         &mut self,
         partition: PartitionId,
         bytes: usize,
-        may_read: bool,
+        may_block: bool,
         work: impl FnOnce(&Engine) -> R + Send + 'static,
     ) -> R {
         self.await_backlog(partition).await;
         let engine = self.source.replication.engine.clone();
         if bytes > LONG_PIECE_BYTES {
             self.source.acknowledge().await;
-        } else if !may_read {
+        } else if !may_block {
             return work(&engine);
         }
         aside(move || {
@@ -144,9 +145,10 @@ impl Follower {
         block: Bytes,
     ) -> Result<Option<LogOffset>, Malformed> {
         let bytes = block.len();
-        let may_read = self.source.replication.engine.store().may_have_stubs();
+        let may_block = self.source.replication.engine.store().may_have_stubs()
+            || range.0 == range.1 && continues_module(&block);
         let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
-        let logged = self.fill(partition, bytes, may_read, take).await;
+        let logged = self.fill(partition, bytes, may_block, take).await;
         logged.map_err(|_| Malformed)
     }
 
