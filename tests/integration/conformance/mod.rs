@@ -1,6 +1,9 @@
 //! Takes each type of module value through all that stores, copies or moves a value.
 
+mod chunks;
 mod clusters;
+mod large;
+mod maintenance;
 mod samples;
 mod single;
 mod sketches;
