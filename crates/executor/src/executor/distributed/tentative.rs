@@ -346,6 +346,7 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
         if entry.module_tag().is_some() && !matches!(extent, Extent::Head) {
             // Its outline is the whole value.
             call.haste.allow_bytes(entry.value_bytes())?;
+            call.loader().load_whole(entry)?;
         }
         match extent {
             Extent::Whole(source) if *source == database => {
