@@ -3,6 +3,7 @@
 mod iter;
 #[cfg(test)]
 mod tests;
+mod unshared;
 
 use std::borrow::Borrow;
 use std::sync::Arc;
