@@ -24,6 +24,12 @@ pub(crate) enum Term {
 pub(crate) fn sum(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
     #[cfg(target_arch = "x86_64")]
     {
+        if matches!((element, term), (Element::Int8, Term::Product))
+            && is_x86_feature_detected!("avx2")
+        {
+            // SAFETY: The processor has the feature.
+            return unsafe { int8_product_avx2(a, b) }.into();
+        }
         if is_x86_feature_detected!("avx512bw") {
             // SAFETY: The processor has the feature.
             return unsafe { sum_avx512(element, term, a, b) };
@@ -46,6 +52,35 @@ fn sum_avx512(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
 #[target_feature(enable = "avx2")]
 fn sum_avx2(element: Element, term: Term, a: &[u8], b: &[u8]) -> f64 {
     sum_portable(element, term, a, b)
+}
+
+/// Multiplies in 16 bits and adds pairs in one instruction, which the order of [`sum_in_lanes`] rules out.
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "avx2")]
+fn int8_product_avx2(a: &[u8], b: &[u8]) -> i32 {
+    use std::arch::x86_64::*;
+    let widen = |bytes: &[u8; 16]| {
+        let bits = u128::from_le_bytes(*bytes);
+        _mm256_cvtepi8_epi16(_mm_set_epi64x((bits >> 64) as i64, bits as i64))
+    };
+    let ((a_blocks, a_rest), (b_blocks, b_rest)) = (a.as_chunks(), b.as_chunks());
+    let mut lanes = _mm256_setzero_si256();
+    for (a, b) in a_blocks.iter().zip(b_blocks) {
+        lanes = _mm256_add_epi32(lanes, _mm256_madd_epi16(widen(a), widen(b)));
+    }
+    let quarters = _mm_add_epi32(
+        _mm256_castsi256_si128(lanes),
+        _mm256_extracti128_si256::<1>(lanes),
+    );
+    let halves = _mm_hadd_epi32(quarters, quarters);
+    let rest = a_rest
+        .iter()
+        .zip(b_rest)
+        .map(|(&x, &y)| i32::from(x as i8) * i32::from(y as i8));
+    rest.fold(
+        _mm_cvtsi128_si32(_mm_hadd_epi32(halves, halves)),
+        i32::wrapping_add,
+    )
 }
 
 #[inline(always)]
@@ -102,6 +137,31 @@ where
     total
 }
 
+/// Returns the Hamming distance between two blobs of 64-bit words.
+pub(crate) fn differing_bits(a: &[u8], b: &[u8]) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("popcnt") {
+        // SAFETY: The processor has the feature.
+        return unsafe { differing_bits_popcnt(a, b) };
+    }
+    differing_bits_portable(a, b)
+}
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "popcnt")]
+fn differing_bits_popcnt(a: &[u8], b: &[u8]) -> u32 {
+    differing_bits_portable(a, b)
+}
+
+#[inline(always)]
+fn differing_bits_portable(a: &[u8], b: &[u8]) -> u32 {
+    let mut count = 0;
+    for (&x, &y) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
+        count += (u64::from_le_bytes(x) ^ u64::from_le_bytes(y)).count_ones();
+    }
+    count
+}
+
 /// Asks the processor to load the first cache lines of a slice.
 #[inline]
 pub(crate) fn prefetch<T>(items: &[T], lines: usize) {
@@ -146,6 +206,12 @@ mod tests {
                 prop_assert_eq!(sum(element, Term::Product, &a, &b), product);
                 prop_assert_eq!(sum(element, Term::SquaredDifference, &a, &b), squares);
             }
+        }
+
+        #[test]
+        fn differing_bits_are_counted(a in any::<[u8; 24]>(), b in any::<[u8; 24]>()) {
+            let expected: u32 = a.iter().zip(b).map(|(x, y)| (x ^ y).count_ones()).sum();
+            prop_assert_eq!(differing_bits(&a, &b), expected);
         }
 
         #[test]

@@ -30,12 +30,14 @@ impl Graph {
 
     /// Adds the next node, which counts as removed until it is revived.
     pub fn decode_links(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let links = decode_links(reader)?;
+        decode_links(reader).map(|links| self.push_removed(links))
+    }
+
+    pub(super) fn push_removed(&mut self, links: Links) {
         self.removed += 1;
         self.heap_size += links.heap_size();
         self.states.push(State::Removed);
         self.links.push(links);
-        Ok(())
     }
 
     pub fn revive(&mut self, node: Node) -> Result<(), DecodeError> {
@@ -49,16 +51,16 @@ impl Graph {
 
     /// Reads the entry, and checks the links of all nodes.
     pub fn decode_entry(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+        self.enter_at((self.len() > 0).then(|| reader.u32()).transpose()?)
+    }
+
+    pub(super) fn enter_at(&mut self, entry: Option<Node>) -> Result<(), DecodeError> {
         ensure(
             self.nodes().all(|node| self.has_valid_links(node)),
             "a link is invalid",
         )?;
-        if self.len() > 0 {
-            let entry = reader.u32()?;
-            self.entry = Some(entry);
-            self.restore_ring(entry)?;
-        }
-        Ok(())
+        self.entry = entry;
+        entry.map_or(Ok(()), |entry| self.restore_ring(entry))
     }
 
     fn has_valid_links(&self, node: Node) -> bool {

@@ -13,8 +13,8 @@ pub(crate) struct Link {
 }
 
 impl Graph {
-    /// Finds the neighbors of an absent node. The seed decides its level.
-    pub fn plan_link(&self, vectors: &impl Vectors, node: Node, seed: u64) -> Link {
+    /// Finds the neighbors of an absent node among `ef` candidates. The seed decides its level.
+    pub fn plan_link(&self, vectors: &impl Vectors, node: Node, ef: usize, seed: u64) -> Link {
         let level = self.random_level(seed);
         let mut link = Link {
             node,
@@ -26,7 +26,7 @@ impl Graph {
         let Some(mut nearest) = self.descend(&distances, level) else {
             return link;
         };
-        let beam = Beam::nearest(self.ef_construction);
+        let beam = Beam::nearest(ef.max(self.m));
         for layer in (0..=level.min(self.links(nearest.id).level())).rev() {
             let found = self.search_layer(&distances, nearest, layer, beam, |_| true, |_| true);
             let chosen = self.select(vectors, layer, Vec::new(), found);

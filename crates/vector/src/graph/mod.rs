@@ -9,27 +9,54 @@
 //! nearest neighbor, which also keeps equal vectors together.
 
 mod encoding;
+mod exchange;
 mod link;
 mod search;
 mod sweep;
 
 use std::cmp::Ordering;
 
+use crate::kernel;
+pub use exchange::Layers;
 pub(crate) use link::Link;
 pub(crate) use search::Beam;
 pub(crate) use sweep::Sweep;
 
-/// The number of a vector. Numbers are dense, and are used again after [`Graph::release`].
-pub(crate) type Node = u32;
+/// The number of a vector. Numbers are dense, and are used again once they are released.
+pub type Node = u32;
 
 /// The highest layer that a node can have.
 const MAX_LEVEL: usize = 24;
+/// So many vectors are loaded ahead of the one that is measured.
+const LOOKAHEAD: usize = 2;
+/// So many cache lines of each are loaded, and the processor's own prefetcher continues from there.
+const PREFETCHED_LINES: usize = 64;
 
 /// The distances from one vector to the nodes. None is NaN.
 pub(crate) trait Distances {
     fn to(&self, node: Node) -> f64;
-    /// Measures several nodes in order, which can be faster than one at a time.
-    fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate>;
+
+    /// Returns the memory that the distance to a node reads.
+    fn bytes(&self, node: Node) -> &[u8];
+
+    /// Measures several nodes in order.
+    /// Waiting for memory takes longer than the arithmetic, so the next vectors load meanwhile.
+    fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate> {
+        let prefetch = |node, lines| kernel::prefetch(self.bytes(node), lines);
+        nodes.iter().for_each(|&node| prefetch(node, 1));
+        for &node in nodes.iter().take(LOOKAHEAD) {
+            prefetch(node, PREFETCHED_LINES);
+        }
+        nodes.iter().enumerate().map(move |(position, &id)| {
+            if let Some(&node) = nodes.get(position + LOOKAHEAD) {
+                prefetch(node, PREFETCHED_LINES);
+            }
+            Candidate {
+                distance: self.to(id),
+                id,
+            }
+        })
+    }
 }
 
 /// The vectors of the nodes, including removed nodes that the graph still contains.
@@ -110,7 +137,6 @@ pub(crate) struct Update {
 #[derive(Clone, Debug)]
 pub(crate) struct Graph {
     m: usize,
-    ef_construction: usize,
     links: Vec<Links>,
     states: Vec<State>,
     /// Searches begin at this node, which has the highest level.
@@ -125,12 +151,11 @@ pub(crate) struct Graph {
 }
 
 impl Graph {
-    pub fn new(m: usize, ef_construction: usize) -> Self {
+    pub fn new(m: usize) -> Self {
         // One link for each node would make a list instead of a graph.
         let m = m.max(2);
         Self {
             m,
-            ef_construction: ef_construction.max(m),
             links: Vec::new(),
             states: Vec::new(),
             entry: None,
@@ -148,6 +173,14 @@ impl Graph {
     /// Returns the number of nodes that searches can reach, including removed ones.
     pub fn len(&self) -> usize {
         self.live + self.removed
+    }
+
+    pub fn live(&self) -> usize {
+        self.live
+    }
+
+    pub fn top_level(&self) -> usize {
+        self.entry.map_or(0, |entry| self.links(entry).level())
     }
 
     pub fn memory(&self) -> usize {
@@ -181,6 +214,10 @@ impl Graph {
     /// Returns the nodes that are not absent.
     fn nodes(&self) -> impl Iterator<Item = Node> {
         (0..self.states.len() as Node).filter(|&node| self.state(node) != State::Absent)
+    }
+
+    fn highest(&self) -> Option<Node> {
+        self.nodes().max_by_key(|&node| self.links(node).level())
     }
 
     /// Returns the most neighbors that a node can have in a layer.

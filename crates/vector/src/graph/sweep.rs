@@ -29,8 +29,13 @@ impl Graph {
         self.cursor.is_some() || self.removed * 10 > self.len()
     }
 
+    /// Returns whether too few of this many nodes are live to be worth a repair.
+    pub fn is_depleted(&self, nodes: usize) -> bool {
+        self.live * 4 < nodes
+    }
+
     pub fn plan_sweep(&self, vectors: &impl Vectors) -> Sweep {
-        if self.live * 4 < self.len() {
+        if self.is_depleted(self.len()) {
             return Sweep::Clear;
         }
         match self.cursor {
@@ -96,7 +101,7 @@ impl Graph {
     }
 
     /// Replaces the removed neighbors of a node by live nodes to which they led.
-    fn repair(&self, vectors: &impl Vectors, node: Node, layer: usize) -> Update {
+    pub(super) fn repair(&self, vectors: &impl Vectors, node: Node, layer: usize) -> Update {
         let neighbors = self.links(node).layer(layer).iter().copied();
         let (kept, mut removed): (Vec<_>, Vec<_>) =
             neighbors.partition(|&other| self.is_live(other));
@@ -139,7 +144,7 @@ impl Graph {
             .entry
             .is_some_and(|entry| self.state(entry) == State::Absent)
         {
-            self.entry = self.nodes().max_by_key(|&node| self.links(node).level());
+            self.entry = self.highest();
         }
         condemned
     }

@@ -49,16 +49,12 @@ impl Index {
     }
 
     fn empty(space: Space, algorithm: Algorithm) -> Self {
-        let hnsw = match algorithm {
-            Algorithm::Flat => Hnsw::default(),
-            Algorithm::Hnsw(hnsw) => hnsw,
-        };
         Self {
             algorithm,
             storage: Storage::new(space),
             documents: BTreeMap::new(),
             vectors: 0,
-            graph: Graph::new(hnsw.m, hnsw.ef_construction),
+            graph: Graph::new(algorithm.hnsw().m),
             unlinked: BTreeSet::new(),
             garbage: Vec::new(),
             steps: 0,
@@ -120,7 +116,6 @@ impl Index {
     /// Sets the vectors of a document. Without any, the document is removed.
     ///
     /// A vector that the document already has at the same position keeps its place in the graph.
-    /// For a new version of a document, therefore call [`Index::renumber`] first.
     ///
     /// # Panics
     ///
@@ -155,20 +150,6 @@ impl Index {
             return false;
         };
         nodes.into_iter().for_each(|node| self.remove_node(node));
-        true
-    }
-
-    /// Gives a document a new number, and returns whether it existed. If so, it replaces any
-    /// document with that number.
-    pub fn renumber(&mut self, old: u32, new: u32) -> bool {
-        let Some(nodes) = self.documents.remove(&old) else {
-            return false;
-        };
-        self.remove(new);
-        for &node in &nodes {
-            self.storage.set_document(node, Some(new));
-        }
-        self.documents.insert(new, nodes);
         true
     }
 

@@ -8,6 +8,16 @@ pub enum Algorithm {
     Hnsw(Hnsw),
 }
 
+impl Algorithm {
+    /// Returns the parameters of the graph, which a flat index leaves empty.
+    pub(super) fn hnsw(self) -> Hnsw {
+        match self {
+            Self::Flat => Hnsw::default(),
+            Self::Hnsw(hnsw) => hnsw,
+        }
+    }
+}
+
 /// The parameters of an HNSW graph. The defaults are those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Hnsw {

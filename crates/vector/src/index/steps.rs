@@ -41,7 +41,8 @@ impl Index {
             Work::Sweep(self.graph.plan_sweep(&self.storage))
         } else {
             let node = *self.unlinked.first()?;
-            let link = self.graph.plan_link(&self.storage, node, self.steps);
+            let ef = self.algorithm.hnsw().ef_construction;
+            let link = self.graph.plan_link(&self.storage, node, ef, self.steps);
             Work::Link(link, self.storage.vector(node).clone())
         };
         Some(Step {

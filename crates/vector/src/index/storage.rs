@@ -1,13 +1,7 @@
 //! The vectors of an index, by node.
 
-use crate::graph::{Candidate, Distances, Node, Vectors};
-use crate::kernel;
+use crate::graph::{Distances, Node, Vectors};
 use crate::space::{Space, Vector};
-
-/// So many vectors are loaded ahead of the one that is measured.
-const LOOKAHEAD: usize = 2;
-/// So many cache lines of each are loaded, and the processor's own prefetcher continues from there.
-const PREFETCHED_LINES: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
@@ -124,21 +118,7 @@ impl Distances for StoredDistances<'_> {
             .distance(self.origin, self.storage.vector(node))
     }
 
-    /// Waiting for memory takes longer than the arithmetic, so the next vectors load meanwhile.
-    fn to_each(&self, nodes: &[Node]) -> impl Iterator<Item = Candidate> {
-        let prefetch = |node, lines| kernel::prefetch(self.storage.vector(node).blob(), lines);
-        nodes.iter().for_each(|&node| prefetch(node, 1));
-        for &node in nodes.iter().take(LOOKAHEAD) {
-            prefetch(node, PREFETCHED_LINES);
-        }
-        nodes.iter().enumerate().map(move |(position, &id)| {
-            if let Some(&node) = nodes.get(position + LOOKAHEAD) {
-                prefetch(node, PREFETCHED_LINES);
-            }
-            Candidate {
-                distance: self.to(id),
-                id,
-            }
-        })
+    fn bytes(&self, node: Node) -> &[u8] {
+        self.storage.vector(node).blob()
     }
 }

@@ -341,11 +341,10 @@ fn an_unchanged_vector_keeps_its_node() {
     let mut source = Source::new(Metric::L2);
     let mut index = source.linked(100);
     let vector = index.vectors(5).next().unwrap().clone();
-    assert!(index.renumber(5, 100));
-    index.insert(100, vec![vector.clone()]);
-    assert!(!index.has_work() && !index.contains(5));
+    index.insert(5, vec![vector.clone()]);
+    assert!(!index.has_work());
     assert_eq!(index.removed_memory(), 0);
-    assert_eq!(knn(&index, Query::new(&vector), 1)[0].document, 100);
+    assert_eq!(knn(&index, Query::new(&vector), 1)[0].document, 5);
 }
 
 #[test]
@@ -430,7 +429,6 @@ fn parameters_out_of_range_are_refused() {
 enum Call {
     Insert(u32, Vec<[i8; 2]>),
     Remove(u32),
-    Renumber(u32, u32),
     Steps(usize),
     Prepare,
     Apply,
@@ -442,7 +440,6 @@ fn calls() -> impl Strategy<Value = Vec<Call>> {
     let call = prop_oneof![
         20 => (0..24_u32, vectors).prop_map(|(document, vectors)| Call::Insert(document, vectors)),
         8 => (0..24_u32).prop_map(Call::Remove),
-        4 => (0..24_u32, 0..24_u32).prop_map(|(old, new)| Call::Renumber(old, new)),
         8 => (0..12_usize).prop_map(Call::Steps),
         8 => Just(Call::Prepare),
         8 => Just(Call::Apply),
@@ -495,12 +492,6 @@ impl Model {
                 index.remove(document),
                 documents.remove(&document).is_some()
             ),
-            Call::Renumber(old, new) => {
-                let moved = documents
-                    .remove(&old)
-                    .map(|vectors| documents.insert(new, vectors));
-                assert_eq!(index.renumber(old, new), moved.is_some());
-            }
             Call::Steps(count) => {
                 (0..count).for_each(|_| assert_eq!(index.has_work(), index.step()))
             }
