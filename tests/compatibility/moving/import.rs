@@ -69,7 +69,7 @@ fn hints_for_eviction_are_kept() {
 
 #[test]
 fn values_of_modules_are_named_and_left_out_only_on_request() {
-    let source = Server::start(Options::new(Program::Redis8));
+    let source = Server::start(Options::new(Program::Redis8).flag("rdbchecksum", "no"));
     let lines = [
         "VADD one VALUES 2 1 1 a",
         "VADD two VALUES 2 1 1 a",
@@ -78,7 +78,13 @@ fn values_of_modules_are_named_and_left_out_only_on_request() {
     ];
     run(&mut source.connect(), &lines);
     let (file, target) = (saved(&source), Server::start(options()));
-    let named = ["type vectorset: 2", "type array: 1, such as \"sparse\""];
+    // One bit in the ID of `vectorset` makes it the type of an unknown module.
+    let mut bytes = fs::read(&file).expect("the file");
+    while let Some(at) = bytes.windows(5).position(|it| it == b"\x81\xbd\xe7-\xa2") {
+        bytes[at + 1] ^= 0x10;
+    }
+    fs::write(&file, bytes).expect("the file");
+    let named = ["type rectorset: 2", "type array: 1, such as \"sparse\""];
     let refused = import(&file, &[], target.port());
     assert_says(refused, 1, &[named[0], named[1], "--skip"]);
     assert_eq!(target.connect().run("DBSIZE").integer(), Some(0));

@@ -31,3 +31,4 @@ mod streams_blocking;
 mod transactions;
 mod trimming;
 mod unchanged;
+mod vector_sets;

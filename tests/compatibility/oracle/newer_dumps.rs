@@ -80,14 +80,12 @@ const RESTORED: &[(&[u8], Questions)] = &[
         SOME_OVER,
         &[("HGETALL k", "[\"b\", \"two\"]"), ("HLEN k", ":1")],
     ),
+    (VECTORS, &[("VSIM k VALUES 2 1 2", "[\"el\"]")]),
     (ALL_OVER, &[("EXISTS k", ":0")]),
 ];
 
 /// Payloads that can't be restored, and a part of each error.
-const REFUSED: &[(&[u8], &str)] = &[
-    (VECTORS, "belongs to a module"),
-    (VALKEY_SET, "type 24 (Valkey)"),
-];
+const REFUSED: &[(&[u8], &str)] = &[(VALKEY_SET, "type 24 (Valkey)")];
 
 #[test]
 fn values_of_newer_servers_are_restored() {

@@ -7,6 +7,7 @@ mod maintenance;
 mod samples;
 mod single;
 mod sketches;
+mod vector_sets;
 
 use std::sync::mpsc::{self, TryRecvError};
 

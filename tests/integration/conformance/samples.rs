@@ -17,6 +17,7 @@ pub struct Sample {
 pub fn all() -> Vec<Sample> {
     let mut all = vec![json()];
     all.extend(super::sketches::samples());
+    all.push(super::vector_sets::sample());
     all
 }
 

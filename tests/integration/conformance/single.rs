@@ -61,9 +61,12 @@ fn cold_values_are_read_edited_copied_and_recovered() {
 
 /// Runs a command in a script that then asks for too much memory, which it reaches only if the command has succeeded.
 fn roll_back(client: &mut Connection, command: &str, key: &str) {
-    let script = "redis.call(unpack(ARGV)) return string.rep('x', 600000000)";
-    let mut words = ["EVAL", script, "1", key].map(Vec::from).to_vec();
-    words.extend(split_line(&command.replace('@', key)).expect("a command"));
+    let mut words = split_line(&command.replace('@', key)).expect("a command");
+    if words[0] != b"EVAL" {
+        let script = ["EVAL", "redis.call(unpack(ARGV))", "1", key];
+        words.splice(..0, script.map(Vec::from));
+    }
+    words[1].extend(b" return string.rep('x', 600000000)");
     let before = digest(client);
     let reply = client.call(&words);
     assert!(

@@ -127,17 +127,19 @@ const MODULES: &[(&str, u32)] = &[
 ];
 
 /// Returns the names and versions of those modules. From Redis 8 on, they have the version of the server.
-fn modules(node: &Node) -> impl ExactSizeIterator<Item = (&'static str, u32)> + use<> {
+fn modules(node: &Node) -> impl Iterator<Item = (&'static str, u32)> + use<> {
     let version = node.config.load().redis_version;
     let [_, major, minor, patch] = version.number().to_be_bytes().map(u32::from);
     let own = (major >= 8).then_some(major * 10_000 + minor * 100 + patch);
     MODULES
         .iter()
         .map(move |(name, last)| (*name, own.unwrap_or(*last)))
+        // This module is a part of Redis itself, and counts its versions apart.
+        .chain(cfg!(feature = "vector-sets").then_some(("vectorset", 1)))
 }
 
 fn list(call: &mut Control<'_, '_>) -> CommandResult {
-    let modules = modules(call.node);
+    let modules = Vec::from_iter(modules(call.node));
     call.reply.array(modules.len());
     for (name, version) in modules {
         call.reply.map(4);

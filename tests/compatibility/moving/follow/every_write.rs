@@ -32,6 +32,7 @@ const OF_REDIS: &str = "
     ZUNIONSTORE votes 2 scores lex WEIGHTS 2 3 AGGREGATE COUNT; ZINTERSTORE all 2 scores lex AGGREGATE COUNT
     XACKDEL x g DELREF IDS 1 3; XDELEX x KEEPREF IDS 1 4; XNACK x g FATAL IDS 1 5
     XCFGSET x IDMP-MAXSIZE 5; XIDMPRECORD x producer message 5-0; XADD x IDMPAUTO producer * f v
+    VADD near REDUCE 2 VALUES 3 1 2 3 a; VADD near REDUCE 2 VALUES 3 3 1 2 b CAS; VSETATTR near b {}; VREM near a
 ";
 
 const OF_VALKEY: &str = "
