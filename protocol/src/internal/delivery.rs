@@ -10,6 +10,7 @@
 //! | 14 | a client of the receiver has changed keys | 0 `u8`, its id `u64`, then each key `bytes` |
 //! | 15 | watermarks of `expired` events | 0 `u8`, then for each: partition `u16`, whether it is for eventually consistent databases `u8`, deadline `u64` |
 //! | 16 | a script has read keys for a client of the receiver | as for 14 |
+//! | 17 | the fields of a hash's event | 0 `u8`, database `u16`, name `bytes`, key `bytes`, list of fields `bytes` |
 
 use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};
@@ -21,6 +22,8 @@ pub const DELIVERY_VERSION: u16 = 7;
 pub const WATERMARK_VERSION: u16 = 8;
 /// The version from which nodes read [`DeliveryFrame::ReadBy`].
 pub const READ_BY_VERSION: u16 = 12;
+/// The version from which nodes read [`DeliveryFrame::Subkeys`].
+pub const SUBKEYS_VERSION: u16 = 14;
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,6 +75,17 @@ pub enum DeliveryFrame<'a> {
     Watermarks(Vec<PartitionWatermark>),
     /// A script has read these keys for the receiver's client with this id.
     ReadBy(u64, Vec<&'a [u8]>),
+    /// An event of a hash, for the channels that name its fields.
+    Subkeys {
+        /// Database of the key.
+        database: DatabaseId,
+        /// Name of the event.
+        name: &'a [u8],
+        /// The key.
+        key: &'a [u8],
+        /// The fields, as subscribers get them.
+        subkeys: &'a [u8],
+    },
 }
 
 impl<'a> DeliveryFrame<'a> {
@@ -100,6 +114,18 @@ impl<'a> DeliveryFrame<'a> {
             }
             DeliveryFrame::ChangedBy(client, ref keys) => keys_of(14, client, keys),
             DeliveryFrame::ReadBy(client, ref keys) => keys_of(16, client, keys),
+            DeliveryFrame::Subkeys {
+                database,
+                name,
+                key,
+                subkeys,
+            } => {
+                let mut out = [[17, 0], database.0.to_le_bytes()].concat();
+                for part in [name, key, subkeys] {
+                    put_bytes(&mut out, part);
+                }
+                out
+            }
             DeliveryFrame::Watermarks(ref watermarks) => {
                 let mut out = vec![15, 0];
                 for &(partition, merges, before) in watermarks {
@@ -177,6 +203,12 @@ impl<'a> DeliveryFrame<'a> {
                 }
                 DeliveryFrame::Watermarks(watermarks)
             }
+            (17, 0) => DeliveryFrame::Subkeys {
+                database: DatabaseId(fields.u16()?),
+                name: take_bytes(fields)?,
+                key: take_bytes(fields)?,
+                subkeys: take_bytes(fields)?,
+            },
             _ => return None,
         })
     }
@@ -188,7 +220,16 @@ mod tests {
 
     #[test]
     fn bytes_are_as_documented() {
-        let frames: [(DeliveryFrame<'_>, &[u8]); 6] = [
+        let frames: [(DeliveryFrame<'_>, &[u8]); 7] = [
+            (
+                DeliveryFrame::Subkeys {
+                    database: DatabaseId(2),
+                    name: b"hset",
+                    key: b"k",
+                    subkeys: b"1:f",
+                },
+                b"\x11\0\x02\0\x04\0\0\0hset\x01\0\0\0k\x03\0\0\x001:f",
+            ),
             (
                 DeliveryFrame::Watermarks(vec![(PartitionId(3), true, 9)]),
                 b"\x0f\0\x03\0\x01\x09\0\0\0\0\0\0\0",

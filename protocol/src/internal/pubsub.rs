@@ -12,7 +12,8 @@
 //! | 6 | all keys may have changed | |
 //!
 //! Classes are bits in the order of the letters `K E g $ l s h z x e t m d n` of `notify-keyspace-events`, `K` being
-//! the lowest; `K` and `E` are not used here.
+//! the lowest; `K` and `E` are not used here. From version 14 on, the bit of `K` stands for the class `a`, and that of `E` for an
+//! interest in the fields of hashes.
 //!
 //! Messages on channels are sent to all nodes, messages on shard channels to the replicas of the channel's partition
 //! and to nodes with subscribers of any shard channel, and the rest only to nodes with interested clients. Delivery is

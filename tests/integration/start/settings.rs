@@ -134,7 +134,6 @@ fn what_is_unsafe_to_ignore_is_refused_with_the_reason() {
         ("tls-auth-clients-user CN", "default user's permissions"),
         ("unixsocketgroup web", "a different group"),
         ("cluster-announce-client-ipv6 ::1", "a different address"),
-        ("notify-keyspace-events KEhS", "would miss changes"),
         ("user app on db=0,1 +@all", "limited to databases"),
         ("user app on (+get resetdbs)", "limited to databases"),
     ] {

@@ -42,10 +42,7 @@ impl ValueError {
     pub(super) const NOT_A_QUORUM: Self =
         Self::fixed("argument must be 'majority', 'all' or a number from 1 to 255");
     pub(super) const NOT_EVENT_CLASSES: Self =
-        Self::fixed("Invalid event class character. Use 'Ag$lshzxeKEtmdnoc'.");
-    pub(super) const UNSUPPORTED_EVENTS: Self = Self::fixed(
-        "the subkey notifications S, T, I and V are not published here, so their subscribers would miss changes",
-    );
+        Self::fixed("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.");
     pub(super) const PERCENTILES: Self =
         Self::fixed("Invalid latency-tracking-info-percentiles parameters");
     pub(super) const PERCENTILE_RANGE: Self =

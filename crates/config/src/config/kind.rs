@@ -148,7 +148,7 @@ impl Kind {
             Kind::Endpoints => "a list of HOST:PORT".to_owned(),
             Kind::Address => "a host and a port, or nothing".to_owned(),
             Kind::Quorum => "majority, all or a number from 1".to_owned(),
-            Kind::EventClasses => "any of the letters Ag$lshzxeKEtmdnoc, or nothing".to_owned(),
+            Kind::EventClasses => "any of the letters Ag$lshzxeKEtmdnocaSTIV, or nothing".to_owned(),
             Kind::List => "a list of words".to_owned(),
             Kind::Lines => "a list of texts".to_owned(),
             Kind::Renames => "a command and an empty new name, as in FLUSHALL \"\"".to_owned(),

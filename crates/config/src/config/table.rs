@@ -247,9 +247,9 @@ parameters! {
         /// Length in bytes, header included, up to which a HyperLogLog is kept sparse.
         hll_sparse_max_bytes: u64 = "3000", memory(0, LARGEST), ClusterWide;
         /// Keyspace events to publish, and their channels: that of the key (K) or of the event (E). Classes are generic
-        /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), expired (x), evicted (e)
+        /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), arrays (a), expired (x), evicted (e)
         /// and module (d) keys, all of these (A), new keys (n), overwritten keys (o), changed types (c) and misses (m).
-        /// Empty for none.
+        /// The channels S, T, I and V name the fields of hashes. Empty for none.
         notify_keyspace_events: EventClasses = "", Kind::EventClasses, ClusterWide;
     }
     "Persistence" {

@@ -148,14 +148,7 @@ impl Field for Quorum {
 
 impl Field for EventClasses {
     fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
-        let without =
-            |letters: &str| EventClasses::parse(&text.replace(|it| letters.contains(it), ""));
-        // There are no arrays, so none of their events is missed.
-        let classes = EventClasses::parse(text).or_else(|| without("a"));
-        classes.ok_or_else(|| match without("aSTIV") {
-            Some(_) => ValueError::UNSUPPORTED_EVENTS,
-            None => ValueError::NOT_EVENT_CLASSES,
-        })
+        EventClasses::parse(text).ok_or(ValueError::NOT_EVENT_CLASSES)
     }
 
     fn to_text(&self, _kind: &Kind) -> String {

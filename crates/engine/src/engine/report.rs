@@ -4,7 +4,8 @@ use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::watch::Notice;
 use crate::order::Term;
-use crate::store::{Discards, Half, PartitionGuard};
+use crate::store::events::Subkeys;
+use crate::store::{Discards, ExpiryDetail, Half, PartitionGuard};
 use crate::wal::LogOffset;
 
 /// The notices of one transaction, or of one step of expiry.
@@ -12,8 +13,8 @@ pub struct Report {
     /// The client that caused them; 0 for none.
     pub client: u64,
     pub notices: Vec<Notice>,
-    /// The deadline of each [`Notice::Expired`], in Unix milliseconds.
-    pub deadlines: Vec<u64>,
+    /// The details of each [`Notice::Expired`].
+    pub expiries: Vec<ExpiryDetail>,
     /// Whether another node may have sent them before it failed.
     pub is_repeated: bool,
     /// Whether they are about a change that another node has made.
@@ -84,7 +85,7 @@ impl Report {
         Report {
             client,
             notices,
-            deadlines: Vec::new(),
+            expiries: Vec::new(),
             is_repeated: false,
             is_foreign: false,
             basis: None,
@@ -118,17 +119,40 @@ impl Report {
         }
     }
 
-    /// Returns each notice with its deadline, or with 0.
-    pub fn with_deadlines(&self) -> impl Iterator<Item = (&Notice, u64)> {
-        let mut deadlines = self.deadlines.iter().copied();
-        self.notices.iter().map(move |notice| match notice {
-            Notice::Expired { .. } => (notice, deadlines.next().unwrap_or(0)),
-            _ => (notice, 0),
+    /// Returns each notice with its deadline or 0, and with the fields that it names.
+    pub fn with_details(&self) -> impl Iterator<Item = (&Notice, u64, Option<&Subkeys>)> {
+        let mut expiries = self.expiries.iter();
+        Notice::with_fields(&self.notices).map(move |(notice, fields)| match notice {
+            Notice::Expired { .. } if let Some(it) = expiries.next() => (
+                notice,
+                it.deadline,
+                Some(&it.fields).filter(|it| !it.is_empty()),
+            ),
+            _ => (notice, 0, fields),
         })
+    }
+
+    /// Returns the memory of its notices in bytes.
+    pub fn memory(&self) -> usize {
+        let fields = self.expiries.iter().map(|it| it.fields.0.len());
+        self.notices.iter().map(Notice::memory).chain(fields).sum()
     }
 }
 
 impl Notice {
+    /// Returns each notice with the fields that follow it.
+    pub(super) fn with_fields(
+        notices: &[Notice],
+    ) -> impl Iterator<Item = (&Notice, Option<&Subkeys>)> {
+        notices
+            .iter()
+            .enumerate()
+            .map(|(at, notice)| match notices.get(at + 1) {
+                Some(Notice::Fields(fields)) => (notice, Some(fields)),
+                _ => (notice, None),
+            })
+    }
+
     /// Returns its memory in bytes.
     pub fn memory(&self) -> usize {
         let allocated = match self {
@@ -139,6 +163,7 @@ impl Notice {
             Notice::Published {
                 channel, message, ..
             } => channel.len() + message.len(),
+            Notice::Fields(fields) => fields.0.len(),
             Notice::Cleared => 0,
         };
         size_of::<Notice>() + allocated

@@ -10,21 +10,21 @@ use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::{Basis, Engine, Report, Role};
 use crate::store::effect::{Effect, Effects};
-use crate::store::events::EventClasses;
-use crate::store::{Departure, Expiry, Half, PartitionGuard};
+use crate::store::events::{EventClasses, Subkeys};
+use crate::store::{Departure, Expiry, ExpiryDetail, Half, PartitionGuard};
 
 /// Filter of notices: classes of events, and whether changed keys are included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Wanted(u32);
 
 /// Flag for changed keys, besides the bits of [`EventClasses`].
-const CHANGES: u32 = 1 << 16;
+const CHANGES: u32 = 1 << 31;
 
 impl Wanted {
     /// Creates a filter for events of these classes and, with `changes`, for every changed key.
     pub fn new(events: EventClasses, changes: bool) -> Self {
         let changes = if changes { CHANGES } else { 0 };
-        Wanted(u32::from(events.bits()) | changes)
+        Wanted(events.all_bits() | changes)
     }
 
     /// Returns whether no notices are wanted.
@@ -36,7 +36,7 @@ impl Wanted {
     /// Returns whether events of this class are wanted.
     #[inline]
     pub fn wants(self, class: EventClasses) -> bool {
-        self.0 & u32::from(class.bits()) != 0
+        self.0 & class.all_bits() != 0
     }
 
     /// Returns whether changed keys are wanted.
@@ -60,6 +60,8 @@ pub enum Notice {
         /// The key.
         key: Box<[u8]>,
     },
+    /// The fields of a hash that the preceding event is about.
+    Fields(Subkeys),
     /// A key, or fields of it, expired and were removed.
     Expired {
         /// Database of the key.
@@ -155,6 +157,9 @@ impl Engine {
         let departed =
             events.into_iter().any(|class| wanted.wants(class)) || wanted.wants_changes();
         self.store.departed().set_wanted(departed);
+        self.store
+            .departed()
+            .set_wants_fields(wanted.wants(EventClasses::SUBKEY_WAYS));
         self.watch.wanted.store(wanted.0, Ordering::Relaxed);
     }
 
@@ -195,30 +200,30 @@ impl Engine {
     fn report_expiries(&self, basis: Basis, expiries: Vec<Expiry>) {
         let first = expiries.first().map(|it| it.0);
         let database = first.filter(|first| expiries.iter().all(|it| it.0 == *first));
-        let (notices, deadlines) = expiries
+        let (notices, expiries) = expiries
             .into_iter()
             .map(|it| self.expired(basis.partition, it))
             .unzip();
         self.watch.report(Report {
-            deadlines,
+            expiries,
             basis: Some(Basis { database, ..basis }),
             ..Report::new(0, notices)
         });
     }
 
-    /// Returns the notice of an expiry, and its deadline.
+    /// Returns the notice of an expiry, and its detail.
     pub(super) fn expired(
         &self,
         partition: PartitionId,
-        (database, key, what, deadline): Expiry,
-    ) -> (Notice, u64) {
+        (database, key, what, detail): Expiry,
+    ) -> (Notice, ExpiryDetail) {
         let notice = Notice::Expired {
             database,
             key,
             what,
             told_here: self.eviction.leads(partition),
         };
-        (notice, deadline)
+        (notice, detail)
     }
 
     /// Delivers notices of changes that another node made. The partitions must be unlocked.

@@ -68,13 +68,27 @@ impl Call<'_, '_> {
         self.transaction.notify(self.database, class, name, key);
     }
 
+    /// Notifies of an event of some fields of a hash.
+    #[inline]
+    pub fn notify_fields<'f>(
+        &mut self,
+        name: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        self.transaction
+            .notify_fields(self.database, name, key, fields);
+    }
+
     /// Notifies that elements were removed from a collection, and also of the key's deletion if none is left.
     pub fn notify_taken(&mut self, class: EventClasses, name: &'static str, key: &[u8]) {
-        if !self.transaction.tells_events() {
-            return;
-        }
         self.notify(class, name, key);
-        if self.transaction.find(self.database, key).is_none() {
+        self.notify_if_deleted(key);
+    }
+
+    /// Notifies of the deletion of a key that has lost its last element.
+    pub fn notify_if_deleted(&mut self, key: &[u8]) {
+        if self.transaction.tells_events() && self.transaction.find(self.database, key).is_none() {
             self.notify(EventClasses::GENERIC, "del", key);
         }
     }

@@ -40,6 +40,7 @@ pub mod sharding;
 mod shutdowns;
 pub mod slowlog;
 pub mod statistics;
+mod subkeys;
 pub mod tiering;
 pub mod tracking;
 pub(crate) mod turns;

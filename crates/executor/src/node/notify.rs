@@ -36,7 +36,7 @@ impl Node {
     pub fn refresh_watch(&self) {
         let _watching = self.watching.lock();
         let enabled = self.config.load().notify_keyspace_events.noted();
-        self.remote.set_enabled_events(enabled.bits());
+        self.remote.set_enabled_events(enabled.to_wire());
         let events = if self.pubsub.is_listened_to() {
             enabled
         } else {
@@ -53,12 +53,12 @@ impl Node {
             let interest = Interest {
                 shard_channels: self.pubsub.count(Topic::Shard) > 0,
                 tracking,
-                events: events.bits(),
+                events: events.to_wire(),
             };
             self.remote.announce(replication, interest);
         }
         let wanted = Wanted::new(
-            events | EventClasses::from_bits_truncate(theirs.events),
+            events | EventClasses::from_wire(theirs.events),
             tracking || theirs.tracking,
         );
         self.engine.set_wanted(wanted);
@@ -99,7 +99,7 @@ impl Node {
                 self.forward_changes(replication, report);
             }
         }
-        for (notice, deadline) in report.with_deadlines() {
+        for (notice, deadline, fields) in report.with_details() {
             let (events, database, key) = match notice {
                 Notice::Event {
                     class,
@@ -136,6 +136,9 @@ impl Node {
             };
             for &(class, name) in events {
                 self.tell_everyone(classes, (class, name), (database, key), &limit);
+                if let Some(fields) = fields.filter(|_| class == EventClasses::HASH) {
+                    self.send_subkeys(name.as_bytes(), (database, key), fields);
+                }
             }
         }
     }
@@ -157,7 +160,7 @@ impl Node {
 
     /// Returns the other nodes that get `expired` events.
     pub(super) fn nodes_wanting_expiries(&self) -> NodeSet {
-        self.interested(|interest| interest.events & EventClasses::EXPIRED.bits() != 0)
+        self.interested(|interest| interest.events & EventClasses::EXPIRED.to_wire() != 0)
     }
 
     /// Sends an `expired` event to subscribers in a cluster.
@@ -191,7 +194,7 @@ impl Node {
             is_repeated,
         );
         if is_new {
-            self.tell_event(EventClasses::EXPIRED.bits(), b"expired", database, key);
+            self.tell_event(EventClasses::EXPIRED.to_wire(), b"expired", database, key);
         }
     }
 
@@ -207,7 +210,7 @@ impl Node {
             self.publish_event(classes, name.as_bytes(), database, key, limit);
         }
         if let Some(replication) = self.others() {
-            let class = class.bits();
+            let class = class.to_wire();
             let frame = PubSubFrame::Event {
                 class,
                 database,
@@ -297,7 +300,7 @@ impl Node {
         let limit = config.client_output_buffer_limit.pubsub;
         let classes = config.notify_keyspace_events;
         drop(config);
-        if classes.bits() & class != 0 {
+        if classes.to_wire() & class != 0 {
             self.publish_event(classes, name, database, key, &limit);
         }
     }
@@ -329,9 +332,11 @@ impl Node {
 fn changed_keys(report: &Report) -> impl Iterator<Item = &[u8]> {
     report.notices.iter().filter_map(|notice| match notice {
         Notice::Changed { key } | Notice::Expired { key, .. } => Some(&**key),
-        Notice::Event { .. } | Notice::Read { .. } | Notice::Cleared | Notice::Published { .. } => {
-            None
-        }
+        Notice::Event { .. }
+        | Notice::Fields(_)
+        | Notice::Read { .. }
+        | Notice::Cleared
+        | Notice::Published { .. } => None,
     })
 }
 

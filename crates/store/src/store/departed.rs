@@ -3,14 +3,39 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::Half;
+use super::events::Subkeys;
 use crate::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 /// A key that expired, or whose fields did.
 pub type DepartedKey = (PartitionId, DatabaseId, Box<[u8]>, Departure);
 
-/// A key that expired, and its deadline in Unix milliseconds; or one whose fields did, and 0.
-pub type Expiry = (DatabaseId, Box<[u8]>, Departure, u64);
+/// A key that expired, or whose fields did, with the details.
+pub type Expiry = (DatabaseId, Box<[u8]>, Departure, ExpiryDetail);
+
+#[derive(Default)]
+pub struct ExpiryDetail {
+    /// The deadline of a whole key, in Unix milliseconds.
+    pub deadline: u64,
+    /// The fields that expired, if their names are wanted.
+    pub fields: Subkeys,
+}
+
+impl ExpiryDetail {
+    pub fn of_key(deadline: u64) -> Self {
+        ExpiryDetail {
+            deadline,
+            ..Self::default()
+        }
+    }
+}
+
+/// What partitions record of expiries.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Noted {
+    pub keys: bool,
+    pub fields: bool,
+}
 
 /// The expiries in one half of a partition.
 type Expiries = (PartitionId, Half, Discards, Vec<Expiry>);
@@ -35,6 +60,7 @@ pub enum Departure {
 #[derive(Default)]
 pub struct Departed {
     wanted: AtomicBool,
+    wants_fields: AtomicBool,
     any: AtomicBool,
     keys: Mutex<Vec<Expiries>>,
     discards: AtomicU64,
@@ -67,10 +93,18 @@ impl Departed {
         self.discarded_at[partition.index()].load(Ordering::Acquire) > since.0
     }
 
-    /// Whether partitions record expired keys.
     #[inline]
-    pub(super) fn is_wanted(&self) -> bool {
-        self.wanted.load(Ordering::Relaxed)
+    pub(super) fn noted(&self) -> Noted {
+        let keys = self.wanted.load(Ordering::Relaxed);
+        Noted {
+            keys,
+            fields: keys && self.wants_fields.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Sets whether recorded expiries name the fields of hashes.
+    pub fn set_wants_fields(&self, wanted: bool) {
+        self.wants_fields.store(wanted, Ordering::Relaxed);
     }
 
     /// Sets whether partitions record expired keys.

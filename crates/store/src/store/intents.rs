@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Entry;
 use super::effect::{Effect, Effects, OperationId, OperationKind, encode_database};
+pub use super::staged_events::Event;
 
 /// Origin and kind that no request has.
 const ORIGIN: Actor = Actor(u16::MAX);
@@ -107,15 +108,6 @@ impl std::fmt::Debug for WorkingCopy {
 /// Uncommitted changes by key and database.
 pub type Changes = BTreeMap<Vec<u8>, BTreeMap<DatabaseId, Staged>>;
 
-/// A keyspace event that is published at the commit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Event {
-    pub class: u16,
-    pub name: String,
-    pub database: DatabaseId,
-    pub key: Vec<u8>,
-}
-
 /// Keys of a partition, in all databases.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct KeySet {
@@ -143,6 +135,7 @@ pub struct Intent {
     pub phase: Phase,
     pub locks: KeySet,
     pub changes: Changes,
+    #[serde(with = "super::staged_events")]
     pub events: Vec<Event>,
     /// Whether its home could not be asked, so that waiting for its locks is of no use.
     #[serde(skip)]

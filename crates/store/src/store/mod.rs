@@ -41,6 +41,8 @@ mod register;
 mod replica;
 pub mod siblings;
 mod sketch;
+#[doc(hidden)]
+pub mod staged_events;
 mod state;
 mod table;
 pub mod tap;
@@ -67,7 +69,7 @@ pub use collection::{Part, Shelved};
 pub use coterie_base::events;
 pub use databases::Databases;
 pub use departed::{Departed, Departure};
-pub use departed::{Discards, Expiry};
+pub use departed::{Discards, Expiry, ExpiryDetail};
 pub use digest::BUCKETS;
 pub use effect::Kind;
 pub use entry::{Entry, Parts, element_effect};
@@ -297,9 +299,9 @@ impl Store {
         id: PartitionId,
         mut halves: MutexGuard<'a, Halves>,
     ) -> PartitionGuard<'a> {
-        let is_wanted = self.departed.is_wanted();
+        let noted = self.departed.noted();
         for half in halves.all_mut() {
-            half.notes_departed = is_wanted;
+            half.notes_departed = noted;
         }
         let before = measure(&halves);
         PartitionGuard {

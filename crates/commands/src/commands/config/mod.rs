@@ -11,12 +11,19 @@ use crate::config::{Config, descriptors};
 use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::statistics::Baseline;
+use crate::store::events::EventClasses;
 use coterie_protocol::ReplyWriter;
 
 pub use table::COMMANDS;
 
 fn get(call: &mut Control<'_, '_>) -> CommandResult {
-    let config = call.node.config.load();
+    let mut config = call.node.config.load_full();
+    // The `A` of Redis 7.0 has no arrays.
+    if config.redis_version.is_before_7_2()
+        && EventClasses::ALL - config.notify_keyspace_events == EventClasses::ARRAY
+    {
+        std::sync::Arc::make_mut(&mut config).notify_keyspace_events |= EventClasses::ALL;
+    }
     let mut found: Vec<(std::borrow::Cow<'static, str>, String)> = Vec::new();
     for pattern in call.request.iter().skip(2) {
         for (name, value) in config.get(pattern) {
@@ -44,6 +51,7 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     let (pairs, _) = arguments.as_chunks::<2>();
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
     check_tier_off(call, &pairs)?;
+    check_subkey_events(call, &pairs)?;
     // Even the path in force has the files read again, as in Redis.
     let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));
@@ -77,6 +85,23 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     })?;
     call.reply.ok();
     Ok(None)
+}
+
+/// Checks that all nodes can publish the fields of hashes if these settings turn that on.
+fn check_subkey_events(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> CommandResult {
+    if call.node.engine.peers_read_modules() {
+        return Ok(());
+    }
+    let current = call.node.config.load();
+    let next = current.set(pairs).map_err(CommandError::err)?;
+    match (next.notify_keyspace_events - current.notify_keyspace_events)
+        .intersects(EventClasses::SUBKEY_WAYS)
+    {
+        true => Err(CommandError::line(
+            "ERR CONFIG SET failed - S, T, I and V can be set once all nodes of the cluster are upgraded",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Checks that all data fits in memory if these settings turn the disk tier off.

@@ -183,7 +183,7 @@ fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResul
     let hash = hash(call)?;
     let mut changes: HashMap<&[u8], Change> = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
-    for field in fields {
+    for &field in &fields {
         let value = hash.and_then(|hash| hash.value(field));
         let present = match changes.get(field) {
             Some(Change::Gone) => None,
@@ -205,20 +205,25 @@ fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResul
         });
     }
     let length = hash.map_or(0, |hash| hash.len());
-    change_fields(call, &changes, length)?;
+    change_fields(call, &changes, changed(&fields, &replies), length)?;
     reply(call, &replies);
     Ok(())
 }
 
-/// Applies the changes of a call and sends their events. `length` is the number of fields before.
-pub(super) fn change_fields(
+/// Applies the changes of a call, which are all of one kind, and sends their event with the `named` fields.
+/// `length` is the number of fields before.
+pub(super) fn change_fields<'f>(
     call: &mut Call<'_, '_>,
     changes: &HashMap<&[u8], Change>,
+    named: impl Iterator<Item = &'f [u8]>,
     length: usize,
 ) -> CommandResult {
-    if changes.is_empty() {
-        return Ok(());
-    }
+    let event = match changes.values().next() {
+        None => return Ok(()),
+        Some(Change::Until(..)) => "hexpire",
+        Some(Change::Lasting(_)) => "hpersist",
+        Some(Change::Gone) => "hdel",
+    };
     let key = call.request.arg(1);
     let kind = Kind::Hash;
     let effects = changes.iter().map(|(&field, change)| match change {
@@ -233,25 +238,20 @@ pub(super) fn change_fields(
     let effects: Vec<_> = effects.collect();
     call.reserve(&effects, 0)?;
     call.transaction.apply_all(call.database, &effects);
-    let gone = changes
-        .values()
-        .filter(|change| matches!(change, Change::Gone));
-    let gone = gone.count();
-    if changes
-        .values()
-        .any(|change| matches!(change, Change::Lasting(_)))
-    {
-        call.notify(EventClasses::HASH, "hpersist", key);
-    } else if gone < changes.len() {
-        call.notify(EventClasses::HASH, "hexpire", key);
-    }
-    if gone > 0 {
-        call.notify(EventClasses::HASH, "hdel", key);
-    }
-    if gone == length {
+    call.notify_fields(event, key, named);
+    if event == "hdel" && changes.len() == length {
         call.notify(EventClasses::GENERIC, "del", key);
     }
     Ok(())
+}
+
+/// Returns the fields whose replies tell of a change.
+fn changed<'f>(fields: &[&'f [u8]], replies: &[i64]) -> impl Iterator<Item = &'f [u8]> {
+    fields
+        .iter()
+        .zip(replies)
+        .filter(|it| matches!(*it.1, DONE | DELETED))
+        .map(|it| *it.0)
 }
 
 fn reply(call: &mut Call<'_, '_>, numbers: &[i64]) {
@@ -270,7 +270,7 @@ pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
     let hash = hash(call)?;
     let mut persisted = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
-    for field in fields {
+    for &field in &fields {
         let value = hash.and_then(|hash| hash.value(field));
         let at = hash.and_then(|hash| hash.expire_at(field));
         replies.push(match (value, at) {
@@ -283,7 +283,7 @@ pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
         });
     }
     let length = hash.map_or(0, |hash| hash.len());
-    change_fields(call, &persisted, length)?;
+    change_fields(call, &persisted, changed(&fields, &replies), length)?;
     reply(call, &replies);
     Ok(())
 }

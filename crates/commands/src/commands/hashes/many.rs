@@ -85,12 +85,14 @@ pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
     let key = request.arg(1);
     let is_replicated = call.transaction.is_replicated();
     let (mut effects, mut found) = (Vec::new(), 0);
+    let (wants_fields, mut deleted) = (call.transaction.wants_fields(), Vec::new());
     let hash = hash(call)?;
     let length = hash.map_or(0, |hash| hash.len() as i64);
     let mut seen = HashSet::new();
     for field in request.iter().skip(2).filter(|field| seen.insert(*field)) {
         let is_here = hash.is_some_and(|hash| hash.value(field).is_some());
         found += i64::from(is_here);
+        deleted.extend((is_here && wants_fields).then_some(field));
         // In a replicated database, missing fields are deleted too: another replica may have them already.
         if is_here || is_replicated {
             let (kind, element) = (Kind::Hash, field);
@@ -102,7 +104,7 @@ pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
         call.transaction.apply_all(call.database, &effects);
     }
     if found > 0 {
-        call.notify(EventClasses::HASH, "hdel", key);
+        call.notify_fields("hdel", key, deleted);
         if found == length {
             call.notify(EventClasses::GENERIC, "del", key);
         }

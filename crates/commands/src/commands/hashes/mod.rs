@@ -21,7 +21,6 @@ use smallvec::SmallVec;
 use super::value::hash_of;
 use crate::executor::{Call, CommandError};
 use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 use crate::store::{HashView, Kind};
 
 /// Returns the hash at the call's key and counts the access (LRU or LFU).
@@ -33,12 +32,12 @@ fn hash<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<HashView<'t>>, CommandE
 /// new fields; 0 where replicas merge.
 fn set_fields<'a>(
     call: &mut Call<'_, '_>,
-    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone,
     event: &'static str,
 ) -> Result<usize, CommandError> {
     let key = call.request.arg(1);
     let kind = Kind::Hash;
-    let sets = pairs.map(|(element, value)| Effect::ElementSet {
+    let sets = pairs.clone().map(|(element, value)| Effect::ElementSet {
         kind,
         key,
         element,
@@ -48,6 +47,6 @@ fn set_fields<'a>(
     // The log repeats the key for each field, so more room may be needed than was reserved for the arguments.
     call.reserve(&effects, 0)?;
     let added = call.transaction.apply_counting(call.database, &effects);
-    call.notify(EventClasses::HASH, event, key);
+    call.notify_fields(event, key, pairs.map(|it| it.0));
     Ok(added)
 }

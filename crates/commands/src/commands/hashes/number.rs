@@ -5,7 +5,6 @@ use coterie_protocol::text::parse_i64;
 use super::hash;
 use crate::commands::long_double;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
 use crate::store::{Kind, element_effect};
 
 /// `HINCRBY`: adds a number to the integer in a field.
@@ -24,7 +23,7 @@ pub fn hincrby(call: &mut Call<'_, '_>) -> CommandResult {
     let key = call.request.arg(1);
     call.transaction
         .count_field(call.database, key, field, increment, new);
-    call.notify(EventClasses::HASH, "hincrby", key);
+    call.notify_fields("hincrby", key, [field]);
     call.reply.integer(new);
     Ok(())
 }
@@ -51,7 +50,7 @@ pub fn hincrbyfloat(call: &mut Call<'_, '_>) -> CommandResult {
     let set = element_effect(Kind::Hash, key, (field, text.as_bytes(), expire_at));
     call.reserve(&[set], 0)?;
     call.transaction.apply(call.database, &set);
-    call.notify(EventClasses::HASH, "hincrbyfloat", key);
+    call.notify_fields("hincrbyfloat", key, [field]);
     call.reply.bulk(text.as_bytes());
     Ok(())
 }

@@ -10,7 +10,6 @@ use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UN
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
-use crate::store::events::EventClasses;
 
 /// The differences between the options of `HGETEX` and `HSETEX`.
 struct Grammar {
@@ -166,6 +165,7 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
+    let fields = pairs.clone().map(|it| it.0);
     let mut gone = HashSet::new();
     let effects = pairs.filter_map(|(field, value)| {
         let at = match expiry {
@@ -189,10 +189,13 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
     }
-    call.notify(EventClasses::HASH, "hset", key);
+    call.notify_fields("hset", key, fields.clone());
     match expiry {
-        Expiry::At(_) => call.notify(EventClasses::HASH, "hexpire", key),
-        Expiry::Passed => call.notify_taken(EventClasses::HASH, "hdel", key),
+        Expiry::At(_) => call.notify_fields("hexpire", key, fields),
+        Expiry::Passed => {
+            call.notify_fields("hdel", key, fields);
+            call.notify_if_deleted(key);
+        }
         Expiry::Keep | Expiry::Remove => {}
     }
     call.reply.integer(1);
@@ -240,5 +243,10 @@ fn get(call: &mut Call<'_, '_>, fields: &[&[u8]], expiry: Expiry) -> CommandResu
         changes.insert(field, change);
     }
     let length = hash.map_or(0, |hash| hash.len());
-    change_fields(call, &changes, length)
+    // A repeated field gets its expiry again, but loses it or its value only once.
+    let mut seen = HashSet::new();
+    let named = fields.iter().copied().filter(|it| {
+        changes.contains_key(it) && (matches!(expiry, Expiry::At(_)) || seen.insert(*it))
+    });
+    change_fields(call, &changes, named, length)
 }

@@ -8,7 +8,6 @@ use crate::commands::value::hash_of;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
-use crate::store::events::EventClasses;
 
 /// An operation whose conditions hold, and which can no longer fail.
 pub(super) struct Plan<'a> {
@@ -17,6 +16,7 @@ pub(super) struct Plan<'a> {
     pub old_bytes: usize,
     expire_at: Option<u64>,
     sets_expiry: bool,
+    field: &'a [u8],
 }
 
 impl<'a> Plan<'a> {
@@ -46,6 +46,7 @@ impl<'a> Plan<'a> {
             old_bytes: value.map_or(0, <[u8]>::len),
             expire_at,
             sets_expiry,
+            field: element,
         })
     }
 
@@ -55,12 +56,13 @@ impl<'a> Plan<'a> {
         call.transaction.apply(call.database, effect);
         let key = effect.key().unwrap_or_default();
         if !matches!(effect, Effect::ElementDelete { .. }) {
-            call.notify(EventClasses::HASH, "hset", key);
+            call.notify_fields("hset", key, [self.field]);
             if self.sets_expiry {
-                call.notify(EventClasses::HASH, "hexpire", key);
+                call.notify_fields("hexpire", key, [self.field]);
             }
         } else if self.existed {
-            call.notify_taken(EventClasses::HASH, "hdel", key);
+            call.notify_fields("hdel", key, [self.field]);
+            call.notify_if_deleted(key);
         }
     }
 }

@@ -89,8 +89,8 @@ pub struct Transaction<'a> {
     wanted: Wanted,
     /// Notices so far, in order.
     notices: Vec<Notice>,
-    /// The deadlines of the expiries among them.
-    deadlines: Vec<u64>,
+    /// The details of the expiries among them.
+    expiries: Vec<crate::store::ExpiryDetail>,
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
     loading: OnceLock<Box<loading::Loading>>,
@@ -174,7 +174,7 @@ impl<'a> Transaction<'a> {
             actor,
             wanted: engine.watch.wanted(),
             notices: Vec::new(),
-            deadlines: Vec::new(),
+            expiries: Vec::new(),
             published_bytes: 0,
             loading: OnceLock::new(),
             linking: links::Linking::Refused,

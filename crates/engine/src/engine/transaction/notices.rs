@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Version};
 use super::Transaction;
 use crate::engine::watch::{Notice, Wanted};
 use crate::engine::{Basis, Report};
-use crate::store::events::EventClasses;
+use crate::store::events::{EventClasses, Subkeys};
 use crate::store::{Entry, ValueType};
 
 /// Memory of the messages that a transaction holds back besides the last, in bytes. A script may publish without end.
@@ -47,6 +47,28 @@ impl Transaction<'_> {
                 key: key.into(),
             });
         }
+    }
+
+    /// Records an event of a hash. Its fields are only read if a subscriber gets them.
+    #[inline]
+    pub fn notify_fields<'f>(
+        &mut self,
+        database: DatabaseId,
+        name: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        if self.wanted.wants(EventClasses::HASH) {
+            self.notify(database, EventClasses::HASH, name, key);
+            if self.wants_fields() {
+                self.notices.push(Notice::Fields(Subkeys::of(fields)));
+            }
+        }
+    }
+
+    #[inline]
+    pub fn wants_fields(&self) -> bool {
+        self.wanted.wants(EventClasses::SUBKEY_WAYS)
     }
 
     /// Returns the type of a value that is about to be replaced, for [`Transaction::notify_overwritten`]. `None` if there
@@ -145,7 +167,7 @@ impl Transaction<'_> {
             self.moment.database
         };
         self.engine.watch.report(Report {
-            deadlines: std::mem::take(&mut self.deadlines),
+            expiries: std::mem::take(&mut self.expiries),
             basis: Basis::of(&self.guards, (!self.mixed).then_some(database), is_logged),
             ..Report::new(self.moment.client, std::mem::take(&mut self.notices))
         });
@@ -174,9 +196,9 @@ impl Transaction<'_> {
         for guard in self.guards.iter_mut().filter(|guard| guard.has_departed()) {
             let id = guard.id();
             for departed in guard.take_expiries() {
-                let (notice, deadline) = self.engine.expired(id, departed);
+                let (notice, detail) = self.engine.expired(id, departed);
                 self.notices.push(notice);
-                self.deadlines.push(deadline);
+                self.expiries.push(detail);
             }
         }
     }

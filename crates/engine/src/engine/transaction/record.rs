@@ -294,6 +294,7 @@ impl Transaction<'_> {
                 Notice::Event { class, .. } => *class == EventClasses::MISS,
                 Notice::Changed { .. }
                 | Notice::Read { .. }
+                | Notice::Fields(_)
                 | Notice::Cleared
                 | Notice::Published { .. } => false,
             });

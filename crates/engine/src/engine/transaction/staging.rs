@@ -105,21 +105,23 @@ impl Transaction<'_> {
 
     /// Returns the events since a mark, except those that don't wait for the commit or that it finds by itself.
     pub fn events_since(&self, mark: &Mark) -> Vec<Event> {
-        let events = self.notices[mark.notices..]
-            .iter()
-            .filter_map(|notice| match notice {
-                Notice::Event {
-                    class,
-                    name,
-                    database,
-                    key,
-                } if !class.intersects(EventClasses::MISS | EventClasses::NEW) => Some(Event {
-                    class: class.bits(),
-                    name: (*name).to_owned(),
-                    database: *database,
-                    key: key.to_vec(),
-                }),
-                _ => None,
+        let events =
+            Notice::with_fields(&self.notices[mark.notices..]).filter_map(|(notice, fields)| {
+                match notice {
+                    Notice::Event {
+                        class,
+                        name,
+                        database,
+                        key,
+                    } if !class.intersects(EventClasses::MISS | EventClasses::NEW) => Some(Event {
+                        class: *class,
+                        name: (*name).to_owned(),
+                        database: *database,
+                        key: key.to_vec(),
+                        fields: fields.cloned().unwrap_or_default(),
+                    }),
+                    _ => None,
+                }
             });
         events.collect()
     }
@@ -187,13 +189,14 @@ impl Transaction<'_> {
             }
         }
         for event in intent.events.iter().filter(|_| commits) {
-            if let Some(name) = interned(&event.name) {
-                self.notify(
-                    event.database,
-                    EventClasses::from_bits_truncate(event.class),
-                    name,
-                    &event.key,
-                );
+            match interned(&event.name) {
+                Some(name) if event.fields.is_empty() => {
+                    self.notify(event.database, event.class, name, &event.key)
+                }
+                Some(name) => {
+                    self.notify_fields(event.database, name, &event.key, event.fields.names())
+                }
+                None => {}
             }
         }
         Ok(())

@@ -13,6 +13,7 @@ use crate::engine::links::Links;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
+use crate::store::staged_events;
 
 /// The command for messages that log nothing.
 pub const STAGE: &str = "coterie.stage";
@@ -91,7 +92,7 @@ pub(crate) enum Action {
     /// Returns a copy of a key.
     Export(Vec<u8>, Extent),
     /// Takes over the changes that a command has made to a copy.
-    Adopt(Changes, Vec<Event>),
+    Adopt(Changes, #[serde(with = "staged_events")] Vec<Event>),
     /// Like `Run`, for a command that also uses these linked keys.
     RunLinked(Invocation, Changes, Links),
 }
@@ -166,6 +167,7 @@ pub(super) struct Output {
     pub members: Vec<Vec<u8>>,
     /// Copies, or the changes that a command has made to copies, with their events.
     pub changes: Changes,
+    #[serde(with = "staged_events")]
     pub events: Vec<Event>,
 }
 

@@ -280,12 +280,12 @@ fn make_room(call: &mut Call<'_, '_>, intent: &Intent) -> CommandResult {
         .changes
         .iter()
         .flat_map(|(key, all)| all.values().map(|it| (key.len(), it.effects.len())));
-    let names = intent
-        .locks
-        .named
+    let locks = intent.locks.named.iter().map(|key| (key.len(), 0));
+    let events = intent
+        .events
         .iter()
-        .chain(intent.events.iter().map(|it| &it.key));
-    let sizes = changes.chain(names.map(|key| (key.len(), 0)));
+        .map(|it| (it.key.len(), it.fields.0.len()));
+    let sizes = changes.chain(locks).chain(events);
     let bytes: usize = sizes
         .map(|(key, value)| Effect::encoded_bytes_max(key, value))
         .sum();

@@ -14,7 +14,7 @@ use crate::order::Term;
 use crate::replication::peers::NodeSet;
 use crate::replication::{Barrier, Replication};
 use crate::store::events::EventClasses;
-use crate::store::{Departure, Discards, Half};
+use crate::store::{Departure, Discards, ExpiryDetail, Half};
 
 /// The leaders of all partitions at the last look.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl Node {
     /// Decides whether this node sends the events of a report's expiries.
     pub(super) fn assign_expiries(&self, report: &mut Report) {
         // Earlier versions leave them to the first replica, as the engine does.
-        let is_open = !report.deadlines.is_empty() && !self.remote.has_outdated();
+        let is_open = !report.expiries.is_empty() && !self.remote.has_outdated();
         let (Some(basis), Some(replication), true) = (report.basis, self.others(), is_open) else {
             return;
         };
@@ -74,7 +74,7 @@ impl Node {
         };
         let since = basis.discards;
         let mut unsent = self.messages.unsent_expiries.lock();
-        for (notice, deadline) in report.with_deadlines() {
+        for (notice, deadline, _) in report.with_details() {
             if let Notice::Expired {
                 database,
                 key,
@@ -143,7 +143,7 @@ impl Node {
                     what: Departure::Key,
                     told_here: true,
                 });
-                report.deadlines.push(deadline);
+                report.expiries.push(ExpiryDetail::of_key(deadline));
             }
             self.messages.push(report, Gate::new(Barrier::default()));
             if self.messages.is_backlogged() {

@@ -100,7 +100,7 @@ impl Messages {
     }
 
     fn push(&self, report: Report, gate: Gate) {
-        let bytes = size_of::<Entry>() + report.notices.iter().map(Notice::memory).sum::<usize>();
+        let bytes = size_of::<Entry>() + report.memory();
         let mut queue = self.queue.lock();
         if !queue.is_empty() && self.bytes.load(SeqCst) > QUEUED_BYTES_MAX {
             return self.has_overflowed.store(true, SeqCst);
@@ -158,8 +158,12 @@ pub async fn deliver(node: Arc<Node>) {
         in_turn += bytes;
         if !gate.wait(&node).await {
             // The change may or may not survive. Only an invalidation is right in both cases.
-            (report.notices)
-                .retain(|it| !matches!(it, Notice::Event { .. } | Notice::Published { .. }));
+            (report.notices).retain(|it| {
+                !matches!(
+                    it,
+                    Notice::Event { .. } | Notice::Fields(_) | Notice::Published { .. }
+                )
+            });
             node.withhold_expiries(&mut report);
         }
         if messages.has_overflowed.swap(false, SeqCst) {

@@ -139,7 +139,7 @@ impl Node {
     fn may_be_overtaken(&self, origin: &Origin, notices: &[Notice]) -> bool {
         let is_heard = |notice: &Notice| match notice {
             Notice::Published { shard, channel, .. } => self.has_receivers(*shard, channel),
-            Notice::Event { .. } => true,
+            Notice::Event { .. } | Notice::Fields(_) => true,
             Notice::Changed { .. }
             | Notice::Read { .. }
             | Notice::Expired { .. }

@@ -25,6 +25,7 @@ use super::fences::{Fences, Progress};
 use crate::node::Node;
 use crate::replication::peers::NodeSet;
 use crate::replication::{Peer, Replication};
+use crate::store::events::Subkeys;
 
 /// How long a node behind a cut link counts as reachable after a frame from it. It is probed each second.
 const RELAYED_FOR: Duration = Duration::from_millis(2500);
@@ -393,6 +394,12 @@ impl Node {
                 deadline,
                 key,
             }) => self.tell_expired(Some(from), (database, key), deadline, is_repeated),
+            Ok(DeliveryFrame::Subkeys {
+                database,
+                name,
+                key,
+                subkeys,
+            }) => self.publish_subkeys(name, (database, key), &Subkeys(subkeys.into())),
             Ok(DeliveryFrame::Watermarks(all)) => self.hear_watermarks(Some(from), &all),
             Ok(DeliveryFrame::ChangedBy(client, keys)) => {
                 let limit = self.config.load().client_output_buffer_limit.pubsub;

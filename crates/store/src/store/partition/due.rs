@@ -4,7 +4,7 @@ use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Partition, discard, note_gone};
-use crate::store::departed::Departure;
+use crate::store::departed::{Departure, ExpiryDetail};
 
 /// Maximum number of fields to remove from one hash in a step.
 const STEP: usize = 64;
@@ -65,12 +65,12 @@ impl Partition {
         self.expired += 1;
         self.note_expired(database, entry.key(), None, entry.version());
         (self.tap.iter_mut()).for_each(|tap| tap.expired(database, entry.key()));
-        if self.notes_departed {
+        if self.notes_departed.keys {
             self.departed.push((
                 database,
                 entry.key().into(),
                 Departure::Key,
-                entry.expire_at().unwrap_or(0),
+                ExpiryDetail::of_key(entry.expire_at().unwrap_or(0)),
             ));
         }
         match &mut self.replica {

@@ -6,7 +6,8 @@
 use coterie_protocol::DatabaseId;
 
 use super::Partition;
-use crate::store::departed::Departure;
+use crate::store::departed::{Departure, ExpiryDetail};
+use crate::store::events::Subkeys;
 use crate::store::state::KeyState;
 
 impl Partition {
@@ -49,7 +50,9 @@ impl Partition {
             let lapse = |it: &mut Self| it.lapse(database, key, hash, now_ms, max);
             return self.changing_items((database, key), &fields, lapse);
         }
-        let due = found.filter(|_| self.is_tapped() || self.unlogged.is_wanted());
+        let due = found.filter(|_| {
+            self.is_tapped() || self.unlogged.is_wanted() || self.notes_departed.fields
+        });
         let due = due.map(|entry| (entry.lapsed_fields(now_ms, max), entry.version()));
         let count = if self.is_replicated() {
             self.hide_lapsed(database, key, hash, (now_ms, max))
@@ -68,23 +71,37 @@ impl Partition {
             change.unwrap_or(0)
         };
         self.expired_fields += count as u64;
-        if let Some((fields, version)) = due {
-            for field in &fields {
-                self.note_expired(database, key, Some(field), version);
+        if let Some((fields, version)) = &due {
+            for field in fields {
+                self.note_expired(database, key, Some(field), *version);
             }
-            self.tell_lapsed(database, key, &fields);
+            self.tell_lapsed(database, key, fields);
         }
-        if self.notes_departed && count > 0 {
-            let found = self
-                .keyspace(database)
-                .and_then(|keyspace| keyspace.find(key, hash));
-            let what = match found {
-                Some(_) => Departure::Fields,
-                None => Departure::LastField,
-            };
-            self.departed.push((database, key.into(), what, 0));
+        if self.notes_departed.keys && count > 0 {
+            let due = due.filter(|_| self.notes_departed.fields);
+            self.note_departed_fields(database, key, hash, due.map_or(Vec::new(), |it| it.0));
         }
         count
+    }
+
+    /// Records that fields have expired. Some of those that are `due` may be left for a later step.
+    fn note_departed_fields(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        hash: u64,
+        mut due: Vec<Vec<u8>>,
+    ) {
+        let found = self
+            .keyspace(database)
+            .and_then(|keyspace| keyspace.find(key, hash));
+        let what = found.map_or(Departure::LastField, |_| Departure::Fields);
+        due.retain(|field| found.and_then(|it| it.hash()?.value(field)).is_none());
+        let detail = ExpiryDetail {
+            fields: Subkeys::of(due),
+            ..ExpiryDetail::default()
+        };
+        self.departed.push((database, key.into(), what, detail));
     }
 
     /// Number of expired fields that were removed since the start.

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::access::AccessClock;
 use super::cold::{Cold, Wait};
 use super::collection::Collection;
-use super::departed::{Departure, Expiry};
+use super::departed::{Departure, Expiry, ExpiryDetail, Noted};
 use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
 use super::region::{Access, RegionTable};
@@ -74,8 +74,8 @@ pub struct Partition {
     expired_fields: u64,
     /// No key or field expires before this time, Unix milliseconds.
     due_at: u64,
-    /// Whether expired keys are recorded in `departed`.
-    pub(super) notes_departed: bool,
+    /// What is recorded in `departed`.
+    pub(super) notes_departed: Noted,
     /// Keys that expired since the partition was locked.
     pub(super) departed: Vec<Expiry>,
     pub(super) unlogged: Unlogged,
@@ -121,7 +121,7 @@ impl Partition {
             expired: 0,
             expired_fields: 0,
             due_at: u64::MAX,
-            notes_departed: false,
+            notes_departed: Noted::default(),
             departed: Vec::new(),
             unlogged: Unlogged::default(),
             allocated_bytes: 0,
@@ -381,12 +381,12 @@ impl Partition {
                 *expired += 1;
                 unlogged.add(database, key, None, entry.version());
                 tap.iter_mut().for_each(|tap| tap.expired(database, key));
-                if *notes_departed {
+                if notes_departed.keys {
                     departed.push((
                         database,
                         key.into(),
                         Departure::Key,
-                        entry.expire_at().unwrap_or(0),
+                        ExpiryDetail::of_key(entry.expire_at().unwrap_or(0)),
                     ));
                 }
                 *allocated_bytes = allocated_bytes.wrapping_add_signed(-freed_bytes);

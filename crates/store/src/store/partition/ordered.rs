@@ -7,7 +7,6 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Time, discard};
 use crate::order::{PartitionCopy, Position, Standing, State, Term};
-use crate::store::Departure;
 use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
@@ -17,6 +16,7 @@ use crate::store::log_index::{Anchor, LogIndex};
 use crate::store::operations::{Known, Operations};
 use crate::store::past::{Past, PastChange};
 use crate::store::table::position;
+use crate::store::{Departure, ExpiryDetail};
 use crate::wal::LogOffset;
 
 /// State of an ordered partition besides its keys.
@@ -258,7 +258,7 @@ impl Partition {
     /// never find them, and this replica may have to send their events after a failover.
     #[inline]
     pub fn note_overwritten(&mut self, database: DatabaseId, effects: &[u8], now_ms: u64) {
-        if !self.notes_departed || self.due_at >= now_ms {
+        if !self.notes_departed.keys || self.due_at >= now_ms {
             return;
         }
         let mut last = None;
@@ -270,8 +270,12 @@ impl Partition {
                 && let Some(entry) = keyspace.find(key, self.hash(key))
                 && let Some(deadline) = entry.expire_at().filter(|_| entry.is_expired(now_ms))
             {
-                self.departed
-                    .push((database, key.into(), Departure::Key, deadline));
+                self.departed.push((
+                    database,
+                    key.into(),
+                    Departure::Key,
+                    ExpiryDetail::of_key(deadline),
+                ));
             }
         }
     }
