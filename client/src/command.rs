@@ -235,6 +235,17 @@ pub fn is_read(name: &str) -> bool {
 }
 
 const READS: &[&str] = &[
+    "ARCOUNT",
+    "ARGET",
+    "ARGETRANGE",
+    "ARGREP",
+    "ARINFO",
+    "ARLASTITEMS",
+    "ARLEN",
+    "ARMGET",
+    "ARNEXT",
+    "AROP",
+    "ARSCAN",
     "BF.CARD",
     "BF.DEBUG",
     "BF.EXISTS",

@@ -51,6 +51,7 @@ const LAYERS: &[&str] = &[
     "lock",
     "clock",
     "histogram",
+    "long_double",
     "text",
     "system",
     "seams",

@@ -3,3 +3,25 @@
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+mod array;
+mod block;
+mod blocks;
+pub mod commands;
+mod edit;
+mod element;
+mod rdb;
+mod regex;
+#[cfg(test)]
+mod tests;
+mod value;
+
+pub use value::ArrayType;
+
+/// The highest index. The length of an array has to fit 64 bits too.
+const INDEX_MAX: u64 = u64::MAX - 1;
+
+/// The first and the last of some consecutive indexes.
+type Span = std::ops::RangeInclusive<u64>;
+
+const EVERYTHING: Span = 0..=INDEX_MAX;

@@ -22,6 +22,8 @@ pub mod lasting;
 #[doc(hidden)]
 pub mod lock;
 #[doc(hidden)]
+pub mod long_double;
+#[doc(hidden)]
 pub mod redis_version;
 #[doc(hidden)]
 pub mod seams;

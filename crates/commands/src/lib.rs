@@ -12,7 +12,7 @@ pub mod import;
 #[cfg(test)]
 mod tests;
 
-use coterie_base::{aside, clock, lock, system, text, version};
+use coterie_base::{aside, clock, lock, long_double, system, text, version};
 use coterie_cluster::{topology, transport};
 use coterie_config::{acl, config, service};
 use coterie_disk::wal;

@@ -9,6 +9,7 @@ pub mod chunks;
 pub mod codec;
 pub mod command;
 pub mod cow_map;
+pub mod native;
 pub mod testing;
 
 use std::any::Any;
@@ -41,17 +42,28 @@ pub struct Malformed;
 pub trait DataType: Sync {
     fn tag(&self) -> Tag;
 
-    /// Returns the nine characters by which `TYPE` and RDB files name it, such as `ReJSON-RL`.
+    /// Returns the reply of `TYPE`. That of a module's type has nine characters, such as `ReJSON-RL`, and names it in RDB files.
     fn name(&self) -> &'static str;
 
     /// Reads what [`Value::encode`] or [`Value::encode_head`] has written, in this or any earlier version.
     fn decode(&self, bytes: &[u8]) -> Result<Arc<dyn Value>, Malformed>;
 
-    /// Returns the version of the encoding in [`Value::to_rdb`].
+    /// Describes a type that is built into Redis. Only such a type does without [`DataType::read_rdb`] and [`Value::to_rdb`].
+    fn native(&self) -> Option<&'static native::Native> {
+        None
+    }
+
+    /// Returns the version of the encoding in [`Value::to_rdb`], or the first RDB version that has a native type.
     fn rdb_version(&self) -> u16;
 
     /// Reads a value as Redis' module has saved it.
-    fn read_rdb(&self, version: u16, fields: &[RdbField<'_>]) -> Result<Arc<dyn Value>, Malformed>;
+    fn read_rdb(
+        &self,
+        _version: u16,
+        _fields: &[RdbField<'_>],
+    ) -> Result<Arc<dyn Value>, Malformed> {
+        Err(Malformed)
+    }
 
     /// Describes a change to those who watch its key.
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed>;
@@ -124,7 +136,9 @@ pub trait Value: Any + Send + Sync {
     fn apply(&mut self, edit: &[u8]) -> Result<(), Malformed>;
 
     /// Returns it as Redis' module would save it.
-    fn to_rdb(&self, place: RdbPlace<'_>) -> Vec<RdbField<'_>>;
+    fn to_rdb(&self, _place: RdbPlace<'_>) -> Vec<RdbField<'_>> {
+        Vec::new()
+    }
 
     /// Returns the commands that make an edit of this value in Redis; `None` if the key has to be sent whole.
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>>;

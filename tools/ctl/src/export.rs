@@ -11,7 +11,7 @@ use coterie_commands::commands::report::human_bytes;
 use coterie_engine::engine::backup::SNAPSHOT_FAILED;
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_store::rdb::export::Tally as ExportTally;
-use coterie_store::rdb::export::has_ambiguous_streams;
+use coterie_store::rdb::export::{has_ambiguous_streams, has_arrays};
 use coterie_store::rdb::file::{FileError, ModuleFilter};
 
 use crate::backup::indexes;
@@ -35,7 +35,7 @@ pub struct Arguments {
     /// The server version that will load the file; 7 by default, but required if a stream's encoding depends on it
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
-    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file
+    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8
     #[arg(long)]
     skip: bool,
     #[command(flatten)]
@@ -97,6 +97,10 @@ pub enum ExportError {
          to 8.6), --for valkey9 (Valkey 9.1), --for valkey9.0, or --for 7 (earlier versions)"
     )]
     AmbiguousStream,
+    #[error(
+        "there are arrays, which need Redis 8.8; nothing was written. Use --for 8, or leave them out with --skip"
+    )]
+    Arrays,
     #[error("--skip can't read the snapshot, and nothing was written: {0}")]
     Unreadable(#[from] FileError),
 }
@@ -176,7 +180,8 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
     };
     let mut file = File::create(partial).map_err(failed)?;
     let (mut stream, mark) = ask_until_led(arguments)?;
-    let mut filter = arguments.skip.then(ModuleFilter::default);
+    let takes_arrays = matches!(arguments.reader, Some(Reader::Redis8));
+    let mut filter = arguments.skip.then(|| ModuleFilter::new(takes_arrays));
     let (mut length, mut end, mut shown) = (0, Vec::new(), Instant::now());
     while !end.ends_with(&mark) {
         let piece = match stream.fill_buf() {
@@ -202,6 +207,14 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
     if has_ambiguous_streams(&end) {
         let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
         reader.warn_of_streams();
+    }
+    if has_arrays(&end) && !takes_arrays && !arguments.skip {
+        match arguments.reader {
+            Some(_) => return Err(ExportError::Arrays),
+            None => eprintln!(
+                "The file has arrays, so Valkey and Redis before 8.8 refuse it. --skip leaves them out."
+            ),
+        }
     }
     let (length, skipped) = match filter {
         Some(filter) => (file.metadata().map_err(failed)?.len(), filter.finish()?),

@@ -25,7 +25,6 @@ mod json;
 mod keys;
 mod latency;
 mod lists;
-mod long_double;
 mod memory;
 pub mod module_values;
 mod modules;

@@ -6,8 +6,8 @@ use coterie_protocol::text::parse_i64;
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round, Status};
 
-use super::long_double;
 use crate::executor::CommandError;
+use crate::long_double;
 
 /// Parses a timeout in seconds, rounded up to milliseconds; `None` for 0, which means no limit.
 ///

@@ -60,7 +60,10 @@ pub fn kind_name(entry: &Entry) -> &'static str {
 pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
     let is_7_0 = config.redis_version.is_before_7_2();
     match entry.value_type().kind() {
-        _ if entry.module_tag().is_some() => "raw",
+        _ if let Some(tag) = entry.module_tag() => tag
+            .data_type()
+            .and_then(|it| it.native())
+            .map_or("raw", |it| it.encoding),
         Kind::String => {
             let is_long = entry.key().len() + entry.value().len() > EMBEDDED_BYTES_MAX;
             match entry.encoding() {

@@ -2,8 +2,7 @@
 
 /// Commands of Redis 8.8 and Valkey 9.1, separated by spaces. Only the descriptions of Redis 7.0 depend on the
 /// categories of a missing command, so these need none.
-pub const NEWER: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
-    armset arnext arop arring arscan arseek arset client|import-source cluster|cancelslotmigrations cluster|flushslot \
+pub const NEWER: &str = "client|import-source cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots clusterscan trimslots vadd vcard \
     vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 

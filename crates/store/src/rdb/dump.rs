@@ -5,7 +5,7 @@ use coterie_types::RdbPlace;
 use super::export::{Format, put_expiring};
 use super::reader::Read;
 use super::write::put_value;
-use super::{Backlen, Reader, is_ambiguous, kinds, put_number, sign, sign_as};
+use super::{Backlen, Reader, VERSION, is_ambiguous, kinds, native, put_number, sign, sign_as};
 use crate::store::Entry;
 
 /// RDB version of Redis 7.4, the first with expiry of fields.
@@ -39,7 +39,7 @@ pub fn encode_module(entry: &Entry) -> Option<Vec<u8>> {
         Vec::new(),
     );
     super::module::put_module(&**entry.module()?, place, &mut out);
-    Some(sign(out))
+    Some(sign_as(out, native::version_for(entry).unwrap_or(VERSION)))
 }
 
 /// Converts what [`encode`] makes of a hash with expiring fields to a plain hash; `None` for any other payload.

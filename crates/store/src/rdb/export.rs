@@ -21,6 +21,8 @@ const END: u8 = 255;
 pub(super) const TALLY: &str = "coterie-tally";
 /// Name of the note for [`has_ambiguous_streams`].
 const AMBIGUOUS: &str = "coterie-ambiguous-streams";
+/// Name of the note for [`has_arrays`].
+const ARRAYS: &str = "coterie-arrays";
 
 /// The servers that a file is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -52,8 +54,17 @@ impl Tally {
 /// Reads from the last bytes of a file whether it has a stream that Redis 8.8 and Valkey 9.1 need in another encoding
 /// than earlier versions.
 pub fn has_ambiguous_streams(end: &[u8]) -> bool {
+    has_note(AMBIGUOUS, end)
+}
+
+/// Reads from the last bytes of a file whether it has arrays, and so needs Redis 8.8.
+pub fn has_arrays(end: &[u8]) -> bool {
+    has_note(ARRAYS, end)
+}
+
+fn has_note(name: &str, end: &[u8]) -> bool {
     let mut note = Vec::new();
-    put_note(AMBIGUOUS, "yes", &mut note);
+    put_note(name, "yes", &mut note);
     memchr::memmem::find(end, &note).is_some()
 }
 
@@ -174,6 +185,8 @@ pub struct Envelope {
     tally: Tally,
     /// See [`has_ambiguous_streams`].
     pub has_ambiguous_streams: bool,
+    /// See [`has_arrays`].
+    pub has_arrays: bool,
 }
 
 impl Envelope {
@@ -197,6 +210,7 @@ impl Envelope {
             checksum: CHECKSUM.digest(),
             tally: Tally::default(),
             has_ambiguous_streams: false,
+            has_arrays: false,
         };
         envelope.add(&out, Tally::default());
         (envelope, out)
@@ -217,6 +231,9 @@ impl Envelope {
         );
         if self.has_ambiguous_streams {
             put_note(AMBIGUOUS, "yes", &mut out);
+        }
+        if self.has_arrays {
+            put_note(ARRAYS, "yes", &mut out);
         }
         put_note(TALLY, &text, &mut out);
         out.push(END);

@@ -19,6 +19,7 @@ mod listpack;
 mod long;
 mod lzf;
 mod module;
+mod native;
 mod older;
 mod reader;
 mod stream;
@@ -80,6 +81,8 @@ mod kinds {
     pub const HASH_LISTPACK_UNTIL: u8 = 25;
     pub const STREAM_LISTPACKS_4: u8 = 26;
     pub const STREAM_LISTPACKS_5: u8 = 27;
+    /// The sparse arrays of Redis 8.8.
+    pub const ARRAY: u8 = 28;
     /// Hashes of Redis 8.10 that have their template before their values, or only its ID.
     pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
     pub const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;

@@ -6,7 +6,7 @@ use coterie_types::{RdbField, RdbPlace};
 
 use super::reader::{Read, Reader};
 use super::write::{put_number, put_string};
-use super::{BYTES_MAX, DecodeError, Dialect, Value, collections, kinds};
+use super::{BYTES_MAX, DecodeError, Dialect, Value, collections, kinds, native};
 use crate::store::module::{self, DataType};
 
 /// The characters of a type's name, each of which takes six bits of its ID.
@@ -37,29 +37,42 @@ pub fn decode_any((value, dialect): (&[u8], Dialect)) -> Read<AnyValue> {
 /// Returns the name of the module type that a payload has; `None` for any other payload.
 #[doc(hidden)]
 pub fn module_type(payload: &[u8]) -> Option<String> {
+    if payload.first() == Some(&kinds::ARRAY) {
+        return Some("array".into());
+    }
     let mut value = Reader::new(payload.strip_prefix(&[kinds::MODULE])?, 0);
     Some(module_name(value.number().ok()?, 9))
 }
 
 /// Like [`decode_any`] for a value whose RDB type has been read.
 pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<AnyValue> {
-    if kind != kinds::MODULE {
-        return collections::decode_as(reader, kind, dialect).map(AnyValue::Core);
+    let budget = reader.budget();
+    let value = match kind {
+        kinds::MODULE => read_module(reader)?,
+        kinds::ARRAY.. if let Some(native) = native::type_of(kind) => {
+            (native.read)(reader).map_err(|_| DecodeError::Malformed)?
+        }
+        _ => return collections::decode_as(reader, kind, dialect).map(AnyValue::Core),
+    };
+    // An exact payload is logged as it is, however large its value is going to be.
+    if value.data_type().tag() != module::Partial::TAG {
+        Reader::new(&[], budget).charge_element(value.encoded_bytes_max())?;
     }
+    Ok(AnyValue::Module(value))
+}
+
+fn read_module(reader: &mut Reader<'_>) -> Read<Arc<dyn module::Value>> {
     let id = reader.number().map_err(|_| DecodeError::Module)?;
     let data_type = type_of(id).ok_or(DecodeError::Module)?;
-    let (mut fields, budget) = (Vec::new(), reader.budget());
+    let mut fields = Vec::new();
     while let Some(field) = field(reader)? {
         reader.charge(size_of::<RdbField<'_>>())?;
         fields.push(field);
     }
     let version = (id % (1 << VERSION_BITS)) as u16;
-    let value = (data_type.read_rdb(version, &fields)).map_err(|_| DecodeError::Malformed)?;
-    // An exact payload is logged as it is, however large its value is going to be.
-    if data_type.tag() != module::Partial::TAG {
-        Reader::new(&[], budget).charge_element(value.encoded_bytes_max())?;
-    }
-    Ok(AnyValue::Module(value))
+    data_type
+        .read_rdb(version, &fields)
+        .map_err(|_| DecodeError::Malformed)
 }
 
 fn field<'a>(reader: &mut Reader<'a>) -> Read<Option<RdbField<'a>>> {
@@ -76,6 +89,10 @@ fn field<'a>(reader: &mut Reader<'a>) -> Read<Option<RdbField<'a>>> {
 
 /// Appends the RDB type and the value.
 pub(super) fn put_module(value: &dyn module::Value, place: RdbPlace<'_>, out: &mut Vec<u8>) {
+    if let Some(native) = value.data_type().native() {
+        out.push(native.rdb_type);
+        return (native.write)(value, &mut native::Writer(out));
+    }
     out.push(kinds::MODULE);
     put_number(id_of(value.data_type()), out);
     for field in value.to_rdb(place) {

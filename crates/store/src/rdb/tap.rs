@@ -28,6 +28,7 @@ pub struct FileEncoder {
     pub(super) style: Style,
     streams: AmbiguousStreams,
     has_ambiguous_streams: AtomicBool,
+    has_arrays: AtomicBool,
 }
 
 impl FileEncoder {
@@ -36,12 +37,18 @@ impl FileEncoder {
             style,
             streams,
             has_ambiguous_streams: AtomicBool::new(false),
+            has_arrays: AtomicBool::new(false),
         }
     }
 
     /// Returns whether it has come across [`AmbiguousStreams`] so far.
     pub fn has_ambiguous_streams(&self) -> bool {
         self.has_ambiguous_streams.load(Relaxed)
+    }
+
+    /// Returns whether it has come across arrays so far.
+    pub fn has_arrays(&self) -> bool {
+        self.has_arrays.load(Relaxed)
     }
 
     /// Returns the encoding of a value; `None` if it must be sent as commands.
@@ -67,6 +74,9 @@ impl KeyEncoder for FileEncoder {
         let Some(backlen) = self.backlen(is_ambiguous(entry)) else {
             return false;
         };
+        if super::native::version_for(entry).is_some() {
+            self.has_arrays.store(true, Relaxed);
+        }
         self.style.put_key_with(entry, backlen, tally, out);
         true
     }

@@ -3,8 +3,8 @@
 use coterie_protocol::text::parse_i64;
 
 use super::hash;
-use crate::commands::long_double;
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::long_double;
 use crate::store::{Kind, element_effect};
 
 /// `HINCRBY`: adds a number to the integer in a field.

@@ -6,9 +6,9 @@ use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended;
 
 use super::set::{Expiry, TimeForm};
-use crate::commands::long_double;
 use crate::commands::value::string_of;
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::long_double;
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

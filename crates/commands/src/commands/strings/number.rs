@@ -2,9 +2,9 @@
 
 use coterie_protocol::text::parse_i64;
 
-use crate::commands::long_double;
 use crate::commands::value::string_of;
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::long_double;
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

@@ -82,9 +82,12 @@ pub struct Answer {
     /// rest, too.
     #[serde(skip)]
     pub is_split: bool,
-    /// Whether the copy has [`AmbiguousStreams`] so far. It is sent last.
+    /// Whether the copy has [`AmbiguousStreams`] so far. It is sent behind that.
     #[serde(skip)]
     pub has_ambiguous_streams: bool,
+    /// Whether the copy has arrays so far. It is sent last.
+    #[serde(skip)]
+    pub has_arrays: bool,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -87,6 +87,7 @@ impl Walk {
             has_more,
             is_split,
             has_ambiguous_streams: self.encoder.has_ambiguous_streams(),
+            has_arrays: self.encoder.has_arrays(),
             ..Answer::default()
         })
     }

@@ -55,6 +55,7 @@ impl Pieces<'_> {
         if let Some(envelope) = &mut self.envelope {
             envelope.add(&answer.bytes, answer.tally);
             envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
+            envelope.has_arrays |= answer.has_arrays;
         }
         Ok(Some(answer.bytes))
     }

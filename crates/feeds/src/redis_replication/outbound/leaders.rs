@@ -89,7 +89,9 @@ fn encode(answer: Result<Answer, String>) -> Vec<u8> {
     let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
     let is_split = answer.as_ref().is_ok_and(|it| it.is_split);
     let is_ambiguous = answer.as_ref().is_ok_and(|it| it.has_ambiguous_streams);
-    postcard::to_stdvec(&(answer, is_copy_refused, is_split, is_ambiguous)).unwrap_or_default()
+    let has_arrays = answer.as_ref().is_ok_and(|it| it.has_arrays);
+    postcard::to_stdvec(&(answer, is_copy_refused, is_split, is_ambiguous, has_arrays))
+        .unwrap_or_default()
 }
 
 fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
@@ -99,6 +101,7 @@ fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
         is_copy_refused: rest.first() == Some(&1),
         is_split: rest.get(1) == Some(&1),
         has_ambiguous_streams: rest.get(2) == Some(&1),
+        has_arrays: rest.get(3) == Some(&1),
         ..answer.map_err(FeedError::Source)?
     })
 }

@@ -77,7 +77,7 @@ pub fn begin(
             tracing::warn!(
                 replica = link.replica.client.address,
                 "a Redis replica left without loading its snapshot, and its log says why. If there are JSON documents, \
-                 it needs the json module"
+                 it needs the json module, and for arrays Redis 8.8"
             );
         }
     });

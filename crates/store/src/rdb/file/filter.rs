@@ -5,7 +5,7 @@ use crc::{Digest, Table};
 use super::layout::opcodes;
 use super::{FileError, FileReader, Item};
 use crate::rdb::export::TALLY;
-use crate::rdb::{CHECKSUM, put_number};
+use crate::rdb::{CHECKSUM, kinds, put_number};
 
 /// The filter of one file, which has to begin with an auxiliary field, as exports do.
 pub struct ModuleFilter {
@@ -15,23 +15,23 @@ pub struct ModuleFilter {
     used: usize,
     checksum: Digest<'static, u64, Table<16>>,
     skipped: u64,
+    keeps_arrays: bool,
     outcome: Option<Result<(), FileError>>,
 }
 
-impl Default for ModuleFilter {
-    fn default() -> Self {
+impl ModuleFilter {
+    pub fn new(keeps_arrays: bool) -> Self {
         ModuleFilter {
             reader: FileReader::in_parts(true),
             pending: Vec::new(),
             used: 0,
             checksum: CHECKSUM.digest(),
             skipped: 0,
+            keeps_arrays,
             outcome: None,
         }
     }
-}
 
-impl ModuleFilter {
     /// Takes the next bytes, and returns those of the copy. Anything behind the file's end or behind damage is ignored.
     pub fn pass(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
@@ -61,7 +61,12 @@ impl ModuleFilter {
             match item {
                 None => break,
                 Some(Item::Foreign { database, .. }) => skip(database),
-                Some(Item::Key(key)) if super::large::is_module(key.kind) => skip(key.database),
+                Some(Item::Key(key))
+                    if super::large::is_module(key.kind)
+                        && !(key.kind == kinds::ARRAY && self.keeps_arrays) =>
+                {
+                    skip(key.database)
+                }
                 // It counts the skipped keys too.
                 Some(Item::Aux { name, .. }) if *name == *TALLY.as_bytes() => {}
                 Some(Item::End) => {

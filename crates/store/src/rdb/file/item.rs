@@ -30,7 +30,7 @@ pub enum Item<'a> {
         database: u64,
         /// Name of the key.
         name: Cow<'a, [u8]>,
-        /// The nine characters that name a module's type, such as `ReJSON-RL`, or `array` or `pathhash`.
+        /// The nine characters that name a module's type, such as `ReJSON-RL`, or `pathhash`.
         kind: String,
     },
     /// Data of the named module that is no value: its own state, or what it attaches to the next key.

@@ -3,20 +3,22 @@
 use std::borrow::Cow;
 use std::panic::AssertUnwindSafe;
 
-use super::{FileError, Key, layout};
+use super::{FileError, Key};
 use crate::rdb::module::{decode_as, type_of};
 use crate::rdb::{AnyValue, BYTES_MAX, Dialect, Reader, exact, kinds};
 use crate::store::module::Partial;
 
 /// Size in the file above which a value is split. It may be a hundred times as large in memory.
 const LARGE_BYTES: usize = 512 << 10;
+/// The same for an array, which an eventually consistent database takes only whole.
+const LARGE_ARRAY_BYTES: usize = 64 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// Size of the largest module value, which is in memory whole while it is split.
 const MODULE_BYTES_MAX: usize = 16 * BYTES_MAX;
 
 /// Returns whether values of an RDB type are module values here.
 pub(super) fn is_module(kind: u8) -> bool {
-    kind == kinds::MODULE || kind == layout::ARRAY
+    kind == kinds::MODULE || kind == kinds::ARRAY
 }
 
 /// Returns the size of the largest record that begins with a byte.
@@ -74,10 +76,10 @@ impl Large {
 
 /// Returns whether a value has been split already, or may be bound for a database that takes no parts.
 fn stays_whole(key: &Key<'_>) -> bool {
-    let id = Reader::new(&key.encoded, 0)
-        .number()
-        .ok()
-        .filter(|_| key.kind == kinds::MODULE);
+    if key.kind == kinds::ARRAY {
+        return key.encoded.len() <= LARGE_ARRAY_BYTES;
+    }
+    let id = Reader::new(&key.encoded, 0).number().ok();
     id.and_then(type_of)
         .is_some_and(|it| it.tag() == Partial::TAG || it.may_be_eventual())
 }

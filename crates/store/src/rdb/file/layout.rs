@@ -20,8 +20,6 @@ pub mod opcodes {
     pub const END: u8 = 255;
 }
 
-/// The type of the sparse arrays of Redis 8.8.
-pub const ARRAY: u8 = 28;
 /// The type of the path hashes of Valkey 9.2.
 pub const PATH_HASH: u8 = 23;
 
@@ -121,7 +119,7 @@ fn of_key(kind: u8) -> Option<&'static [Part]> {
         kinds::STREAM_LISTPACKS_4 => stream![GROUPS_3, Number, Number, PRODUCERS, Number, Number],
         kinds::STREAM_LISTPACKS_5 => stream![GROUPS_5, Number, Number, PRODUCERS, Number, Number],
         kinds::MODULE => &[Text, Number, Tagged],
-        ARRAY => &[Text, Array],
+        kinds::ARRAY => &[Text, Array],
         _ => return None,
     })
 }

@@ -294,7 +294,6 @@ impl FileReader {
                 let id = Reader::new(body.rest(), 0).number()?;
                 type_of(id).is_none().then(|| module_name(id, 9))
             }
-            layout::ARRAY => Some("array".to_owned()),
             layout::PATH_HASH if self.dialect == Dialect::Valkey => Some("pathhash".to_owned()),
             _ => None,
         };

@@ -1,11 +1,12 @@
-//! Arithmetic of `INCRBYFLOAT` and `HINCRBYFLOAT`: 80-bit floating-point numbers, like C's `long double` on x86.
+//! Arithmetic of `INCRBYFLOAT`, `HINCRBYFLOAT` and `AROP`: 80-bit floating-point numbers, like C's `long double` on x86.
 //!
 //! Redis parses with `strtold`, adds, and prints with `%.17Lf`. Many sums would have other digits with 64-bit doubles,
 //! so this module reproduces every bit.
 
 use num_bigint::BigUint;
-use rustc_apfloat::Float;
-use rustc_apfloat::ieee::X87DoubleExtended;
+use rustc_apfloat::ieee::Double;
+pub use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
+use rustc_apfloat::{Float, FloatConvert, Status};
 
 /// Length in bytes from which a text is not accepted as a number.
 const TEXT_BYTES_LIMIT: usize = 5 * 1024;
@@ -13,24 +14,25 @@ const TEXT_BYTES_LIMIT: usize = 5 * 1024;
 const EXPONENT_MAX: u32 = 100_000;
 /// Digits after the decimal point.
 const FRACTION_DIGITS: usize = 17;
+const SIGNIFICANT_DIGITS: usize = 17;
 /// 10 to the power of [`FRACTION_DIGITS`].
 const FRACTION_UNITS: u128 = 100_000_000_000_000_000;
 /// Exponent of the least significant bit of the smallest numbers' 64-bit significand.
 const EXPONENT_MIN: i32 = -16_445;
 
 /// Zero.
-pub const ZERO: X87DoubleExtended = X87DoubleExtended::ZERO;
+pub const ZERO: LongDouble = LongDouble::ZERO;
 
 /// Parses a number like `strtold`, if that accepts the whole text: decimal or hexadecimal, or `inf` and `infinity` in
 /// any case. Spaces, NaN, finite numbers out of range and nonzero numbers that round to zero are rejected.
-pub fn parse(text: &[u8]) -> Option<X87DoubleExtended> {
+pub fn parse(text: &[u8]) -> Option<LongDouble> {
     if text.len() >= TEXT_BYTES_LIMIT {
         return None;
     }
     let (negative, magnitude) = split_sign(text);
     let value =
         if magnitude.eq_ignore_ascii_case(b"inf") || magnitude.eq_ignore_ascii_case(b"infinity") {
-            X87DoubleExtended::INFINITY
+            LongDouble::INFINITY
         } else {
             parse_finite(magnitude)?
         };
@@ -45,7 +47,7 @@ fn split_sign(text: &[u8]) -> (bool, &[u8]) {
     }
 }
 
-fn parse_finite(text: &[u8]) -> Option<X87DoubleExtended> {
+fn parse_finite(text: &[u8]) -> Option<LongDouble> {
     let (prefix, radix, marker, digits) = match text {
         [b'0', b'x' | b'X', digits @ ..] => ("0x", 16, 'p', digits),
         digits => ("", 10, 'e', digits),
@@ -68,7 +70,7 @@ fn parse_finite(text: &[u8]) -> Option<X87DoubleExtended> {
         None => 0,
     };
     let canonical = format!("{prefix}{significand}{marker}{exponent}");
-    let value = canonical.parse::<X87DoubleExtended>().ok()?;
+    let value = canonical.parse::<LongDouble>().ok()?;
     let is_zero = || significand.chars().all(|c| matches!(c, '0' | '.'));
     (value.is_finite() && (!value.is_zero() || is_zero())).then_some(value)
 }
@@ -86,24 +88,86 @@ fn parse_exponent(text: &[u8]) -> Option<i32> {
 }
 
 /// Returns whether a value is neither infinite nor NaN.
-pub fn is_finite(value: X87DoubleExtended) -> bool {
+pub fn is_finite(value: LongDouble) -> bool {
     value.is_finite()
 }
 
 /// Returns the sum; `None` if it is infinite or NaN.
-pub fn add(a: X87DoubleExtended, b: X87DoubleExtended) -> Option<X87DoubleExtended> {
+pub fn add(a: LongDouble, b: LongDouble) -> Option<LongDouble> {
     let sum = (a + b).value;
     sum.is_finite().then_some(sum)
 }
 
-/// Formats a finite number: up to 17 digits after the point, without trailing zeros, never with an exponent.
-pub fn format(value: X87DoubleExtended) -> String {
-    debug_assert!(value.is_finite());
+pub fn from_integer(value: i64) -> LongDouble {
+    LongDouble::from_i128(value.into()).value
+}
+
+pub fn from_double(value: f64) -> LongDouble {
+    Double::from_bits(value.to_bits().into())
+        .convert(&mut false)
+        .value
+}
+
+/// Rounds towards zero; `None` if the result does not fit.
+pub fn truncate(value: LongDouble) -> Option<i64> {
+    let whole = value.to_i128(64);
+    (!whole.status.contains(Status::INVALID_OP)).then_some(whole.value as i64)
+}
+
+/// Returns the magnitude of a finite number as a factor and a power of two.
+fn parts(value: LongDouble) -> (u64, i32) {
     let bits = value.abs().to_bits();
     let significand = bits as u64;
     // A biased exponent of 0 means the same power as 1.
     let biased = ((bits >> 64) as i32 & 0x7fff).max(1);
     let exponent = biased - 1 + EXPONENT_MIN;
+    (significand, exponent)
+}
+
+/// Formats any number like `%.17Lg`.
+pub fn format_significant(value: LongDouble) -> String {
+    let sign = if value.is_negative() { "-" } else { "" };
+    let (digits, power) = match value {
+        _ if value.is_nan() => return "nan".into(),
+        _ if value.is_infinite() => return format!("{sign}inf"),
+        _ if value.is_zero() => return format!("{sign}0"),
+        _ => significant_digits(value),
+    };
+    let (digits, point, suffix) = match power {
+        -4..0 => (
+            "0".repeat(power.unsigned_abs() as usize) + &digits,
+            1,
+            String::new(),
+        ),
+        0.. if power < SIGNIFICANT_DIGITS as i32 => (digits, power as usize + 1, String::new()),
+        _ => (digits, 1, format!("e{power:+03}")),
+    };
+    match (&digits[..point], digits[point..].trim_end_matches('0')) {
+        (whole, "") => format!("{sign}{whole}{suffix}"),
+        (whole, fraction) => format!("{sign}{whole}.{fraction}{suffix}"),
+    }
+}
+
+/// Returns the leading digits, rounded to the nearest with ties to even, and the power of ten of the first.
+fn significant_digits(value: LongDouble) -> (String, i32) {
+    let (significand, exponent) = parts(value);
+    // Dividing by 2 is multiplying by 5 and moving the point.
+    let factor = BigUint::from(if exponent < 0 { 5_u8 } else { 2 }).pow(exponent.unsigned_abs());
+    let exact = (factor * significand).to_string();
+    let (kept, rest) = exact.split_at(SIGNIFICANT_DIGITS);
+    let (kept, fraction) = (
+        kept.parse::<u64>().expect("digits"),
+        rest.trim_end_matches('0'),
+    );
+    let digits = (kept + u64::from(fraction > "5" || fraction == "5" && kept & 1 == 1)).to_string();
+    let power = (digits.len() + rest.len()) as i32 - 1 + exponent.min(0);
+    (digits, power)
+}
+
+/// Formats a finite number: up to 17 digits after the point, without trailing zeros, never with an exponent.
+pub fn format(value: LongDouble) -> String {
+    debug_assert!(value.is_finite());
+    let (significand, exponent) = parts(value);
     let text = if exponent >= 0 {
         (BigUint::from(significand) << exponent).to_string()
     } else {
