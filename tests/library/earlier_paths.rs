@@ -17,5 +17,5 @@ fn earlier_paths_lead_to_the_same_types() {
         b"key",
         coterie::glob::Case::Sensitive
     ));
-    assert_eq!(coterie::REDIS_VERSION, "8.2.3");
+    assert_eq!(coterie::REDIS_VERSION, "8.8.0");
 }

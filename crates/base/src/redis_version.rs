@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use coterie_protocol::text::DoubleFormat;
 
 /// Version of Redis that clients and scripts are told, unless the setting `redis-version` names another.
-pub const REDIS_VERSION: &str = "8.2.3";
+pub const REDIS_VERSION: &str = "8.8.0";
 
 /// Interpreters belong to threads, not to nodes, so all nodes of a process show their scripts the version set last.
-static IN_SCRIPTS: AtomicU32 = AtomicU32::new(0x0008_0203);
+static IN_SCRIPTS: AtomicU32 = AtomicU32::new(0x0008_0800);
 
-/// A version such as 8.2.3, with a byte for each part.
+/// A version such as 8.8.0, with a byte for each part.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RedisVersion(u32);
 

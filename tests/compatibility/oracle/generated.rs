@@ -185,9 +185,8 @@ pub fn agree(
         return matches!(&*their.text(), "embstr" | "raw");
     }
     if is("XINFO") {
-        // Streams are stored in another way here, and the reported version has no idempotent adds.
-        return without(our, &["radix-tree-"])
-            == without(their, &["radix-tree-", "idmp-", "pids-", "iids-"]);
+        // Streams are stored in another way here.
+        return without(our, &["radix-tree-"]) == without(their, &["radix-tree-"]);
     }
     let completes_id = command.iter().any(|word| word.ends_with(b"-*"));
     if is("XADD") && completes_id && their.is_error("ERR Elements are too large to be stored") {

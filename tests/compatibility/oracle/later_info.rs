@@ -175,7 +175,7 @@ fn the_version_is_the_same_everywhere_and_can_be_chosen() {
     let mut c = server.connect();
     let library = "#!lua name=l\nlocal loaded = redis.REDIS_VERSION\n\
                    redis.register_function('f', function() return loaded end)";
-    for (version, number) in [("8.2.3", 0x0008_0203), ("7.0.15", 0x0007_000f)] {
+    for (version, number) in [("8.8.0", 0x0008_0800), ("7.0.15", 0x0007_000f)] {
         assert_eq!(info(&mut c, "redis_version"), version);
         assert_eq!(field(&c.run("HELLO 2"), "version").text(), version);
         assert!(c.run("LOLWUT").text().contains(version));
@@ -226,7 +226,9 @@ fn every_command_after_7_0_up_to_the_reported_version_is_there() {
             && wanted.contains(&series(&field(&docs, "since").text()))
     });
     assert!(names.len() > 10);
-    names.retain(|name| !known.contains(name));
+    // Rebalancing is automatic.
+    let migration = ["trimslots", "cluster|migration", "cluster|syncslots"];
+    names.retain(|name| !known.contains(name) && !migration.contains(&&*name.text()));
     assert_eq!(names.iter().map(Reply::text).collect::<Vec<_>>(), [""; 0]);
 }
 

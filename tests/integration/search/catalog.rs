@@ -130,12 +130,12 @@ fn a_cursor_returns_each_row_once() {
 #[test]
 fn clients_see_the_module_its_settings_and_what_it_lacks() {
     let (server, mut client) = indexed(options());
-    assert!(flat(&client.run("MODULE LIST")).contains("name search ver 80203"));
+    assert!(flat(&client.run("MODULE LIST")).contains("name search ver 80800"));
     assert!(
         client
             .run("INFO modules")
             .text()
-            .contains("module:name=search,ver=80203")
+            .contains("module:name=search,ver=80800")
     );
     client.expect_ok("FT.CONFIG SET timeout 500");
     assert_eq!(

@@ -528,7 +528,7 @@ parameters! {
         /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
         cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
         /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0.
-        redis_version: RedisVersion = "8.2.3", Kind::Version, ClusterWide;
+        redis_version: RedisVersion = "8.8.0", Kind::Version, ClusterWide;
         /// Milliseconds that a script may run before other clients get BUSY and SCRIPT KILL can stop it. After twice
         /// that time, it is killed and rolled back.
         lua_time_limit: u64 = "5000", integer(1, 86_400_000), ClusterWide,
