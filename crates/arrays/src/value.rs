@@ -50,7 +50,6 @@ impl DataType for ArrayType {
                 let cursor = read_head(&mut reader)?;
                 events.push(Event {
                     name: "create",
-                    value: Some(self.name().into()),
                     ..Event::default()
                 });
                 while !reader.is_empty() {

@@ -73,7 +73,6 @@ fn values_of_modules_are_named_and_left_out_only_on_request() {
     let lines = [
         "VADD one VALUES 2 1 1 a",
         "VADD two VALUES 2 1 1 a",
-        "ARSET sparse 7 text 12 1.5",
         "SET plain text",
     ];
     run(&mut source.connect(), &lines);
@@ -84,9 +83,9 @@ fn values_of_modules_are_named_and_left_out_only_on_request() {
         bytes[at + 1] ^= 0x10;
     }
     fs::write(&file, bytes).expect("the file");
-    let named = ["type rectorset: 2", "type array: 1, such as \"sparse\""];
+    let named = ["type rectorset: 2"];
     let refused = import(&file, &[], target.port());
-    assert_says(refused, 1, &[named[0], named[1], "--skip"]);
+    assert_says(refused, 1, &[named[0], "--skip"]);
     assert_eq!(target.connect().run("DBSIZE").integer(), Some(0));
     assert_says(import(&file, &["--skip"], target.port()), 0, &named);
     assert_eq!(target.connect().run("KEYS *").items().len(), 1);

@@ -1,5 +1,6 @@
 //! Data moves between Coterie and Redis or Valkey, in files and live.
 
+mod arrays;
 mod churn;
 mod cold_feeds;
 mod compare;

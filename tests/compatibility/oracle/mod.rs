@@ -1,6 +1,7 @@
 //! Differential tests: the same input goes to the server under test and to `redis-server`, and the replies must agree.
 
 mod acl;
+mod arrays;
 mod blocking;
 mod cluster;
 mod cluster_replies;
@@ -28,6 +29,7 @@ mod scripts_seen;
 mod sentinel;
 mod streams;
 mod streams_blocking;
+mod subkeys;
 mod transactions;
 mod trimming;
 mod unchanged;

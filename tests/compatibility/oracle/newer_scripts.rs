@@ -8,6 +8,7 @@ pub const PARTITIONS: usize = 16;
 
 /// The scripts for Redis that keep the keys of each command in one partition.
 const IN_CLUSTER: &[&str] = &[
+    "redis8/arrays",
     "redis8/changes",
     "redis8/claims",
     "redis8/data_events",

@@ -1,5 +1,6 @@
 //! Takes each type of module value through all that stores, copies or moves a value.
 
+mod arrays;
 mod chunks;
 mod clusters;
 mod large;

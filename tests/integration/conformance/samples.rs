@@ -15,7 +15,7 @@ pub struct Sample {
 }
 
 pub fn all() -> Vec<Sample> {
-    let mut all = vec![json()];
+    let mut all = vec![json(), super::arrays::sample()];
     all.extend(super::sketches::samples());
     all.push(super::vector_sets::sample());
     all

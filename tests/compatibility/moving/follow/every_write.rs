@@ -33,6 +33,7 @@ const OF_REDIS: &str = "
     XACKDEL x g DELREF IDS 1 3; XDELEX x KEEPREF IDS 1 4; XNACK x g FATAL IDS 1 5
     XCFGSET x IDMP-MAXSIZE 5; XIDMPRECORD x producer message 5-0; XADD x IDMPAUTO producer * f v
     VADD near REDUCE 2 VALUES 3 1 2 3 a; VADD near REDUCE 2 VALUES 3 3 1 2 b CAS; VSETATTR near b {}; VREM near a
+    ARSET array 0 a b c d e; ARMSET array 9 1.5; ARINSERT array f; ARSEEK array 4; ARRING array 6 g; ARDEL array 0; ARDELRANGE array 1 2
 ";
 
 const OF_VALKEY: &str = "
@@ -57,12 +58,12 @@ fn restore(client: &mut Connection) {
     );
 }
 
-/// Returns the write commands that a server has not executed, except those of arrays and of the module for vector sets.
+/// Returns the write commands that a server has not executed, except those of the module for vector sets.
 fn unused(client: &mut Connection) -> Vec<String> {
     let used = client.run("INFO commandstats").text();
     let names = client.run("ACL CAT write").sorted().items();
     let names = names.iter().map(|name| name.text().to_lowercase());
-    let core = names.filter(|name| !name.starts_with("ar") && !name.starts_with('v'));
+    let core = names.filter(|name| !name.starts_with('v'));
     core.filter(|name| !used.contains(&format!("cmdstat_{name}:")))
         .collect()
 }
