@@ -8,6 +8,7 @@ mod array;
 mod block;
 mod blocks;
 pub mod commands;
+mod doubles;
 mod edit;
 mod element;
 mod rdb;

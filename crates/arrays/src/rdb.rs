@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use coterie_protocol::text::{DoubleFormat, parse_f64, parse_i64};
+use coterie_protocol::text::parse_i64;
 use coterie_types::native::{Native, RdbReader, RdbWriter};
 use coterie_types::{Malformed, Value};
 
 use crate::EVERYTHING;
 use crate::array::Array;
+use crate::doubles::spell;
 use crate::edit::Edit;
 use crate::element::Digits;
 
@@ -30,7 +31,6 @@ const SHORT_TEXT: u64 = 3;
 const SHORT_BYTES_MAX: usize = 7;
 /// Redis keeps 62 bits of a number.
 const INTEGERS: std::ops::Range<i64> = -(1 << 61)..1 << 61;
-const LOST_BITS: u64 = 0b11;
 
 fn read(reader: &mut dyn RdbReader) -> Result<Arc<dyn Value>, Malformed> {
     let (count, mut array, mut edit) = (reader.number()?, Array::default(), Vec::new());
@@ -54,7 +54,7 @@ fn read(reader: &mut dyn RdbReader) -> Result<Arc<dyn Value>, Malformed> {
     Ok(Arc::new(array))
 }
 
-/// Fractions stay text, because Redis does not always spell a double with the fewest digits.
+/// Fractions stay text, which keeps their spelling in any version of Redis.
 fn write(value: &dyn Value, writer: &mut dyn RdbWriter) {
     let array: &Array = value.downcast().expect("a value of this type");
     writer.number(array.count() as u64);
@@ -78,22 +78,4 @@ fn write(value: &dyn Value, writer: &mut dyn RdbWriter) {
             writer.text(text);
         }
     }
-}
-
-fn spell(number: f64) -> Vec<u8> {
-    let mut text = Vec::new();
-    DoubleFormat::Shortest.write(number, &mut text);
-    if text.iter().all(|it| matches!(it, b'-' | b'0'..=b'9')) {
-        text.extend_from_slice(b".0");
-    }
-    text
-}
-
-/// Returns the double that Redis would store in place of a text.
-pub fn as_double(text: &[u8]) -> Option<f64> {
-    let is_positional = text
-        .iter()
-        .all(|it| matches!(it, b'-' | b'.' | b'0'..=b'9'));
-    parse_f64(text)
-        .filter(|it| is_positional && it.to_bits() & LOST_BITS == 0 && spell(*it) == text)
 }

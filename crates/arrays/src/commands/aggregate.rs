@@ -5,8 +5,8 @@ use coterie_protocol::text::parse_i64;
 use coterie_types::command::{Call, Error, Outcome};
 
 use super::{Walk, allow_visit, array, count_in, is};
+use crate::doubles::as_double;
 use crate::element::Digits;
-use crate::rdb::as_double;
 
 /// The work of reading a number with 80 bits, which is done in software.
 const PARSE_NANOSECONDS: usize = 500;
@@ -37,11 +37,7 @@ const OPERATIONS: [(&str, Operation); 8] = [
 ];
 
 pub fn arop(call: &mut Call<'_, '_>) -> Outcome {
-    let (request, span) = (call.request, Walk::parse(call, 2)?.span());
-    let walk = Walk {
-        from: *span.start(),
-        to: *span.end(),
-    };
+    let (request, walk) = (call.request, Walk::parse(call, 2)?);
     let found = OPERATIONS.iter().find(|it| is(request.arg(4), it.0));
     match (
         found.ok_or(Error::line("ERR unknown operation"))?.1,
@@ -59,7 +55,7 @@ pub fn arop(call: &mut Call<'_, '_>) -> Outcome {
         (Operation::Match, _) => return Err(Error::line("ERR MATCH requires a value argument")),
         (_, 6..) => return Err(Error::Arity),
         (Operation::Used, _) => {
-            let count = array(call)?.map_or(Ok(0), |it| count_in(call, it, &span))?;
+            let count = array(call)?.map_or(Ok(0), |it| count_in(call, it, &walk.span()))?;
             call.reply.integer(count as i64);
         }
         (Operation::Bitwise(combine), _) => match fold(call, walk, integer, combine)? {
@@ -101,5 +97,7 @@ fn number(text: &[u8]) -> Option<LongDouble> {
 }
 
 fn integer(text: &[u8]) -> Option<i64> {
-    parse_i64(text).or_else(|| long_double::truncate(number(text)?))
+    parse_i64(text).or_else(|| {
+        long_double::truncate(number(text).filter(|it| *it <= long_double::from_integer(i64::MAX))?)
+    })
 }

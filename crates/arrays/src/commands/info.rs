@@ -55,14 +55,20 @@ impl Layout {
             );
             let count = count_in(call, array, &span)? as u64;
             next = span.end() + 1;
-            let (totals, needed) = if count <= sparse_max {
-                (&mut layout.sparse, count.max(4))
+            let (totals, capacity) = if count <= sparse_max {
+                (
+                    &mut layout.sparse,
+                    count.max(4).next_power_of_two().min(sparse_max),
+                )
             } else {
                 let last = array.descending(span).next().map_or(first, |it| it.0);
-                (&mut layout.dense, (last - first + 1).max(8))
+                (
+                    &mut layout.dense,
+                    (last - first + 1).max(8).next_power_of_two(),
+                )
             };
             totals.slices += 1;
-            totals.capacity += needed.next_power_of_two();
+            totals.capacity += capacity;
             totals.elements += count;
             let previous = layout.last_slice.replace(slice);
             layout.directories += u64::from(

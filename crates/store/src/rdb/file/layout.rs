@@ -87,6 +87,8 @@ pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'st
         (opcodes::END, _) => &[],
         (kinds::VALKEY_HASH_UNTIL, Dialect::Valkey) => &[Text, Many(&[Text, Text, Bytes(8)])],
         (PATH_HASH, Dialect::Valkey) => &[Text, Many(&[Text, Many(&[Text, Text])])],
+        // Only Coterie writes an array in Valkey's dialect, which it also uses for a Coterie replica.
+        (kinds::ARRAY, _) => return of_key(first),
         (kinds::HASH_UNTIL.., Dialect::Valkey) => return None,
         _ => return of_key(first),
     })
