@@ -116,7 +116,7 @@ fn settings_of_redis_8_and_valkey_start_it() {
         ("maxmemory-policy", "volatile-lru"),
         ("loglevel", "warning"),
         ("lua-time-limit", "86400000"),
-        ("notify-keyspace-events", "gK"),
+        ("notify-keyspace-events", "gaK"),
     ] {
         assert_eq!(get(&process, name), value);
     }
