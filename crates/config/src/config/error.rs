@@ -70,6 +70,10 @@ impl ValueError {
         Self(Cow::Borrowed(text))
     }
 
+    pub(super) fn not_of_kind(kind: &super::kind::Kind) -> Self {
+        Self(format!("argument must be {}", kind.accepted()).into())
+    }
+
     pub(super) fn out_of_range(min: i128, max: i128) -> Self {
         Self(format!("argument must be between {min} and {max} inclusive").into())
     }

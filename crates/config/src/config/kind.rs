@@ -12,6 +12,12 @@ pub(super) enum Kind {
     Clamped { min: i64, max: i64 },
     /// A power of two from 1 to `max`.
     PowerOfTwo { max: i64 },
+    /// A multiple of `of` in a range.
+    Multiple { of: i64, min: i64, max: i64 },
+    /// A finite number that is not negative.
+    Distance,
+    /// Default rules of time series, separated by semicolons.
+    CompactionPolicy,
     /// A number of bytes, with an optional unit.
     Memory { min: u64, max: u64 },
     /// A number of bytes with an optional unit, or a percentage.
@@ -98,6 +104,12 @@ impl Kind {
                     Err(ValueError::NOT_POWER_OF_TWO)
                 }
             }
+            Kind::Multiple { of, min, max } => {
+                let value = integer(min, max).number(text)?;
+                (value % i128::from(of) == 0)
+                    .then_some(value)
+                    .ok_or_else(|| ValueError::not_of_kind(self))
+            }
             Kind::Memory { min, max } => {
                 let bytes = parse_memory(text).ok_or(ValueError::NOT_MEMORY)?;
                 in_range(bytes.into(), min.into(), max.into())
@@ -136,6 +148,9 @@ impl Kind {
                 "a size in bytes or with a unit (64k, 64kb, 100mb, 1gb), or a percentage (5%)"
                     .to_owned()
             }
+            Kind::Multiple { of, min, max } => format!("a multiple of {of} from {min} to {max}"),
+            Kind::Distance => "a number from 0".to_owned(),
+            Kind::CompactionPolicy => "rules such as max:1M:1h;avg:1h:30d, or nothing".to_owned(),
             Kind::Octal => "an octal file mode from 0 to 777".to_owned(),
             Kind::Bool => "yes or no".to_owned(),
             Kind::Keyword(words) => format!("one of {}", words.join(", ")),
@@ -174,6 +189,7 @@ impl Kind {
                 | Kind::Ip
                 | Kind::Hostname
                 | Kind::Version
+                | Kind::CompactionPolicy
                 | Kind::List
                 | Kind::Lines
                 | Kind::Renames

@@ -488,6 +488,23 @@ parameters! {
         /// Smallest number of characters in a prefix that a query searches for.
         search_min_prefix: u32 = "2", integer(1, i32::MAX as i64), ClusterWide;
     }
+    "Time series" {
+        /// RETENTION of a new series that names none, in milliseconds; 0 keeps all samples.
+        ts_retention_policy: u64 = "0", integer(0, i64::MAX), ClusterWide;
+        /// CHUNK_SIZE of a new series that names none.
+        ts_chunk_size_bytes: u32 = "4096", Kind::Multiple { of: 8, min: 48, max: 1 << 20 }, ClusterWide;
+        /// DUPLICATE_POLICY of a new series that names none.
+        ts_duplicate_policy: String = "block", Kind::Keyword(&["block", "first", "last", "min", "max", "sum"]), ClusterWide;
+        /// First argument of IGNORE for a new series that names none, in milliseconds.
+        ts_ignore_max_time_diff: u64 = "0", integer(0, i64::MAX), ClusterWide;
+        /// Second argument of IGNORE for a new series that names none.
+        ts_ignore_max_val_diff: f64 = "0", Kind::Distance, ClusterWide;
+        /// Compaction rules of the series that TS.ADD, TS.INCRBY and TS.DECRBY create. Each has an aggregator, a bucket
+        /// duration, a retention and optionally an alignment, in the units m (milliseconds), s, M (minutes), h and d.
+        ts_compaction_policy: String = "", Kind::CompactionPolicy, ClusterWide;
+        /// ENCODING of the destinations that ts-compaction-policy creates.
+        ts_encoding: String = "compressed", Kind::Keyword(&["compressed", "uncompressed"]), ClusterWide;
+    }
     "Background work" {
         /// How many times per second background tasks run, such as removing expired keys. Values outside the range are
         /// clamped.

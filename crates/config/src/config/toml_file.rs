@@ -147,7 +147,10 @@ fn scalar_text(kind: &Kind, value: &DeValue) -> Result<String, ValueError> {
 pub(super) fn toml_value(kind: &Kind, text: &str) -> Value {
     let number = |text: &str| text.parse().unwrap_or_else(|_| Value::from(text));
     match kind {
-        Kind::Integer { .. } | Kind::Clamped { .. } | Kind::PowerOfTwo { .. } => number(text),
+        Kind::Integer { .. }
+        | Kind::Clamped { .. }
+        | Kind::Multiple { .. }
+        | Kind::PowerOfTwo { .. } => number(text),
         Kind::Memory { .. } => match parse_memory(text) {
             Some(0) => Value::from(0),
             Some(bytes) => memory_text(bytes).into(),

@@ -11,6 +11,7 @@ use crate::events::EventClasses;
 use crate::redis_version::RedisVersion;
 use crate::text::split_quoted;
 use crate::wal;
+use coterie_base::compaction::DefaultRule;
 use coterie_protocol::quorum::Quorum;
 
 /// A type that a field of `Config` can have.
@@ -56,6 +57,17 @@ trait IntoWide {
 }
 
 integer_fields!(u8, u16, u32, u64, i64, usize);
+
+impl Field for f64 {
+    fn parse(kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
+        let number = text.parse().ok().filter(|it| (0.0..=f64::MAX).contains(it));
+        number.ok_or_else(|| ValueError::not_of_kind(kind))
+    }
+
+    fn to_text(&self, _kind: &Kind) -> String {
+        self.to_string()
+    }
+}
 
 impl Field for bool {
     fn parse(kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
@@ -103,6 +115,16 @@ impl Field for String {
         match kind {
             Kind::Hostname if text.len() > 255 || !text.bytes().all(is_hostname) => {
                 Err(ValueError::NOT_A_HOSTNAME)
+            }
+            Kind::Keyword(words) => (words
+                .iter()
+                .find(|it| text.eq_ignore_ascii_case(it))
+                .map(|it| (*it).to_owned()))
+            .ok_or_else(|| ValueError::not_one_of(words.iter().copied())),
+            Kind::CompactionPolicy => {
+                let rules =
+                    DefaultRule::parse_all(text).ok_or_else(|| ValueError::not_of_kind(kind))?;
+                Ok(Vec::from_iter(rules.iter().map(DefaultRule::to_string)).join(";"))
             }
             _ => Ok(text.to_owned()),
         }

@@ -11,6 +11,9 @@ fn samples(kind: &Kind) -> Vec<String> {
         Kind::PowerOfTwo { max } => vec!["1".into(), max.to_string()],
         Kind::Memory { min, max } => vec![min.to_string(), max.to_string()],
         Kind::MemoryOrPercent => vec!["1".into(), u64::MAX.to_string(), "0%".into(), "100%".into()],
+        Kind::Multiple { min, max, .. } => vec![min.to_string(), max.to_string()],
+        Kind::Distance => vec!["0.0000001".into(), "25".into()],
+        Kind::CompactionPolicy => vec!["max:1M:1h;std.p:10m:0d:3m".into(), String::new()],
         Kind::Octal => vec!["1".into(), "777".into()],
         Kind::Bool | Kind::Keywords(["no", "yes", ..]) => vec!["yes".into(), "no".into()],
         Kind::Keyword(words) | Kind::Keywords(words) => {
