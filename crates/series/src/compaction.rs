@@ -192,6 +192,7 @@ fn store(batch: &mut Batch<'_>, key: &[u8], sample: Sample) -> Outcome {
     Ok(())
 }
 
+/// It is logged even if nothing is there, because the rule of a Redis replica writes a sample for a bucket of only NaNs.
 fn erase(batch: &mut Batch<'_>, key: &[u8], interval: Interval) -> Outcome {
     if !interval.is_empty() {
         // The sample before the interval may become the last one.

@@ -66,17 +66,17 @@ impl Series {
         Ok(steps)
     }
 
-    /// Returns the number of deleted samples too. Without any, there are no steps.
+    /// Returns the number of deleted samples too.
     pub(crate) fn plan_delete(
         &self,
         host: &dyn Host,
         interval: Interval,
     ) -> Outcome<(u64, Vec<Step>)> {
         let count = self.count(host, interval)?;
-        if count == 0 {
-            return Ok((0, Vec::new()));
-        }
         let mut steps = vec![Step::Delete(interval)];
+        if count == 0 {
+            return Ok((0, steps));
+        }
         for chunk in self
             .sealed
             .overlapping(interval.range())

@@ -40,7 +40,8 @@ pub fn write<'s>(series: &'s Series, place: RdbPlace<'_>) -> Vec<RdbField<'s>> {
             .flat_map(|it| [Text(it.0.into()), Text(it.1.into())]),
     );
     out.push(Unsigned(rules.len() as u64));
-    rules.iter().for_each(|it| rule(it, &mut out));
+    // Redis reverses them when it loads them.
+    rules.iter().rev().for_each(|it| rule(it, &mut out));
     // An empty series has an empty chunk.
     out.push(Unsigned(series.sealed.len() as u64 + 1));
     for sealed in series.sealed.overlapping(Interval::ALL.range()) {
