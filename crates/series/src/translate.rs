@@ -45,7 +45,7 @@ fn command(name: &'static str, words: &str) -> Command {
     }
 }
 
-/// A replica applies its own rules, but gets the samples of destinations too: it has no rule for a key that was sent whole.
+/// A replica applies its own rules, but gets the samples of destinations too: it may lack the rules of a key that was sent whole.
 pub fn commands(old: &Series, edit: &[u8]) -> Option<Vec<Command>> {
     let mut commands = Vec::new();
     for step in steps(edit) {

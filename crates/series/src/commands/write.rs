@@ -14,6 +14,9 @@ use crate::{Series, compaction};
 
 const NO_SERIES: Error = error!("the key is not a TSDB key");
 const APPEND_NANOSECONDS: usize = 500;
+/// An increment at the current time joins a last sample that is at most this far ahead, instead of failing. The clock of a
+/// new leader may lag behind, and so does the estimated clock of a Redis source.
+const CLOCK_LAG_MAX_MS: u64 = 60_000;
 
 fn parse_time(host: &dyn Host, argument: &[u8]) -> Outcome<u64> {
     if argument == b"*" {
@@ -122,11 +125,14 @@ fn increase(call: &mut Call<'_, '_>, sign: f64, event: &'static str) -> Outcome 
     let (key, options) = (call.request.arg(1), call.request.skip(3));
     let series = find(call, key, WRONG_TYPE)?;
     let amount = parse_f64(call.request.arg(2)).ok_or(error!("invalid increase/decrease value"))?;
-    let time = match after(options, "TIMESTAMP") {
-        Some(rest) => parse_time(call.host, rest.get(0).unwrap_or_default())?,
-        None => call.host.now_ms(),
-    };
     let last = series.and_then(|it| it.last).unwrap_or_default();
+    let time = match after(options, "TIMESTAMP").map(|it| it.get(0).unwrap_or_default()) {
+        None | Some(b"*") => {
+            let now = call.host.now_ms();
+            last.time.clamp(now, now + CLOCK_LAG_MAX_MS)
+        }
+        Some(argument) => parse_time(call.host, argument)?,
+    };
     if time < last.time {
         return Err(Error::line(
             "TSDB: timestamp must be equal to or higher than the maximum existing timestamp",

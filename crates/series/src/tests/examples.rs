@@ -141,3 +141,15 @@ fn only_new_labels_concern_the_index() {
         );
     }
 }
+
+#[test]
+fn a_lagging_clock_loses_no_increment() {
+    let database = &mut Database::default();
+    assert_eq!(
+        run(database, "TS.ADD s 500 1 | TS.INCRBY s 2 | TS.GET s"),
+        "500 3"
+    );
+    assert!(
+        run(database, "TS.ADD s 60001 1 | TS.INCRBY s 2").contains("must be equal to or higher")
+    );
+}
