@@ -6,6 +6,7 @@ mod clusters;
 mod large;
 mod maintenance;
 mod samples;
+mod series;
 mod single;
 mod sketches;
 mod vector_sets;

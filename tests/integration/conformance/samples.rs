@@ -18,6 +18,7 @@ pub fn all() -> Vec<Sample> {
     let mut all = vec![json(), super::arrays::sample()];
     all.extend(super::sketches::samples());
     all.push(super::vector_sets::sample());
+    all.push(super::series::sample());
     all
 }
 
