@@ -50,6 +50,7 @@ impl Command {
             }
             name if is_one_of(name, &["JSON.MGET"]) => (1, words.len() - 1),
             name if is_one_of(name, &["MSET"]) => (2, words.len()),
+            name if is_one_of(name, &["TS.MADD"]) => (3, words.len()),
             _ => (1, 0),
         };
         let others = (1 + step..end).step_by(step);
@@ -156,6 +157,10 @@ const KEYLESS: &[&str] = &[
     "SWAPDB",
     "SYNC",
     "TIME",
+    "TS.MGET",
+    "TS.MRANGE",
+    "TS.MREVRANGE",
+    "TS.QUERYINDEX",
     "UNWATCH",
     "WAIT",
     "WAITAOF",
@@ -368,6 +373,14 @@ const READS: &[&str] = &[
     "TOPK.LIST",
     "TOPK.QUERY",
     "TOUCH",
+    "TS.GET",
+    "TS.INFO",
+    "TS.MGET",
+    "TS.MRANGE",
+    "TS.MREVRANGE",
+    "TS.QUERYINDEX",
+    "TS.RANGE",
+    "TS.REVRANGE",
     "TTL",
     "TYPE",
     "VCARD",
