@@ -30,7 +30,6 @@ impl ValueError {
     pub(super) const NOT_TEXT: Self = Self::fixed("argument must be valid UTF-8 text");
     pub(super) const NOT_A_VERSION: Self =
         Self::fixed("argument must be three numbers up to 255, as in 7.4.0");
-    pub(super) const NOT_A_PROBABILITY: Self = Self::fixed("argument must be above 0 and below 1");
     pub(super) const NOT_AN_IP: Self = Self::fixed("argument must be an IP address");
     pub(super) const NOT_A_HOSTNAME: Self = Self::fixed(
         "Hostnames may only contain alphanumeric characters, hyphens or dots, and are shorter than 256",

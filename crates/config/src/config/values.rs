@@ -60,7 +60,10 @@ integer_fields!(u8, u16, u32, u64, i64, usize);
 
 impl Field for f64 {
     fn parse(kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
-        let number = text.parse().ok().filter(|it| (0.0..=f64::MAX).contains(it));
+        let number = text.parse::<f64>().ok().filter(|it| match kind {
+            Kind::Probability => *it > 0.0 && *it < 1.0,
+            _ => (0.0..=f64::MAX).contains(it),
+        });
         number.ok_or_else(|| ValueError::not_of_kind(kind))
     }
 
@@ -226,18 +229,6 @@ fn is_endpoint(word: &str) -> bool {
     let bracketed = host.starts_with('[') && host.ends_with(']');
     let has_host = !host.is_empty() && (bracketed || !host.contains(':'));
     has_host && port.parse::<u16>().is_ok_and(|port| port > 0)
-}
-
-/// A probability.
-impl Field for f64 {
-    fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
-        let number = text.parse::<f64>().ok().filter(|it| *it > 0.0 && *it < 1.0);
-        number.ok_or(ValueError::NOT_A_PROBABILITY)
-    }
-
-    fn to_text(&self, _kind: &Kind) -> String {
-        self.to_string()
-    }
 }
 
 /// Percentiles.
