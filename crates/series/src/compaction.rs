@@ -71,6 +71,15 @@ pub fn keep_if_linked(batch: &mut Batch<'_>, key: &[u8], rule: &Rule) -> Outcome
     Ok(is_linked)
 }
 
+/// Precedes a client's own change of a destination. By needing the source, that can't overtake an earlier command of its
+/// pipeline which has yet to reach the destination.
+pub fn follow_source(batch: &mut Batch<'_>, key: &[u8], series: &Series) -> Outcome {
+    if series.source.is_some() && source_of(batch, key, series)?.is_none() {
+        batch.edit(key, [Step::Source(None)]);
+    }
+    Ok(())
+}
+
 /// Adds a sample that is later than all others.
 pub fn append(batch: &mut Batch<'_>, key: &[u8], series: &Series, sample: Sample) -> Outcome {
     batch.append(key, series, sample);

@@ -142,6 +142,63 @@ fn rules_and_labels_in_the_sharded_layout() {
 }
 
 #[test]
+fn a_pipeline_keeps_its_order_between_the_ends_of_a_rule() {
+    let cluster = Cluster::start(setup().sharded());
+    run(&mut cluster.client(0), RULES);
+    for node in 0..3 {
+        let (client, start) = (&mut cluster.client(node), node * 20);
+        let mut send = |lines: &[String]| pipeline(client, lines.iter().cloned());
+        let add = |offset: usize| format!("TS.ADD raw {} 1", start + offset);
+        send(&[add(1)]);
+        assert_eq!(
+            send(&["TS.GET sums LATEST".into(), add(2)])[0],
+            format!("{start} 1")
+        );
+        send(&[add(10), format!("TS.ADD sums {start} 9 ON_DUPLICATE LAST")]);
+        expect(client, "TS.GET sums", &format!("{start} 9"));
+    }
+}
+
+#[test]
+fn default_rules_work_for_clients_that_are_redirected() {
+    let setup = setup().sharded().flag("redirect", "moved");
+    let cluster = Cluster::start(setup.flag("ts-compaction-policy", "sum:10m:0m;max:10m:0m"));
+    let at_master = |lines: &[&str]| {
+        let mut replies = (0..3).map(|node| {
+            pipeline(
+                &mut cluster.client(node),
+                lines.iter().map(|it| it.to_string()),
+            )
+            .join(" ")
+        });
+        replies.find(|it| !it.contains("MOVED")).unwrap()
+    };
+    assert_eq!(at_master(&["TS.ADD raw 1 1"]), "1");
+    assert_eq!(
+        at_master(&["MULTI", "TS.ADD raw 10 2", "EXEC"]),
+        "OK QUEUED 10"
+    );
+    assert_eq!(at_master(&["TS.RANGE raw_SUM_10 - + LATEST"]), "0 1 10 2");
+}
+
+#[test]
+fn a_new_name_revives_no_broken_rule() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(client, RULES);
+    run(
+        client,
+        &[
+            "TS.ADD raw 1 1",
+            "COPY raw copy",
+            "RENAME copy raw",
+            "TS.ADD raw 10 1",
+        ],
+    );
+    expect(client, "TS.GET sums LATEST", "");
+}
+
+#[test]
 fn a_sharded_cluster_follows_the_rules_of_a_source() {
     let (source, cluster) = (Server::start(options()), Cluster::start(setup().sharded()));
     let (writer, reader) = (&mut source.connect(), &mut cluster.client(1));

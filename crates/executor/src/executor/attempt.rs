@@ -191,7 +191,7 @@ fn execute_here(
         }
         Err(CommandError::NotLocked)
             if here.is_none_or(|it| it.1.follower.is_none())
-                && distributed::takes_over(node, &session.origin) =>
+                && distributed::takes_over(node, &session.origin, request) =>
         {
             out.truncate(start);
             return execute_distributed(node, session, (command, request), batch);

@@ -51,6 +51,8 @@ pub struct Outstanding {
     /// A hash of the script among the forwarded requests that may yet become a distributed transaction, and the partition of
     /// its calls if they have only one.
     pub(crate) script: Option<(u64, Option<PartitionId>)>,
+    /// Whether a forwarded read may yet become one, because of its linked keys.
+    pub(crate) has_linked_read: bool,
     /// The cold values that the next requests need.
     pub loads: Loads,
     guards: SmallVec<[Arc<EpochGuard>; 1]>,
@@ -209,6 +211,7 @@ impl Outstanding {
         self.changed.clear();
         self.led.clear();
         self.script = None;
+        self.has_linked_read = false;
         self.release();
     }
 

@@ -47,7 +47,8 @@ pub fn prepare_rename(
         .transaction
         .find(call.database, from)
         .and_then(|it| it.module());
-    if let Some(value) = value.cloned() {
+    // Where replicas merge, values can't be edited (K6).
+    if let Some(value) = value.filter(|_| !call.transaction.is_replicated()).cloned() {
         evaluate(call, &|it| value.prepare_rename(it, from, to), &mut writes)?;
     }
     Ok(writes)

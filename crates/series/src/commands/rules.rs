@@ -82,7 +82,7 @@ pub fn prepare_rename(series: &Series, call: &mut Call<'_, '_>, from: &[u8], to:
     }
     let mut batch = Batch::of(call);
     if let Some(source) = series.source.as_deref() {
-        match source != to && source_of(&mut batch, from, series)?.is_some() {
+        match source_of(&mut batch, from, series)?.is_some() && source != to {
             true => batch.edit(
                 source,
                 [Step::RenameRule {
@@ -94,7 +94,7 @@ pub fn prepare_rename(series: &Series, call: &mut Call<'_, '_>, from: &[u8], to:
         }
     }
     for rule in &series.rules {
-        match *rule.destination != *to && is_linked(&mut batch, from, rule)? {
+        match is_linked(&mut batch, from, rule)? && *rule.destination != *to {
             true => batch.edit(&rule.destination, [Step::Source(Some(to.into()))]),
             false => batch.edit(from, [Step::PruneRule(rule.destination.clone())]),
         }

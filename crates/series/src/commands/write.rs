@@ -43,6 +43,7 @@ fn insert(
     sample: Sample,
     policy: Option<Policy>,
 ) -> Outcome<u64> {
+    compaction::follow_source(batch, key, series)?;
     if sample.time < series.horizon() {
         return Err(error!("Timestamp is older than retention"));
     }
@@ -167,6 +168,7 @@ pub fn del(call: &mut Call<'_, '_>) -> Outcome {
     );
     let series = existing(call, key)?;
     let mut batch = Batch::of(call);
+    compaction::follow_source(&mut batch, key, series)?;
     for rule in &series.rules {
         if rule.grid.bucket(interval.from).from < series.horizon()
             && compaction::is_linked(&mut batch, key, rule)?

@@ -90,8 +90,11 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     let relinked = coterie_modules::modules::host::prepare_rename(call, from, to)?;
     call.transaction.note_change(from);
     let old = call.transaction.overwritten_kind(database, to);
-    // The copy replaces what `to` had.
-    let relinked = relinked.iter().filter(|it| it.0 != to);
+    // The copy replaces what `to` had, and gets the edits of the value itself.
+    let relinked = relinked
+        .iter()
+        .filter(|it| it.0 != to)
+        .map(|(key, write)| (if key == from { to } else { key }, write));
     copy_value(call, from, database, to, Source::Deleted)?;
     coterie_modules::modules::writes::change(call, relinked)?;
     call.transaction

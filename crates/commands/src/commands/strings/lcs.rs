@@ -77,7 +77,7 @@ pub fn lcs(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     });
     if one != other
         && control.transaction.is_none()
-        && distributed::takes_over(control.node, &control.session.origin)
+        && distributed::takes_over(control.node, &control.session.origin, control.request)
     {
         return Ok(distributed::execute(
             control.node,

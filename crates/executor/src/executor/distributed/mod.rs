@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::reply::{error, error_line};
 use super::session::Origin;
 use super::spec::Parts;
-use super::{Categories, CommandError, CommandSpec, Deferred, Flags, Handler, Wait};
+use super::{Categories, CommandError, CommandSpec, Deferred, Flags, Handler, Wait, table};
 use crate::config::Redirect;
 use crate::engine::Locked;
 use crate::node::Node;
@@ -50,12 +50,15 @@ pub(crate) fn is_available(node: &Node, origin: &Origin) -> bool {
 
 /// Returns whether a database has distributed transactions. A cluster that stores a layout has no member too old for them.
 pub fn is_available_in(node: &Node, database: DatabaseId) -> bool {
-    node.config.load().redirect != Redirect::Moved
-        && node.replication().is_some_and(|it| {
-            it.is_clustered()
-                && it.routes().topology.uses_layouts()
-                && !it.routes().policy(database).merges()
-        })
+    node.config.load().redirect != Redirect::Moved && has_participants(node, database)
+}
+
+fn has_participants(node: &Node, database: DatabaseId) -> bool {
+    node.replication().is_some_and(|it| {
+        it.is_clustered()
+            && it.routes().topology.uses_layouts()
+            && !it.routes().policy(database).merges()
+    })
 }
 
 /// Returns whether a command with keys in several partitions is executed atomically, rather than split or refused.
@@ -96,8 +99,15 @@ fn is_split_read(spec: &CommandSpec) -> bool {
 }
 
 /// Returns whether this node takes over a script or command that has turned out to need keys of other partitions.
-pub fn takes_over(node: &Node, origin: &Origin) -> bool {
-    !origin.forwarded && is_available_in(node, origin.database)
+pub fn takes_over(node: &Node, origin: &Origin, request: Request<'_>) -> bool {
+    // A cluster client can't choose the linked keys of a command, so those work in spite of redirects.
+    let has_links = || {
+        table::find(request)
+            .is_ok_and(|it| matches!(it.spec.handler, Handler::Data(_) | Handler::Unit(_)))
+    };
+    !origin.forwarded
+        && (is_available_in(node, origin.database)
+            || has_links() && has_participants(node, origin.database))
 }
 
 /// Returns whether a leader's reply says that of a script.

@@ -58,7 +58,7 @@ pub(crate) async fn complete(
         // A node that has not heard of a partition's leader yet forwards in this way, too.
         Ok(reply)
             if distributed::needs_other_partitions(&reply)
-                && distributed::takes_over(node, origin) =>
+                && distributed::takes_over(node, origin, forward.request.request()) =>
         {
             distributed::execute(
                 node,

@@ -98,7 +98,9 @@ pub(super) async fn retry_unless_final(
     mut reply: Reply,
     deadline: &mut Instant,
 ) -> Reply {
-    if distributed::needs_other_partitions(&reply.bytes) && distributed::takes_over(node, origin) {
+    if distributed::needs_other_partitions(&reply.bytes)
+        && distributed::takes_over(node, origin, request.request())
+    {
         reply = Reply::new(distributed::execute(node, origin, request.request(), operation).await);
     } else if !reply.is_final() {
         let limit = *deadline + REPLACED_WITHIN;

@@ -200,7 +200,7 @@ fn route_in_cluster(
     if scripts::may_come_back(spec)
         && executor != 0
         && !order.is_sequential
-        && distributed::takes_over(node, &session.origin)
+        && distributed::takes_over(node, &session.origin, request)
     {
         scripts::note(&mut session.outstanding, (spec, request), partition);
     }

@@ -1,25 +1,23 @@
 //! Keeps a pipeline behind a forwarded script that may use undeclared keys of other partitions.
 //!
 //! Its leader rolls such a script back, and it runs again as a distributed transaction once that reply is here. A write of a time
-//! series counts as a script, since its rules may name such keys.
+//! series counts as a script, since its rules may name such keys. A read of one holds up only the writes behind it.
 
 use coterie_protocol::{PartitionId, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::executor::spec::{Categories, CommandSpec, Handler};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::node::outstanding::Outstanding;
 
 fn identity(spec: &CommandSpec, request: Request<'_>) -> Option<u64> {
-    let name = || match spec.handler {
-        Handler::Script(_) => request.arg(1),
-        _ => spec.name.as_bytes(),
-    };
-    may_come_back(spec).then(|| xxh3_64(name()))
+    match spec.handler {
+        Handler::Script(_) => Some(xxh3_64(request.arg(1))),
+        _ => (may_come_back(spec) && spec.flags.is_write()).then(|| xxh3_64(spec.name.as_bytes())),
+    }
 }
 
 pub(super) fn may_come_back(spec: &CommandSpec) -> bool {
-    matches!(spec.handler, Handler::Script(_))
-        || spec.categories.contains(Categories::TIMESERIES) && spec.flags.is_write()
+    matches!(spec.handler, Handler::Script(_)) || spec.categories.contains(Categories::TIMESERIES)
 }
 
 /// Notes a script that is about to be forwarded.
@@ -28,10 +26,14 @@ pub(super) fn note(
     (spec, request): (&CommandSpec, Request<'_>),
     partition: PartitionId,
 ) {
+    let Some(script) = identity(spec, request) else {
+        outstanding.has_linked_read = true;
+        return;
+    };
     let is_only = outstanding
         .script
         .is_none_or(|(_, earlier)| earlier == Some(partition));
-    outstanding.script = identity(spec, request).map(|it| (it, is_only.then_some(partition)));
+    outstanding.script = Some((script, is_only.then_some(partition)));
 }
 
 /// Returns whether a request must wait for the replies to such scripts.
@@ -43,11 +45,13 @@ pub(super) fn must_wait(
     (spec, request): (&CommandSpec, Request<'_>),
     partition: PartitionId,
 ) -> bool {
-    outstanding
-        .script
-        .is_some_and(|(script, only)| match identity(spec, request) {
-            Some(next) => next != script,
-            None => only != Some(partition),
-        })
-        && outstanding.orders_commands()
+    let follows_read = outstanding.has_linked_read && !spec.flags.contains(Flags::READONLY);
+    let follows_script =
+        outstanding
+            .script
+            .is_some_and(|(script, only)| match identity(spec, request) {
+                Some(next) => next != script,
+                None => only != Some(partition),
+            });
+    (follows_read || follows_script) && outstanding.orders_commands()
 }
