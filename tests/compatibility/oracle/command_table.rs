@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coterie_harness::scripts::report;
 use coterie_harness::{Connection, Options, Program, Protocol, Reply, Server};
 
-/// Beginnings of the names of commands that may be missing: vector sets, and the tools of Redis' own failover and
+/// Beginnings of the names of commands that may be missing: vector sets (in upper case), and the tools of Redis' own failover and
 /// slot migration. Subcommands are written `container|name`.
 const LEFT_OUT: &[&str] = &[
     "V",

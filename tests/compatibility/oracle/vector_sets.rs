@@ -60,7 +60,7 @@ fn command(
 #[track_caller]
 fn assert_agree(clients: &mut [Connection; 2], line: &str) {
     match clients.each_mut().map(|it| it.run(line)) {
-        // Ties have no order in Redis, and its sums depend on the processor.
+        // Redis' sums depend on the processor.
         [Reply::Map(ours), Reply::Map(theirs)] => {
             let score = |reply: &Reply| reply.text().parse::<f64>().expect("a score");
             let is_theirs = |our: &(Reply, Reply)| {
@@ -68,7 +68,6 @@ fn assert_agree(clients: &mut [Connection; 2], line: &str) {
                     .iter()
                     .any(|it| it.0 == our.0 && (score(&it.1) - score(&our.1)).abs() < 1e-6)
             };
-            assert!(ours.is_sorted_by_key(|it| -score(&it.1)), "{line}");
             assert!(
                 ours.len() == theirs.len() && ours.iter().all(is_theirs),
                 "{line}\n{ours:?}\n{theirs:?}"

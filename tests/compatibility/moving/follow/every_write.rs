@@ -32,7 +32,7 @@ const OF_REDIS: &str = "
     ZUNIONSTORE votes 2 scores lex WEIGHTS 2 3 AGGREGATE COUNT; ZINTERSTORE all 2 scores lex AGGREGATE COUNT
     XACKDEL x g DELREF IDS 1 3; XDELEX x KEEPREF IDS 1 4; XNACK x g FATAL IDS 1 5
     XCFGSET x IDMP-MAXSIZE 5; XIDMPRECORD x producer message 5-0; XADD x IDMPAUTO producer * f v
-    VADD near REDUCE 2 VALUES 3 1 2 3 a; VADD near REDUCE 2 VALUES 3 3 1 2 b CAS; VSETATTR near b {}; VREM near a
+    VADD similar REDUCE 2 VALUES 3 1 2 3 a; VADD similar REDUCE 2 VALUES 3 3 1 2 b CAS; VSETATTR similar b {}; VREM similar a
     ARSET array 0 a b c d e; ARMSET array 9 1.5; ARINSERT array f; ARSEEK array 4; ARRING array 6 g; ARDEL array 0; ARDELRANGE array 1 2
 ";
 
