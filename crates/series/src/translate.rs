@@ -45,7 +45,7 @@ fn command(name: &'static str, words: &str) -> Command {
     }
 }
 
-/// A replica applies its own rules, but gets the samples of destinations too: it may lack the rules of a key that was sent whole.
+/// A replica applies its own rules, but gets the samples of destinations too, which correct what those compute wrongly.
 pub fn commands(old: &Series, edit: &[u8]) -> Option<Vec<Command>> {
     let mut commands = Vec::new();
     for step in steps(edit) {
@@ -75,7 +75,10 @@ pub fn commands(old: &Series, edit: &[u8]) -> Option<Vec<Command>> {
                 arguments: vec![key.to_vec()],
             }),
             Step::Replace(_) | Step::Reopen(_) | Step::Trim(_) | Step::Bucket(..) => {}
-            Step::Source(_) | Step::PruneRule(_) | Step::RenameRule { .. } => {}
+            // The replica gets a renamed key as a new one, and no command links that without losing the open bucket.
+            Step::RenameRule { .. } => return None,
+            Step::Source(Some(_)) if old.source.is_some() => return None,
+            Step::Source(_) | Step::PruneRule(_) => {}
         }
     }
     Some(commands)
