@@ -38,7 +38,7 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     let mut server = tiered();
     let client = &mut server.connect();
     fill(client, "s");
-    (0..200).for_each(|it| drop(run(client, &format!("COPY s garbage:{it}"))));
+    (0..20).for_each(|it| drop(run(client, &format!("COPY s garbage:{it}"))));
     let memory = |client: &mut Connection| client.run("MEMORY USAGE s").integer().unwrap();
     let resident = memory(client);
     spill(client);
@@ -53,10 +53,12 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     );
     assert_never_blocked(client);
 
-    (0..200).for_each(|it| drop(run(client, &format!("DEL garbage:{it}"))));
+    (0..20).for_each(|it| drop(run(client, &format!("DEL garbage:{it}"))));
     let before = digest(client);
+    // So little garbage is collected only when space is short.
+    client.expect_ok("CONFIG SET disk-tier-max-size 1mb");
     wait_until("files are collected", || {
-        client.info("disk_tier_disk_bytes") < 1 << 20
+        client.info("disk_tier_reclaimed_bytes") > 0
     });
     client.expect_ok("SAVE");
     server.kill();

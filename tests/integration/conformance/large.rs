@@ -42,7 +42,8 @@ fn fill(client: &mut Connection) {
         client,
         "BF.RESERVE filter 1e-30 50000|TS.CREATE {s} ENCODING UNCOMPRESSED|TS.CREATE {s}sums",
     );
-    client.add_numbers("BF.MADD", "filter", 8000);
+    let items = Vec::from_iter((0..8000).map(|it| format!("{it}"))).join(" ");
+    run(client, &format!("BF.MADD filter {items}"));
     add_samples(client, "{s}", 45_000);
     run(
         client,

@@ -47,6 +47,8 @@ pub fn module_type(payload: &[u8]) -> Option<String> {
 /// Like [`decode_any`] for a value whose RDB type has been read.
 pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<AnyValue> {
     let budget = reader.budget();
+    let is_exact = kind == kinds::MODULE
+        && Reader::new(reader.rest(), 0).number() == Ok(id_of(&module::PartialType));
     let value = match kind {
         kinds::MODULE => read_module(reader)?,
         kinds::ARRAY.. if let Some(native) = native::type_of(kind) => {
@@ -55,7 +57,7 @@ pub(super) fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> 
         _ => return collections::decode_as(reader, kind, dialect).map(AnyValue::Core),
     };
     // An exact payload is logged as it is, however large its value is going to be.
-    if value.data_type().tag() != module::Partial::TAG {
+    if !is_exact {
         Reader::new(&[], budget).charge_element(value.encoded_bytes_max())?;
     }
     Ok(AnyValue::Module(value))
