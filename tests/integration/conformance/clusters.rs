@@ -2,7 +2,7 @@
 
 use coterie_harness::{Cluster, Connection, Setup, wait_until};
 
-use super::{assert_edited, create, edit, editing, for_each_key, run};
+use super::{assert_edited, assert_edited_by, create, edit, editing, for_each_key, run};
 use crate::backup::tool::server;
 use crate::regions::{self, assert_same, caught_up, follow, side};
 
@@ -66,8 +66,14 @@ fn replicas_that_merge_keep_the_last_write() {
     cluster.client(1).expect_ok("DEBUG SPILL");
     cluster.set_policy("0", "consistency available");
     cluster.wait_until_merging(true);
+    for_each_key(|key, sample, _| {
+        if !MERGEABLE.contains(&sample.name) {
+            let reply = cluster.client(0).run(&sample.edits[0].replace('@', key));
+            assert!(reply.to_string().contains("can't merge"), "{key}: {reply}");
+        }
+    });
     cluster.kill(2);
-    edit(&mut cluster.client(0));
+    edit_mergeable(&mut cluster.client(0));
     cluster.restart(2);
     cluster.wait_until_replicas_agree(3);
     for command in ["SAVE", "DEBUG SPILL", "SAVE"] {
@@ -75,12 +81,23 @@ fn replicas_that_merge_keep_the_last_write() {
         cluster.kill(2);
         cluster.restart(2);
         cluster.wait_until_replicas_agree(3);
-        assert_edited(&mut cluster.client(2), 1);
+        assert_edited_by(&mut cluster.client(2), 1, edit_mergeable);
     }
-    edit(&mut cluster.client(2));
+    edit_mergeable(&mut cluster.client(2));
     cluster.set_policy("0", "consistency strict");
     cluster.wait_until_merging(false);
-    assert_edited(&mut cluster.client(1), 2);
+    assert_edited_by(&mut cluster.client(1), 2, edit_mergeable);
+}
+
+/// Eventually consistent databases keep the values of other types, but refuse to write them (K6).
+const MERGEABLE: [&str; 2] = ["ReJSON-RL", "array"];
+
+fn edit_mergeable(client: &mut Connection) {
+    for_each_key(|key, sample, _| {
+        if MERGEABLE.contains(&sample.name) {
+            sample.edits.iter().for_each(|it| _ = run(client, it, key));
+        }
+    });
 }
 
 #[test]

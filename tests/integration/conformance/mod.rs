@@ -36,6 +36,10 @@ fn run(client: &mut Connection, command: &str, key: &str) -> Reply {
 /// Creates all keys, with an expiry.
 fn create(client: &mut Connection) {
     for_each_key(|key, _, creation| {
+        if !creation.starts_with("JSON.SET") {
+            // No other creation replaces a value.
+            run(client, "DEL @", key);
+        }
         run(client, creation, key);
         run(client, "PEXPIREAT @ 9000000000000", key);
     });
@@ -76,6 +80,11 @@ fn read(client: &mut Connection) -> Vec<String> {
 /// Checks that the keys are as on a server that has only created them, and edited them this often.
 #[track_caller]
 fn assert_edited(client: &mut Connection, times: usize) {
+    assert_edited_by(client, times, edit);
+}
+
+#[track_caller]
+fn assert_edited_by(client: &mut Connection, times: usize, edit: fn(&mut Connection)) {
     let reference = crate::backup::tool::server();
     let plain = &mut reference.connect();
     create(plain);

@@ -6,6 +6,9 @@ use super::{assert_edited, create, edit, editing, for_each_key, read, run};
 use crate::backup::data::{digest, moment};
 use crate::backup::tool::{Backup, options, server};
 
+/// These types come back from Redis' encoding with the same contents in another layout, and so with another digest.
+const REPACKED_IN_RDB: [&str; 3] = ["TopK-TYPE", "TDIS-TYPE", "TSDB-TYPE"];
+
 fn with_disk_tier() -> Server {
     Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "1gb"))
 }
@@ -200,7 +203,7 @@ fn dumps_and_rdb_files_carry_the_value() {
             b"ABSTTL",
         ];
         assert!(restored.connect().call(&restore).is_ok());
-        if super::sketches::REPACKED_IN_RDB.contains(&sample.name) {
+        if REPACKED_IN_RDB.contains(&sample.name) {
             run(client, "DEL @", key);
             assert!(client.call(&restore).is_ok());
         }

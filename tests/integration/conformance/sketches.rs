@@ -3,9 +3,6 @@
 use super::samples::Sample;
 use crate::backup::tool::server;
 
-/// Redis' encoding lacks the gaps between a top-k list's names, and the buffer of a t-digest.
-pub const REPACKED_IN_RDB: [&str; 2] = ["TopK-TYPE", "TDIS-TYPE"];
-
 /// Returns whether a creation fails if its key exists.
 pub fn needs_missing_key(creation: &str) -> bool {
     [".RESERVE ", ".INITBYDIM ", ".CREATE "]
