@@ -182,6 +182,50 @@ fn default_rules_work_for_clients_that_are_redirected() {
 }
 
 #[test]
+fn a_key_stays_indexed_after_another_partition_has_had_a_copy() {
+    let cluster = Cluster::start(setup().sharded());
+    let client = &mut cluster.client(0);
+    run(
+        client,
+        &[
+            "FT.CREATE idx SCHEMA n NUMERIC",
+            "TS.CREATE raw",
+            "HSET source n 0",
+        ],
+    );
+    // Some of these keys have the same leader as the source, in another partition.
+    let numbers = || 10..26;
+    pipeline(
+        client,
+        numbers().flat_map(|it| {
+            [
+                format!("HSET h{it} n 1"),
+                format!("TS.CREATE s{it} LABELS l v"),
+            ]
+        }),
+    );
+    let all = Vec::from_iter(numbers().map(|it| format!("s{it}"))).join(" ");
+    expect(client, "TS.QUERYINDEX l=v", &all);
+    pipeline(
+        client,
+        numbers().flat_map(|it| [format!("COPY source h{it}"), format!("COPY raw s{it}")]),
+    );
+    expect(client, "FT.SEARCH idx * LIMIT 0 0", "17");
+    expect(client, "TS.QUERYINDEX l=v", &all);
+}
+
+#[test]
+fn the_first_query_by_labels_may_be_in_a_transaction() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(
+        client,
+        &["TS.CREATE a LABELS l v", "MULTI", "TS.QUERYINDEX l=v"],
+    );
+    expect(client, "EXEC", "a");
+}
+
+#[test]
 fn a_new_name_revives_no_broken_rule() {
     let server = Server::start(options());
     let client = &mut server.connect();

@@ -72,7 +72,7 @@ impl LiveIndex {
         let is_built = was_built && self.queue.lock().scans == scans;
         let allowed = pace.allow(self.count_marks(&mut guards) <= BRIEF_KEYS);
         if allowed.is_ok() {
-            self.copy_marked(&mut guards, pace, &mut batch);
+            self.copy_marked(node.engine.store(), &mut guards, pace, &mut batch);
         }
         let left = self.count_marks(&mut guards);
         let average = batch.bytes() / batch.documents.len().max(1);
@@ -144,7 +144,7 @@ impl LiveIndex {
                 now_ms,
                 ..Batch::default()
             };
-            self.copy_marked(guards, pace, &mut batch);
+            self.copy_marked(node.engine.store(), guards, pace, &mut batch);
             if self.count_marks(guards) == 0 {
                 return Ok(self.queue.lock().push_last(batch));
             }
@@ -182,7 +182,11 @@ impl LiveIndex {
     }
 
     /// Takes the oldest marks, each with the place of its partition and its number. Of equal ones, it returns only the last.
-    fn take_oldest(&self, guards: &mut [PartitionGuard<'_>]) -> Vec<(usize, u64, Mark)> {
+    fn take_oldest(
+        &self,
+        store: &Store,
+        guards: &mut [PartitionGuard<'_>],
+    ) -> Vec<(usize, u64, Mark)> {
         let oldest = |(place, guard): (usize, &mut PartitionGuard<'_>)| {
             Some(Reverse((self.marks(guard)?.oldest()?, place)))
         };
@@ -195,6 +199,8 @@ impl LiveIndex {
             taken.extend(mark.map(|mark| (place, number, mark)));
             heads.extend(oldest((place, &mut guards[place])));
         }
+        // A distributed transaction has had its copies of other partitions' keys here, whose absence says nothing.
+        taken.retain(|(place, _, mark)| store.partition_of(&mark.key) == guards[*place].id());
         let mut seen = HashSet::new();
         let mut is_last = Vec::from_iter(taken.iter().rev().map(|it| seen.insert(&it.2)));
         drop(seen);
@@ -203,9 +209,15 @@ impl LiveIndex {
     }
 
     /// Copies the keys of the oldest marks, in the order of their last marks. Ties among results keep that order.
-    fn copy_marked(&self, guards: &mut [PartitionGuard<'_>], pace: &Pace, batch: &mut Batch) {
+    fn copy_marked(
+        &self,
+        store: &Store,
+        guards: &mut [PartitionGuard<'_>],
+        pace: &Pace,
+        batch: &mut Batch,
+    ) {
         let (mut bytes, mut pinned) = (0, HashSet::new());
-        let mut taken = self.take_oldest(guards).into_iter();
+        let mut taken = self.take_oldest(store, guards).into_iter();
         while bytes < BATCH_BYTES
             && let Some((place, _, mark)) = taken.next()
         {

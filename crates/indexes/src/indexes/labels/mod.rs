@@ -12,7 +12,6 @@ use coterie_series::query::{Kind, Query};
 
 use super::access::Permissions;
 use super::live::LiveIndex;
-use super::pace::Pace;
 use super::query::{ask_under_locks, prepare};
 use super::question::Question;
 use super::{Search, defer};
@@ -48,8 +47,7 @@ pub(super) fn index_of(node: &Node, database: DatabaseId) -> Arc<LiveIndex> {
         .entry(database)
         .or_insert(new.into())
         .clone();
-    // If a partition is busy, the indexer subscribes later.
-    let _busy = index.drain(node, &Pace::brief());
+    // The query subscribes, since its transaction may hold the partitions already.
     search.work.notify_one();
     index
 }
