@@ -49,10 +49,8 @@ pub fn survive(faults: &str, options: &str) -> String {
     }
     assert!(figures(&text, "transactions committed:")[0] > 1, "{text}");
     if !options.contains("--older") {
-        assert!(
-            matches!(figures(&text, "additions checked:")[..], [1.., 8]),
-            "{text}"
-        );
+        let additions = figures(&text, "additions checked:");
+        assert!(additions[0] > 0 && additions[1] == 8, "{text}");
     }
     text
 }
