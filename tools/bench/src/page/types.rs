@@ -25,7 +25,8 @@ least `EF` that reaches the recall against the exact ten nearest.
 
 Redis writes its AOF, and has two asynchronous replicas beside three nodes. The factors in parentheses are relative to Redis, so
 below 1 Coterie needs less. `VADD` includes linking, is per node, and is measured once. Memory is the fall of a node's
-`used_memory` when the keys are deleted, so it leaves out fragmentation.
+`used_memory` when the keys are deleted, so it leaves out fragmentation. That fall varies by a few hundred kilobytes in all, which
+can be a tenth of the figure for series, and more for t-digests.
 ";
 
 /// The title of a row, its case and its metric.
