@@ -61,7 +61,8 @@ fn events_of_every_type_rebuild_the_data() {
         .filter(|it| !matches!(it, EventType::SwapDatabases | EventType::Sibling))
     {
         // The conformance suite causes those of module values.
-        let is_caused = seen.contains(kind) || kind.name().starts_with("json");
+        let is_caused =
+            seen.contains(kind) || (EventType::JsonSet..=EventType::ArraySeek).contains(kind);
         assert!(
             is_caused && guide.contains(&format!("`{}`", kind.name())),
             "{kind:?}"
