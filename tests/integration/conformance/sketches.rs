@@ -88,3 +88,20 @@ fn unwritten_pages_count_against_maxmemory() {
     client.run("DEL first");
     client.expect_ok("CMS.INITBYDIM second 150000000 1");
 }
+
+#[test]
+fn earlier_commands_of_a_transaction_count_against_maxmemory() {
+    let server = server();
+    let client = &mut server.connect();
+    client.expect_ok("CONFIG SET maxmemory 1gb");
+    client.expect_ok("MULTI");
+    client.run("CMS.INITBYDIM first 150000000 1");
+    client.run("CMS.INITBYDIM second 150000000 1");
+    client.run("DEL first");
+    client.run("CMS.INITBYDIM third 150000000 1");
+    let replies = client.run("EXEC").items();
+    assert!(
+        replies[0].is_ok() && replies[1].is_error("OOM") && replies[3].is_ok(),
+        "{replies:?}"
+    );
+}

@@ -193,7 +193,9 @@ impl Resources for Server<'_, '_> {
 
     fn allow_memory(&self, bytes: usize) -> Outcome {
         self.check(crate::executor::admission::resources::check_allocation(
-            self.node, bytes,
+            self.node,
+            self.transaction,
+            bytes,
         ))
     }
 }

@@ -30,6 +30,11 @@ impl PartitionGuard<'_> {
         self.departed.discards()
     }
 
+    /// Returns the bytes that it has gained under this lock, which the store's account does not have yet.
+    pub fn unaccounted_bytes(&self) -> i64 {
+        measure(&self.halves).0 as i64 - self.before.0 as i64
+    }
+
     /// Returns the half that is shown.
     pub fn half(&self) -> Half {
         self.half

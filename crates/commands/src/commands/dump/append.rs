@@ -103,7 +103,7 @@ fn append_module(call: &mut Call<'_, '_>, key: &[u8], index: u64, part: &[u8]) -
     if let Some((effect, growth)) =
         module_effect(key, entry, index, part).map_err(CommandError::err)?
     {
-        check_allocation(call.node, growth)?;
+        check_allocation(call.node, call.transaction, growth)?;
         call.reserve(&[effect], 0)?;
         call.transaction.apply(call.database, &effect);
         call.notify(EventClasses::GENERIC, "restore", key);

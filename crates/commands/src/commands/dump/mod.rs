@@ -247,6 +247,7 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
             }
             crate::executor::admission::resources::check_allocation(
                 call.node,
+                call.transaction,
                 module.allocated_bytes(),
             )?;
             call.haste.allow_bytes(module.encoded_bytes_max())?;

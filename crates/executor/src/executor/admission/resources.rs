@@ -2,6 +2,7 @@
 
 use coterie_protocol::Request;
 
+use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::routing::router::{MOVING, routing_keys};
@@ -54,16 +55,18 @@ pub(crate) fn check_resources(
 }
 
 /// Checks that a value may grow by far more than its request holds, before anything is allocated (K5).
-pub fn check_allocation(node: &Node, bytes: usize) -> CommandResult {
+pub fn check_allocation(node: &Node, transaction: &Transaction<'_>, bytes: usize) -> CommandResult {
     /// Any write may exceed the limit by this much.
     const UNCHECKED_BYTES: usize = 256 << 10;
     if bytes <= UNCHECKED_BYTES {
         return Ok(());
     }
-    let (config, used) = (
-        node.config.load(),
-        node.engine.store().allocated_bytes() as u64,
-    );
+    let config = node.config.load();
+    let gained: i64 = transaction
+        .partitions()
+        .map(|it| it.unaccounted_bytes())
+        .sum();
+    let used = (node.engine.store().allocated_bytes() as u64).saturating_add_signed(gained);
     let machine = crate::system::total_memory()
         .min(crate::system::calls().memory_limit().unwrap_or(u64::MAX));
     let limit = match node.eviction(&config) {
