@@ -117,7 +117,10 @@ fn rules_and_labels_on_one_node_and_after_a_restart() {
 fn through_each_node_and_a_failover(setup: Setup) {
     let mut cluster = Cluster::start(setup);
     for node in 0..3 {
-        cluster.client(node).expect_ok("FLUSHALL");
+        run(
+            &mut cluster.client(node),
+            &["DEL input totals peaks other runs"],
+        );
         write(&mut cluster.client(node));
         (0..3).for_each(|node| check(&mut cluster.client(node)));
     }

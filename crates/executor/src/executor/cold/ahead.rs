@@ -49,7 +49,7 @@ fn visit_action(action: &Action, visit: Visit<'_>) {
             visit(*database, key, ALWAYS)
         }
         // These concern a destination, of which a command has only one.
-        Action::Export(_, Extent::Outline(_) | Extent::Head) | Action::Adopt(..) => {}
+        Action::Export(_, Extent::Outline(_)) | Action::Adopt(..) => {}
     }
 }
 

@@ -247,9 +247,15 @@ impl Attempt {
             .filter(|_| statement.spec.categories.contains(Categories::SET) && request.len() == 4)
             .unwrap_or_default();
         let subsets = self.subsets(statement, (sources, sizes), host).await?;
+        // The commands of these types edit their destinations by what those contain.
+        let edits = Categories::CMS | Categories::TDIGEST | Categories::TIMESERIES;
+        let destination = match statement.spec.categories.intersects(edits) {
+            true => Extent::Whole(statement.database),
+            false => Extent::Outline(member.to_vec()),
+        };
         let mut keys: BTreeMap<_, _> = statement
             .keys()
-            .map(|key| (key, Extent::Outline(member.to_vec())))
+            .map(|key| (key, destination.clone()))
             .collect();
         keys.extend(
             sources

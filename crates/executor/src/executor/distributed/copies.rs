@@ -49,7 +49,7 @@ impl Attempt {
             let mut keys = copied.clone();
             for (key, needed) in &links {
                 keys.entry(key).or_insert(match needed {
-                    Needed::Head => Extent::Head,
+                    Needed::Head => Extent::Outline(Vec::new()),
                     Needed::Whole => Extent::Whole(statement.database),
                 });
             }

@@ -109,8 +109,6 @@ pub(crate) enum Extent {
         members: Vec<Vec<u8>>,
         cardinality: usize,
     },
-    /// A module value without its slices and chunks, and the outline of any other.
-    Head,
 }
 
 /// A data command with the settings of its caller.

@@ -343,10 +343,9 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
             expire_at: entry.expire_at(),
             ..Staged::default()
         };
-        if entry.module_tag().is_some() && !matches!(extent, Extent::Head) {
-            // Its outline is the whole value.
-            call.haste.allow_bytes(entry.value_bytes())?;
-            call.loader().load_whole(entry)?;
+        if let Some(value) = entry.module().filter(|it| it.chunks().is_none()) {
+            // Its head may be the whole value.
+            call.haste.allow_bytes(value.allocated_bytes())?;
         }
         match extent {
             Extent::Whole(source) if *source == database => {
@@ -362,7 +361,6 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
                 call.haste.allow_elements(*cardinality)?;
                 entry.encode_subset(members, *cardinality, &mut copy.effects);
             }
-            Extent::Head => entry.encode_head(&mut copy.effects),
             Extent::Outline(member) => entry.encode_outline(member, &mut copy.effects),
             _ => entry.encode_outline(&[], &mut copy.effects),
         }

@@ -52,27 +52,18 @@ impl Entry {
         }
     }
 
-    /// Appends the effect that creates the head of a module value, or the outline of another.
-    pub fn encode_head(&self, out: &mut Vec<u8>) {
-        let Some(value) = self.module() else {
-            return self.encode_outline(&[], out);
-        };
-        let (tag, value) = (value.data_type().tag(), &value.encoded_head());
-        Effect::ModulePut {
-            tag,
-            key: self.key(),
-            value,
-            expire_at: self.expire_at(),
-        }
-        .encode(out);
-    }
-
     /// Appends the effects that create a key with the same type and expiry. A list has the same positions at its ends, and
-    /// a set has `member` only if this one does.
+    /// a set has `member` only if this one does. A module value has only its head.
     pub fn encode_outline(&self, member: &[u8], out: &mut Vec<u8>) {
-        if self.module_tag().is_some() {
-            // The store knows no smaller value of its type.
-            return self.encode(out);
+        if let Some(value) = self.module() {
+            let (tag, value) = (value.data_type().tag(), &value.encoded_head());
+            return Effect::ModulePut {
+                tag,
+                key: self.key(),
+                value,
+                expire_at: self.expire_at(),
+            }
+            .encode(out);
         }
         let (key, kind) = (self.key(), self.kind());
         let mut add = |element: &[u8], value: &[u8]| {
