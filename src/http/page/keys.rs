@@ -145,7 +145,8 @@ async fn beginning(
         "hash" => "HLEN",
         "zset" => "ZCARD",
         "stream" => "XLEN",
-        _ => return Err(Refusal::NoKey),
+        "none" => return Err(Refusal::NoKey),
+        _ => return Ok(("MEMORY USAGE", Vec::new())),
     };
     // One element at a time, since each may be large.
     let (mut all, mut next, mut read) = (Vec::new(), Some("0".to_owned()), 0);

@@ -19,6 +19,7 @@ fn values_of_every_type_are_rows_of_text() {
     let mut client = server.connect();
     for (line, kind, rows) in [
         ("SET k é", "string", json!([["é"]])),
+        ("BF.ADD k a", "MBbloom--", json!([])),
         ("RPUSH k a b", "list", json!([["a"], ["b"]])),
         ("SADD k a", "set", json!([["a"]])),
         ("HSET k f v", "hash", json!([["f", "v"]])),

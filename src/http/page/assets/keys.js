@@ -78,7 +78,8 @@ function opener(db, { name, id }) {
 function described({ type, size, ttlMs, rows }) {
   const isString = type === "string" || type === "ReJSON-RL";
   const expiry = ttlMs === null ? "no expiry" : `expires in ${Math.ceil(ttlMs / 1000)} s`;
-  const facts = [type, counted(size, isString ? "byte" : "element"), expiry];
+  const facts = [type, counted(size, type in COLUMNS ? "element" : "byte"), expiry];
+  if (!isString && !(type in COLUMNS)) return [element("p", "quiet", facts.join(" · "))];
   if (isString && rows.length === 0) facts.push("too large to be shown");
   else if (isString && size > 64 * 1024) facts.push("the first 64 KiB are shown");
   if (!isString && size > rows.length) facts.push(`${rows.length} are shown`);
