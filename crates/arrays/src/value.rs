@@ -50,6 +50,7 @@ impl DataType for ArrayType {
                 let cursor = read_head(&mut reader)?;
                 events.push(Event {
                     name: "create",
+                    value: Some(self.name().into()),
                     ..Event::default()
                 });
                 while !reader.is_empty() {

@@ -151,12 +151,13 @@ impl<H: Header> DataType for Type<H> {
     }
 
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed> {
-        let name = match change {
-            Change::Put(_) => "create",
-            Change::Edit(_) => "patch",
+        let (name, value) = match change {
+            Change::Put(_) => ("create", Some(self.name().into())),
+            Change::Edit(_) => ("patch", None),
         };
         Ok(vec![Event {
             name,
+            value,
             ..Event::default()
         }])
     }

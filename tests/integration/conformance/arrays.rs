@@ -19,7 +19,7 @@ pub fn sample() -> Sample {
         ],
         read: "ARSCAN @ 0 18446744073709551614",
         events: &[
-            "create",
+            "create array",
             "arset 5000",
             "arset 9000",
             "arset 18446744073709551614 1700000000.25",

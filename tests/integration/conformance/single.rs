@@ -245,3 +245,29 @@ fn a_watch_describes_each_change() {
         }
     });
 }
+
+#[test]
+fn edits_work_over_http_in_scripts_and_in_transactions() {
+    let (server, api) = coterie_harness::api::server(&[]);
+    let client = &mut server.connect();
+    create(client);
+    for_each_key(|key, sample, _| {
+        for edit in sample.edits {
+            let words = coterie_harness::split_line(&edit.replace('@', key)).unwrap();
+            let words = Vec::from_iter(words.iter().map(|it| String::from_utf8_lossy(it)));
+            api.post("/", serde_json::to_string(&words).unwrap().as_str())
+                .ok();
+        }
+        for edit in sample.edits {
+            run(
+                client,
+                &format!("EVAL 'return redis.call(unpack(ARGV))' 0 {edit}"),
+                key,
+            );
+        }
+    });
+    client.expect_ok("MULTI");
+    edit(client);
+    client.run("EXEC");
+    assert_edited(client, 3);
+}
