@@ -116,5 +116,6 @@ pub fn read_point(reader: &mut Reader<'_>, quantizer: Quantizer) -> Result<Point
         name,
         code: Code { bytes, norm, range },
         ef_construction,
+        arrival: 0,
     })
 }

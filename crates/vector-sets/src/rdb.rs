@@ -99,6 +99,7 @@ pub fn read(fields: &[RdbField<'_>]) -> Result<VectorSet, Malformed> {
             name,
             code,
             ef_construction: DEFAULT_EF_CONSTRUCTION,
+            arrival: 0,
         });
         set.insert((Member(point.clone()), attributes));
         nodes.insert(id, node);

@@ -91,10 +91,13 @@ impl VectorSet {
         self.graph_parts.clear();
     }
 
-    fn add(&mut self, point: Point) {
+    fn add(&mut self, mut point: Point) {
+        point.arrival = self.elements.len() as u32;
         let old = self.elements.entry(&*point.name);
         // An unchanged vector keeps its links.
-        if old.is_none_or(|(member, _)| *member.0 != point) {
+        if old.is_none_or(|(Member(old), _)| {
+            old.code != point.code || old.ef_construction != point.ef_construction
+        }) {
             let attributes = old.and_then(|it| it.1.clone());
             self.insert((Member(point.into()), attributes));
         }

@@ -8,12 +8,14 @@ use crate::index::Hnsw;
 use crate::quantizer::{Code, Quantizer};
 
 /// A named vector.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub struct Point {
     pub name: Box<[u8]>,
     pub code: Code,
     /// The number of candidates for its links.
     pub ef_construction: u32,
+    /// Of the points that wait, the lowest is linked first. It is not saved.
+    pub arrival: u32,
 }
 
 /// The content of a node, which is saved apart from the links.
@@ -85,12 +87,11 @@ impl PointGraph {
 
     pub fn plan_link(&self, node: Node) -> Plan {
         let ef = (self.point(node).ef_construction as usize).min(Hnsw::MAX_EF_CONSTRUCTION);
-        Plan(Planned::Link(self.graph.plan_link(
-            self,
-            node,
-            ef,
-            self.linked,
-        )))
+        // As in Redis, the other half of the bottom list is left to later points.
+        let link = self
+            .graph
+            .plan_link(self, node, ef, self.graph.m(), self.linked);
+        Plan(Planned::Link(link))
     }
 
     /// Hides a live node from searches. A later sweep frees it.

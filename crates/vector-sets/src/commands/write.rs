@@ -157,6 +157,7 @@ impl<'a> Addition<'a> {
             name: self.name.into(),
             code,
             ef_construction: self.ef,
+            arrival: 0,
         })
     }
 }

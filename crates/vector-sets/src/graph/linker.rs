@@ -1,5 +1,6 @@
 //! Brings the graph up to a snapshot. It computes and frees while searches go on, and excludes them only to store results.
 
+use std::cmp::Reverse;
 use std::mem::replace;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -69,6 +70,7 @@ impl<'a> Linker<'a> {
                 }
             }
         }
+        added.sort_by_cached_key(|(member, _)| Reverse(member.0.arrival));
         let mut state = self.shared.state.write();
         for node in removed {
             state.graph.remove(node);

@@ -98,6 +98,20 @@ fn removal_frees_vectors_and_keeps_recall() {
 }
 
 #[test]
+fn the_newest_element_has_at_most_m_links() {
+    let mut client = Client::unchecked();
+    for (start, end) in [(0, 50), (50, 70), (70, 100)] {
+        client.fill(start..end, DIMENSIONS, "M 4");
+        let set = client.set();
+        let (newest, _) = set
+            .elements
+            .entry((end - 1).to_string().as_bytes())
+            .unwrap();
+        assert!(set.graph.neighbors(set, newest, &client.0).unwrap()[0].len() <= 4);
+    }
+}
+
+#[test]
 fn the_export_of_an_old_snapshot_leaves_the_graph_alone() {
     let mut client = linked(100);
     let old = client.value();

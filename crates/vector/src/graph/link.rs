@@ -13,8 +13,16 @@ pub(crate) struct Link {
 }
 
 impl Graph {
-    /// Finds the neighbors of an absent node among `ef` candidates. The seed decides its level.
-    pub fn plan_link(&self, vectors: &impl Vectors, node: Node, ef: usize, seed: u64) -> Link {
+    /// Finds up to `links_max` neighbors in each layer for an absent node, among `ef` candidates.
+    /// The seed decides its level.
+    pub fn plan_link(
+        &self,
+        vectors: &impl Vectors,
+        node: Node,
+        ef: usize,
+        links_max: usize,
+        seed: u64,
+    ) -> Link {
         let level = self.random_level(seed);
         let mut link = Link {
             node,
@@ -29,7 +37,8 @@ impl Graph {
         let beam = Beam::nearest(ef.max(self.m));
         for layer in (0..=level.min(self.links(nearest.id).level())).rev() {
             let found = self.search_layer(&distances, nearest, layer, beam, |_| true, |_| true);
-            let chosen = self.select(vectors, layer, Vec::new(), found);
+            let mut chosen = self.select(vectors, layer, Vec::new(), found);
+            chosen.truncate(links_max);
             nearest = chosen.first().copied().unwrap_or(nearest);
             for neighbor in &chosen {
                 let new = Candidate {

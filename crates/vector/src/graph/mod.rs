@@ -175,6 +175,10 @@ impl Graph {
         self.live + self.removed
     }
 
+    pub fn m(&self) -> usize {
+        self.m
+    }
+
     pub fn live(&self) -> usize {
         self.live
     }

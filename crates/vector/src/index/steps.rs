@@ -42,7 +42,9 @@ impl Index {
         } else {
             let node = *self.unlinked.first()?;
             let ef = self.algorithm.hnsw().ef_construction;
-            let link = self.graph.plan_link(&self.storage, node, ef, self.steps);
+            let link = self
+                .graph
+                .plan_link(&self.storage, node, ef, usize::MAX, self.steps);
             Work::Link(link, self.storage.vector(node).clone())
         };
         Some(Step {
