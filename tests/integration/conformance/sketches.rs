@@ -85,6 +85,7 @@ fn unwritten_pages_count_against_maxmemory() {
             .run("CMS.INITBYDIM second 150000000 1")
             .is_error("OOM")
     );
+    assert!(client.run("COPY first second").is_error("OOM"));
     client.run("DEL first");
     client.expect_ok("CMS.INITBYDIM second 150000000 1");
 }

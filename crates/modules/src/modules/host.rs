@@ -10,6 +10,7 @@ use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Resour
 use super::writes;
 use crate::engine::Transaction;
 use crate::engine::links::{Links, Needed};
+use crate::executor::admission::resources::check_allocation;
 use crate::executor::cold::shelves::{INCOMPLETE, Loader};
 use crate::executor::{Call, CommandError, CommandResult, Haste, table};
 use crate::node::Node;
@@ -192,10 +193,6 @@ impl Resources for Server<'_, '_> {
     }
 
     fn allow_memory(&self, bytes: usize) -> Outcome {
-        self.check(crate::executor::admission::resources::check_allocation(
-            self.node,
-            self.transaction,
-            bytes,
-        ))
+        self.check(check_allocation(self.node, self.transaction, bytes))
     }
 }

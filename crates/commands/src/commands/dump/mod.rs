@@ -11,6 +11,7 @@ use coterie_protocol::text::parse_i64;
 use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use crate::config::Config;
+use crate::executor::admission::resources::check_allocation;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, AnyValue};
 use crate::store::effect::{Effect, Kind, StringEncoding};
@@ -245,11 +246,7 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
                 }
                 tag => call.allow_type(tag)?,
             }
-            crate::executor::admission::resources::check_allocation(
-                call.node,
-                call.transaction,
-                module.allocated_bytes(),
-            )?;
+            check_allocation(call.node, call.transaction, module.allocated_bytes())?;
             call.haste.allow_bytes(module.encoded_bytes_max())?;
             return Ok(value);
         }

@@ -9,6 +9,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::value::kind_name;
 use crate::config::Config;
+use crate::executor::admission::resources::check_allocation;
 use crate::executor::routing::router::MOVING;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Effects, Kind, StringEncoding};
@@ -124,6 +125,15 @@ fn copy(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
+    let module = call
+        .transaction
+        .find(call.database, from)
+        .and_then(|it| it.module());
+    check_allocation(
+        call.node,
+        call.transaction,
+        module.map_or(0, |it| it.allocated_bytes()),
+    )?;
     let old = call.transaction.overwritten_kind(database, to);
     copy_value(call, from, database, to, Source::Kept)?;
     let transaction = &mut *call.transaction;
