@@ -1,5 +1,7 @@
 //! Turns the writes of a command into effects.
 
+use std::collections::BTreeMap;
+
 use coterie_types::Change;
 pub use coterie_types::command::Write;
 use coterie_types::command::Writes;
@@ -63,11 +65,22 @@ fn effects_of<'w>(
     Ok(effects)
 }
 
+/// Keys keep their order, because a Redis replica applies its own compaction rules before it gets our results of them.
+fn group_by_key(effects: &mut [Effect<'_>]) {
+    let mut firsts = BTreeMap::new();
+    for (place, effect) in effects.iter().enumerate() {
+        firsts.entry(effect.key()).or_insert(place);
+    }
+    effects.sort_by_cached_key(|it| firsts[&it.key()]);
+}
+
 fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>], is_verbatim: bool) -> CommandResult {
     if effects.is_empty() {
         return Ok(());
     }
-    effects.sort_by_key(Effect::key);
+    if effects.len() > 2 {
+        group_by_key(effects);
+    }
     let by_key = || effects.chunk_by(|a, b| a.key() == b.key());
     if call.transaction.is_replicated() {
         // Where replicas merge, the whole value is logged.
