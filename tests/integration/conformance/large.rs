@@ -188,15 +188,20 @@ fn replicas_and_standbys_get_them_and_keep_them_where_replicas_merge() {
     assert_readable(&mut standby.client(0));
     drop(standby);
 
+    // The digest covers the rule too, which `TS.INFO` omits where it has no effect.
+    let before = digest(&mut cluster.client(0));
     cluster.set_policy("0", "consistency available");
     cluster.wait_until_merging(true);
     for node in cluster.running() {
         spill(&mut cluster.client(node));
-        assert_readable(&mut cluster.client(node));
+        assert_eq!(digest(&mut cluster.client(node)), before);
     }
     let (backup, target) = (Backup::new(), Cluster::start(setup()));
     backup.run("backup", cluster.address(0).port());
     backup.run("restore", target.address(0).port());
     target.wait_until_merging(true);
-    assert_readable(&mut target.client(1));
+    wait_until("the replica has all", || {
+        digest(&mut target.client(1)) == before
+    });
+    assert_eq!(run(&mut target.client(1), "BF.EXISTS filter 7777"), "1");
 }
