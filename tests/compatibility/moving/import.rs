@@ -271,6 +271,8 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
         "PERSIST early",
         "SET relative 1 EX 100000",
         "BF.LOAD it 1",
+        "TS.ADD hits 1700000000000 1",
+        "TS.INCRBY hits 2",
         "SHUTDOWN",
     ];
     add(&mut bytes, &lines);
@@ -295,9 +297,10 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
     assert_says(
         import(&["--truncated", "--skip"]),
         0,
-        &["Imported 4 keys", &whole],
+        &["Imported 5 keys", &whole],
     );
     let mut client = target.connect();
+    assert_eq!(client.run("TS.GET hits").items()[1].text(), "3");
     assert_eq!(client.run("TTL early").integer(), Some(-1));
     let left = client.run("TTL relative").integer().expect("a number");
     assert!((90_000..=100_000).contains(&left), "{left}");

@@ -16,7 +16,7 @@ use crate::executor::{Pipeline, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::{is_repeated_add, valkey_json};
+use crate::redis_replication::{is_repeated_add, samples, valkey_json};
 use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, element_effect};
 
@@ -89,7 +89,10 @@ impl<'n> Replay<'n> {
         let requests = [translated.unwrap_or_else(|| request.into())];
         let pipeline = Pipeline::new(&requests).replayed(&self.config, now_ms);
         let replies = execute(self.node, &mut self.session, pipeline).await;
-        let failed = replies.iter().find(|it| it.status != Status::Applied);
+        let failed = replies
+            .iter()
+            .map(|it| samples::outcome(request, it))
+            .find(|it| it.status != Status::Applied);
         match failed {
             Some(failed) => Err(String::from_utf8_lossy(failed.error().unwrap_or_default())
                 .trim_end()
@@ -99,9 +102,9 @@ impl<'n> Replay<'n> {
     }
 
     /// Returns the time at which a command runs. Those of streams store times of delivery, which may not lie ahead, so they
-    /// run as late as all their keys exist.
+    /// run as late as all their keys exist. So do the increments of time series, as when Redis loads the file.
     fn time_for(&self, spec: &CommandSpec, request: Request<'_>, now_ms: u64) -> u64 {
-        if !spec.categories.contains(Categories::STREAM) {
+        if !spec.categories.contains(Categories::STREAM) && !samples::is_increment(request) {
             return LONG_AGO_MS;
         }
         let (store, database) = (self.node.engine.store(), self.session.origin.database);

@@ -8,6 +8,7 @@ pub mod list_move;
 mod normalize;
 pub mod outbound;
 mod repeated_add;
+pub mod samples;
 pub mod valkey_json;
 
 pub use normalize::normalize;

@@ -239,6 +239,10 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
             "LPUSH a x\r\n",
             "LPUSH of the key \"a\" failed here: WRONGTYPE",
         ),
+        (
+            "TS.ADD t 1 1\r\nTS.MADD t 2 1 t 1 2\r\n",
+            "TS.MADD of the key \"t\" failed here",
+        ),
         ("CONFIG SET timeout 1\r\n", "sent CONFIG"),
         ("SELECT 99\r\nDEL a\r\n", "raise 'databases'"),
     ] {

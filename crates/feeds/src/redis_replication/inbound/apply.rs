@@ -23,9 +23,8 @@ use crate::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
 use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
-use crate::redis_replication::is_repeated_add;
 use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::{normalize, valkey_json};
+use crate::redis_replication::{is_repeated_add, normalize, samples, valkey_json};
 
 /// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -263,7 +262,12 @@ impl<'a> Applier<'a> {
         let mut may_have_changed = false;
         while !requests.is_empty() {
             let latest = self.perform_once(database, &requests).await?;
-            let latest = Vec::from_iter(latest.iter());
+            let latest = Vec::from_iter(
+                requests
+                    .iter()
+                    .zip(latest.iter())
+                    .map(|it| samples::outcome(it.0.request(), it.1)),
+            );
             let statuses: Vec<Status> = latest.iter().map(|reply| reply.status).collect();
             let wrong = statuses.iter().position(|status| *status == Status::Failed);
             let failed = statuses
