@@ -1,37 +1,18 @@
 //! Documents at their real sizes: an edit of a million values allocates little, and memory is reported truly.
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
-
 use coterie_json::commands::{self, Call, Change, Documents, Error, Handler};
 use coterie_json::{Budget, Document};
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 use coterie_types::Value;
+use tikv_jemalloc_ctl::thread::{allocatedp, deallocatedp};
 
-thread_local! {
-    static ALLOCATED: Cell<usize> = const { Cell::new(0) };
-    static FREED: Cell<usize> = const { Cell::new(0) };
+fn allocated() -> usize {
+    allocatedp::read().unwrap().get() as usize
 }
 
-struct Counting;
-
-// SAFETY: Every call is passed on to the system's allocator unchanged, and the counters allocate nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATED.set(ALLOCATED.get() + layout.size());
-        // SAFETY: The caller's promises are those that `System` needs.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        FREED.set(FREED.get() + layout.size());
-        // SAFETY: The pointer came from `System`, with this layout.
-        unsafe { System.dealloc(pointer, layout) }
-    }
+fn freed() -> usize {
+    deallocatedp::read().unwrap().get() as usize
 }
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 struct Key(Document);
 
@@ -71,22 +52,22 @@ impl Key {
     }
 
     fn check_cheap(&mut self, handler: Handler, arguments: &[&str]) {
-        let before = ALLOCATED.get();
+        let before = allocated();
         let edit_bytes = self.edit(handler, arguments, &Budget::short());
-        let allocated = ALLOCATED.get() - before;
+        let allocated = allocated() - before;
         assert!(
             edit_bytes < 40 && allocated < 200_000,
             "{arguments:?}: {edit_bytes}, {allocated}"
         );
     }
 
-    /// Checks that the document frees what it reports, and returns that.
+    /// Checks that the document frees what it reports, apart from the rounding to size classes, and returns that.
     fn free(self) -> usize {
-        let (reported, before) = (self.0.allocated_bytes(), FREED.get());
+        let (reported, before) = (self.0.allocated_bytes(), freed());
         drop(self);
-        let freed = FREED.get() - before;
+        let freed = freed() - before;
         assert!(
-            reported.abs_diff(freed) <= 64 + freed / 100,
+            (freed * 4 / 5..=freed + 64).contains(&reported),
             "{reported} reported, {freed} freed"
         );
         reported
