@@ -59,7 +59,7 @@ const HELP: &[&str] = &[
     "    Return the definitions and aliases of all indexes.",
     "    Reply: a bulk string, which is empty if there are none.",
     "APPEND <key> <length> <serialized-value>",
-    "    Add a part to a list or stream of this length, which RESTORE has begun.",
+    "    Add a part to a large value of this length, which RESTORE has begun.",
     "    Reply: OK.",
     "LOAD <file>",
     "    Store the keys of a small RDB file, given as its contents, replacing existing ones. This",

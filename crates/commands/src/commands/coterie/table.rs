@@ -264,7 +264,7 @@ const BACKUP: &[CommandSpec] = &[
             5,
             Handler::Data(crate::commands::dump::append::append),
             Flags::WRITE.union(Flags::DENYOOM),
-            "Adds a serialized part to a list or stream of this length. A longer or missing key is left alone.",
+            "Adds a serialized part to a list, stream or module value of this length. A longer or missing key is left alone.",
             &[
                 Argument::key("key"),
                 Argument::new("length", "integer"),
