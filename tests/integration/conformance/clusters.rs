@@ -69,7 +69,7 @@ fn replicas_that_merge_keep_the_last_write() {
     for_each_key(|key, sample, _| {
         if !MERGEABLE.contains(&sample.name) {
             let reply = cluster.client(0).run(&sample.edits[0].replace('@', key));
-            assert!(reply.to_string().contains("can't merge"), "{key}: {reply}");
+            assert!(reply.text().contains("can't merge"), "{key}: {reply}");
         }
     });
     cluster.kill(2);

@@ -259,11 +259,12 @@ fn edits_work_over_http_in_scripts_and_in_transactions() {
                 .ok();
         }
         for edit in sample.edits {
-            run(
-                client,
-                &format!("EVAL 'return redis.call(unpack(ARGV))' 0 {edit}"),
-                key,
-            );
+            let script = if edit.starts_with("EVAL") {
+                ""
+            } else {
+                "EVAL 'return redis.call(unpack(ARGV))' 0 "
+            };
+            run(client, &format!("{script}{edit}"), key);
         }
     });
     client.expect_ok("MULTI");

@@ -88,6 +88,7 @@ fn heading(group: &str) -> String {
         "cf" => "Cuckoo filter".into(),
         "cms" => "Count-min sketch".into(),
         "tdigest" => "T-digest".into(),
+        "timeseries" => "Time series".into(),
         "topk" => "Top-k".into(),
         "json" => "JSON".into(),
         "pubsub" => "Pub/sub".into(),
