@@ -7,11 +7,13 @@ use coterie_types::Value;
 use tikv_jemalloc_ctl::thread::{allocatedp, deallocatedp};
 
 fn allocated() -> usize {
-    allocatedp::read().unwrap().get() as usize
+    // SAFETY: The counter is read at once, on the running thread that it belongs to.
+    unsafe { allocatedp::read().unwrap().get() as usize }
 }
 
 fn freed() -> usize {
-    deallocatedp::read().unwrap().get() as usize
+    // SAFETY: The counter is read at once, on the running thread that it belongs to.
+    unsafe { deallocatedp::read().unwrap().get() as usize }
 }
 
 struct Key(Document);

@@ -41,6 +41,13 @@ const NOT_ABOUT_VALUES: [&str; 7] = [
     "/server",
 ];
 
+/// Scripts that read nothing that can be on disk: only the full chunks of a time series go there.
+const NEVER_COLD: [&str; 3] = [
+    "modules/presence",
+    "modules/series_grafana",
+    "modules/series_labels",
+];
+
 /// A server's response to one step.
 pub struct Observed {
     text: String,
@@ -120,7 +127,7 @@ impl Script {
         let is_about_values = !NOT_ABOUT_VALUES.iter().any(|it| self.name.contains(it));
         let spiller = server.spiller().filter(|_| is_about_values);
         let found = script.play(server.port(), protocol, leader, spiller.as_deref());
-        if is_about_values {
+        if is_about_values && !NEVER_COLD.contains(&self.name.as_str()) {
             server.check_cold_reads();
         }
         script.compare(program, protocol, &found, &recorded)

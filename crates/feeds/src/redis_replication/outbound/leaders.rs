@@ -167,7 +167,7 @@ mod tests {
                 ..Answer::default()
             }));
             assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
-            let earlier = [&encoded[..encoded.len() - 3], b"\r\n"].concat();
+            let earlier = [&encoded[..encoded.len() - 4], b"\r\n"].concat();
             assert!(!decode(&earlier).unwrap().is_copy_refused);
         }
     }
@@ -186,7 +186,7 @@ mod tests {
             ..Answer::default()
         }));
         assert!(decode(&encoded).unwrap().is_split);
-        for flags in [2, 3] {
+        for flags in [3, 4] {
             let earlier = [&encoded[..encoded.len() - flags], b"\r\n"].concat();
             assert!(!decode(&earlier).unwrap().is_split);
         }
