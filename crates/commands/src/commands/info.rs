@@ -52,10 +52,13 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
     }
     let mut sections = Vec::new();
     for topic in Topic::ALL {
-        // Redis has a section of its own for each module's fields.
-        let is_asked_as_module = topic == Topic::Modules && asked("search", false);
-        if asked(topic.title(), topic.is_default()) || is_asked_as_module {
+        if asked(topic.title(), topic.is_default()) {
             sections.push(report::gather_for(kind, call.node, call.view(), topic));
+        } else if topic == Topic::Modules && asked("search", false) {
+            // Redis has a section of its own for each module's fields.
+            let mut section = report::gather_for(kind, call.node, call.view(), topic);
+            section.fields.retain(|it| it.name.starts_with("search_"));
+            sections.push(section);
         }
         if topic == Topic::Persistence && asked(TIER, true) {
             sections.push(Section {

@@ -16,6 +16,8 @@ const HELP: &[&str] = &[
     "    Likewise.",
 ];
 
+const NO_MODULES: &str = "This server has no modules: it can't load or unload any. Commands of your own can be functions (FUNCTION LOAD)";
+
 const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
 const CHANGES: Flags = ADMIN.union(Flags::NO_ASYNC_LOADING);
 
@@ -87,7 +89,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         ..command(
             "module|load",
             -3,
-            Handler::Control(refuse),
+            Handler::Control(load),
             CHANGES,
             "Always an error: modules can't be loaded.",
         )
@@ -100,7 +102,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             group: "server",
             ..Docs::NEW
         },
-        ..command("module|loadex", -3, Handler::Control(refuse), CHANGES, "")
+        ..command("module|loadex", -3, Handler::Control(load), CHANGES, "")
     },
     CommandSpec {
         secrets: Secrets::None,
@@ -171,10 +173,16 @@ pub(super) fn fields(node: &Node) -> Vec<Field> {
     lines.collect()
 }
 
-fn refuse(_: &mut Control<'_, '_>) -> CommandResult {
+/// Clients recognize this failure by Redis' exact words.
+fn load(_: &mut Control<'_, '_>) -> CommandResult {
+    tracing::warn!("{NO_MODULES}");
     Err(CommandError::line(
-        "ERR This server has no modules: it can't load or unload any. Commands of your own can be functions (FUNCTION LOAD)",
+        "ERR Error loading the extension. Please check the server logs.",
     ))
+}
+
+fn refuse(_: &mut Control<'_, '_>) -> CommandResult {
+    Err(CommandError::err(NO_MODULES))
 }
 
 fn help(call: &mut Control<'_, '_>) -> CommandResult {

@@ -15,7 +15,7 @@ use super::help::{help as list_of, wrong_subcommand};
 use crate::acl::Dialect;
 use crate::executor::admission::access::Checked;
 use crate::executor::admission::denial::{Denial, dialect};
-use crate::executor::spec::categories;
+use crate::executor::spec::{Categories, categories};
 use crate::executor::{CommandError, CommandResult, Control, table as commands};
 
 pub(super) use all_keys::{admit_copy, admit_replica, reads_all_keys};
@@ -74,7 +74,11 @@ fn cat(call: &mut Control<'_, '_>) -> CommandResult {
     let members: Vec<_> = all.filter(|spec| categories::of(spec).any(is_it)).collect();
     call.reply.array(members.len());
     for spec in members {
-        call.reply.bulk(spec.name.as_bytes());
+        // Redis' search module registers its commands in upper case.
+        match spec.categories.contains(Categories::SEARCH) {
+            true => call.reply.bulk(spec.name.to_ascii_uppercase().as_bytes()),
+            false => call.reply.bulk(spec.name.as_bytes()),
+        }
     }
     Ok(())
 }
