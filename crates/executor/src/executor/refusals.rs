@@ -27,7 +27,7 @@ const REFUSALS: &[&str] = &[
     "OOM allow-oom flag is not set",
     "OOM command not allowed when used memory",
     "OOM The values that this command needs",
-    "OOM This command needs the whole list",
+    "OOM This command needs ",
     "READONLY This region accepts no writes",
     "READONLY You can't write against a read only replica",
     "TRYAGAIN An earlier request of this call",
