@@ -40,6 +40,7 @@ mod example;
 mod file;
 mod flags;
 mod inert;
+mod keywords;
 mod kind;
 mod loading;
 mod log_targets;
@@ -66,14 +67,14 @@ use std::path::{Path, PathBuf};
 
 pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
+pub use keywords::{
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
+    LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
+};
 pub use table::Config;
 #[doc(hidden)]
 pub use table::ROUND_TRIP_MAX_MS;
-pub use values::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
-    LogLevel, MaxmemoryPolicy, MemoryLimit, OnTimeout, OutputBufferLimit, OutputBufferLimits,
-    Redirect, Secret, Spill, Supervisor,
-};
+pub use values::{MemoryLimit, OutputBufferLimit, OutputBufferLimits, Secret};
 
 // Types of fields that other modules define.
 #[doc(inline)]
@@ -84,7 +85,7 @@ pub use coterie_base::redis_version::RedisVersion;
 pub use coterie_protocol::Quorum;
 
 #[doc(hidden)]
-pub use values::log_durability;
+pub use keywords::log_durability;
 
 #[doc(hidden)]
 pub use rewrite::replace as replace_file;

@@ -2,14 +2,14 @@
 
 use super::Sources;
 use super::inert::Inert;
+use super::keywords::{
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
+    LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
+};
 use super::kind::{Kind, integer, memory, natural};
 use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
-use super::values::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Field, Layout,
-    LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OnTimeout, OutputBufferLimits, Redirect,
-    Secret, Spill, Supervisor,
-};
+use super::values::{Field, MemoryLimit, OutputBufferLimits, Secret};
 use crate::events::EventClasses;
 use crate::redis_version::RedisVersion;
 use coterie_protocol::quorum::Quorum;
