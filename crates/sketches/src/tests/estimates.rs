@@ -52,6 +52,29 @@ fn counts_decay_at_the_same_rate_by_increments_and_by_additions() {
 }
 
 #[test]
+fn a_decay_of_one_subtracts_increments_at_once() {
+    let mut client = Client::new();
+    client.run("TOPK.RESERVE k 3 1 1000 1");
+    for (increments, counts) in [
+        ("a 100000 b 0 b 60000", ["40000", "0"]),
+        ("b 40000", ["0", "1"]),
+        ("b 499 a 100000", ["99501", "0"]),
+    ] {
+        client.run(&format!("TOPK.INCRBY k {increments}"));
+        assert_eq!(client.run("TOPK.COUNT k a b"), counts);
+    }
+}
+
+#[test]
+fn increments_that_take_too_many_draws_are_refused() {
+    let mut client = Client::new();
+    client.run("TOPK.RESERVE k 1 1 1000 0.9999999");
+    client.run("TOPK.INCRBY k a 100000 b 10");
+    let error = client.call("TOPK.INCRBY k b 100000").unwrap_err();
+    assert!(error.to_string().contains("too large"));
+}
+
+#[test]
 fn expelled_names_give_their_memory_back() {
     let mut client = Client::new();
     client.run("TOPK.RESERVE k 1 1 1 1");

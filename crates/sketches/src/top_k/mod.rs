@@ -8,11 +8,16 @@ mod heap;
 
 use coterie_types::command::{Host, Outcome};
 
+use crate::command::ensure;
 use crate::grid::Grid;
 use crate::murmur::{hash_32, hash_64};
 use crate::pages::{Pages, Words};
 
 const FINGERPRINT_SEED: u32 = 1919;
+/// Bounds the time for which one command holds its key. With a decay near 1, an increment takes a draw for each unit in each row.
+const REDRAWS_MAX: usize = if cfg!(test) { 1 << 18 } else { 1 << 25 };
+const TOO_MANY_DRAWS: &str =
+    "ERR the increments are too large for the depth and decay of this top-k list";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct TopK {
@@ -54,6 +59,8 @@ fn fingerprint(item: &[u8]) -> u32 {
 struct Decay {
     logarithm: f64,
     seed: u64,
+    /// The number of draws beyond the first of each contest.
+    redraws: usize,
 }
 
 impl Decay {
@@ -64,6 +71,7 @@ impl Decay {
         Decay {
             logarithm: decay.ln(),
             seed,
+            redraws: 0,
         }
     }
 
@@ -105,6 +113,12 @@ impl Decay {
             arriving.count = arriving.count.saturating_add(held.count);
             return arriving;
         }
+        if self.logarithm == 0.0 {
+            // Every attempt succeeds, so all but the deciding one need no draw.
+            let certain = arriving.count.min(held.count - 1);
+            held.count -= certain;
+            arriving.count -= certain;
+        }
         while let Some(failures) = self.failures(held.count, arriving.count) {
             arriving.count -= failures;
             if held.count == 1 {
@@ -112,6 +126,7 @@ impl Decay {
             }
             held.count -= 1;
             arriving.count -= 1;
+            self.redraws += usize::from(arriving.count > 0);
         }
         held
     }
@@ -155,6 +170,7 @@ impl TopK {
                 }
                 cell.into()
             });
+            ensure(decay.redraws <= REDRAWS_MAX, TOO_MANY_DRAWS)?;
         }
         self.offer(array, item, estimate, host)
     }
