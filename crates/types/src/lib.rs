@@ -140,6 +140,11 @@ pub trait Value: Any + Send + Sync {
         Vec::new()
     }
 
+    /// Estimates the nanoseconds that Redis' encoding takes, with any derived state that it includes. It takes constant time.
+    fn rdb_work(&self) -> usize {
+        self.encoded_bytes_max()
+    }
+
     /// Returns the commands that make an edit of this value in Redis; `None` if the key has to be sent whole.
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>>;
 

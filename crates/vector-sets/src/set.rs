@@ -12,7 +12,7 @@ use coterie_vector::{Point, Projection};
 use crate::edit::{self, Edit};
 use crate::element::{self, Element, Elements, Member, attributes_from};
 use crate::graph::{self, SharedGraph, Version};
-use crate::shape::Shape;
+use crate::shape::{DEFAULT_EF_CONSTRUCTION, Shape};
 use crate::{describe, rdb};
 
 pub const TAG: Tag = Tag(7);
@@ -220,6 +220,13 @@ impl Value for VectorSet {
 
     fn to_rdb(&self, _: RdbPlace<'_>) -> Vec<RdbField<'_>> {
         rdb::write(self)
+    }
+
+    fn rdb_work(&self) -> usize {
+        // A small set gets a new graph. That of a large one may have to catch up, and its links are made mutual.
+        let count = self.elements.len();
+        let linking = count.saturating_mul(self.shape.link_work(DEFAULT_EF_CONSTRUCTION, count));
+        linking.saturating_add(self.encoded_bytes_max())
     }
 
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>> {

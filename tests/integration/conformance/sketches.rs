@@ -106,3 +106,32 @@ fn earlier_commands_of_a_transaction_count_against_maxmemory() {
         "{replies:?}"
     );
 }
+
+#[test]
+fn concurrent_creations_share_maxmemory() {
+    let server = server();
+    server.connect().expect_ok("CONFIG SET maxmemory 4gb");
+    let mut clients = Vec::from_iter((0..8).map(|_| server.connect()));
+    for (key, client) in clients.iter_mut().enumerate() {
+        let line = format!("CMS.INITBYDIM {key} 600000000 1\r\n");
+        client.send(line.as_bytes()).unwrap();
+    }
+    let replies = clients.iter_mut().map(|it| it.read_raw().unwrap().0);
+    assert_eq!(replies.filter(|it| it.is_error("OOM")).count(), 7);
+    assert_eq!(server.connect().run("DBSIZE").integer(), Some(1));
+}
+
+#[test]
+fn a_dump_needs_room_in_the_machine_but_not_below_maxmemory() {
+    let server = server();
+    let client = &mut server.connect();
+    client.expect_ok("CMS.INITBYDIM k 100000 1");
+    client.expect_ok("CONFIG SET maxmemory 1");
+    assert!(!client.run("DUMP k").is_error(""));
+    client.expect_ok("CONFIG SET maxmemory 100000gb");
+    // Each counts as 4 GiB, none of which is allocated.
+    for key in 0..=client.info("total_system_memory") >> 32 {
+        client.expect_ok(&format!("CMS.INITBYDIM {key} 1073741824 1"));
+    }
+    assert!(client.run("DUMP k").is_error("OOM This command needs"));
+}

@@ -180,6 +180,8 @@ pub struct Engine {
     store: Store,
     log: Arc<Log>,
     reclaimer: reclaimer::Reclaimer,
+    /// See [`Transaction::claim_memory`].
+    claimed_bytes: Mutex<u64>,
     eviction: eviction::Pool,
     tiering: Arc<Tiering>,
     checkpoints: Checkpoints,

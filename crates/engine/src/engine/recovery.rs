@@ -179,6 +179,7 @@ pub(super) fn open(
         peers_copy_keys: Default::default(),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,
+        claimed_bytes: Default::default(),
         eviction: Pool::new(options.partitions.count()),
         tiering,
         checkpoints,

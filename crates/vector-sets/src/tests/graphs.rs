@@ -76,6 +76,39 @@ fn checkpoints_and_dumps_keep_the_graph() {
     }
 }
 
+/// Redis accepts them, so they can arrive in its files and its stream.
+#[test]
+fn infinite_vectors_spoil_neither_results_nor_the_graph() {
+    for quantization in ["NOQUANT", "Q8"] {
+        let (mut client, options) = (Client::unchecked(), format!("{OPTIONS} {quantization}"));
+        for (round, number) in (0..100).zip(["inf", "-inf", "1e39", "3e38"].iter().cycle()) {
+            let vector = format!(
+                "VALUES {DIMENSIONS} {number}{}",
+                " 1".repeat(DIMENSIONS - 1)
+            );
+            client.run(&format!("VADD {vector} odd{round} {options}"));
+            client.fill(20 * round..20 * (round + 1), DIMENSIONS, &options);
+        }
+        client.settle();
+        assert_searches_well(&mut client, "");
+        assert_exports_well(client.set());
+        assert!(!client.run("VSIM ELE 0 COUNT 100").concat().contains("odd"));
+        for origin in ["0", "odd0"] {
+            let hits = client.run(&format!("VSIM ELE {origin} COUNT 9999 WITHSCORES"));
+            let mut scores = hits.chunks(2).map(|it| it[1].parse::<f64>().unwrap());
+            assert!(scores.all(|it| (0.0..=1.0).contains(&it)));
+        }
+    }
+}
+
+#[test]
+fn a_dump_announces_the_graph_of_a_small_set() {
+    let mut client = linked(7);
+    assert!(!client.set().is_large());
+    client.run("VLINKS 0");
+    assert!(client.set().rdb_work() >= client.0.work.get());
+}
+
 #[test]
 fn removal_frees_vectors_and_keeps_recall() {
     let mut client = linked(2000);

@@ -11,7 +11,7 @@ use coterie_protocol::text::parse_i64;
 use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use crate::config::Config;
-use crate::executor::admission::resources::check_allocation;
+use crate::executor::admission::resources::{check_allocation, check_buffers};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, AnyValue};
 use crate::store::effect::{Effect, Kind, StringEncoding};
@@ -25,15 +25,16 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
     let now_ms = call.transaction.now_ms();
     let loader = call.loader();
-    match call.transaction.get(call.database, call.request.arg(1)) {
+    let key = call.request.arg(1);
+    // This counts the hit or miss and the use of the key, which `find` does not.
+    call.transaction.get(call.database, key);
+    match call.transaction.find(call.database, key) {
         None => call.reply.null(),
         Some(entry) => {
             if let Some(value) = entry.module() {
-                // Its encoding includes the derived state, which has to catch up first.
-                call.haste.allow_bytes(match value.needs_maintenance() {
-                    true => usize::MAX,
-                    false => value.encoded_bytes_max(),
-                })?;
+                call.haste.allow_bytes(value.rdb_work())?;
+                // The fields, their compressed form and the payload exist at once.
+                check_buffers(call.transaction, 3 * value.encoded_bytes_max())?;
             }
             loader.load_whole(entry)?;
             let is_compact = is_held_compactly(entry, &config);

@@ -1,6 +1,7 @@
 //! One atomic unit of reads and changes, over one partition or several.
 
 mod change;
+mod claim;
 mod extend;
 mod group;
 mod key_locks;
@@ -95,6 +96,8 @@ pub struct Transaction<'a> {
     published_bytes: usize,
     loading: OnceLock<Box<loading::Loading>>,
     linking: links::Linking,
+    /// It is dropped after the guards, which add the memory to the store's account.
+    claim: claim::Claim<'a>,
 }
 
 impl<'a> Transaction<'a> {
@@ -178,6 +181,7 @@ impl<'a> Transaction<'a> {
             published_bytes: 0,
             loading: OnceLock::new(),
             linking: links::Linking::Refused,
+            claim: claim::Claim::new(&engine.claimed_bytes),
         }
     }
 

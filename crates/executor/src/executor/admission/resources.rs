@@ -19,6 +19,9 @@ use crate::wal::NoRoom;
 pub const OUT_OF_MEMORY: CommandError =
     CommandError::line("OOM command not allowed when used memory > 'maxmemory'.");
 
+/// Any command may exceed a limit of memory by this much.
+const UNCHECKED_BYTES: usize = 256 << 10;
+
 /// Checks that memory and the log have room for a command, and evicts keys if necessary.
 #[inline(always)]
 pub(crate) fn check_resources(
@@ -56,40 +59,52 @@ pub(crate) fn check_resources(
 
 /// Checks that a value may grow by far more than its request holds, before anything is allocated (K5).
 pub fn check_allocation(node: &Node, transaction: &Transaction<'_>, bytes: usize) -> CommandResult {
-    /// Any write may exceed the limit by this much.
-    const UNCHECKED_BYTES: usize = 256 << 10;
     if bytes <= UNCHECKED_BYTES {
         return Ok(());
     }
     let config = node.config.load();
-    let gained: i64 = transaction
-        .partitions()
-        .map(|it| it.unaccounted_bytes())
-        .sum();
-    let used = (node.engine.store().allocated_bytes() as u64).saturating_add_signed(gained);
-    let machine = crate::system::total_memory()
-        .min(crate::system::calls().memory_limit().unwrap_or(u64::MAX));
     let limit = match node.eviction(&config) {
         Some(settings) => node.eviction_limit(&settings),
         None if config.maxmemory > 0 => config.maxmemory,
         // Checkpoints and the write-ahead log need the rest.
-        None => machine / 4 * 3,
+        None => machine_bytes() / 4 * 3,
     };
     let others_give_way = config.maxmemory > 0
         && (node.engine.tiering().keeps_limit()
             || config.maxmemory_policy != crate::config::MaxmemoryPolicy::Noeviction);
-    let room = limit
-        .saturating_sub(used)
-        .max(if others_give_way { limit / 4 } else { 0 });
-    match bytes as u64 <= room {
-        true => Ok(()),
-        false => Err(CommandError::Line(
-            format!(
-                "OOM This command needs {bytes} bytes of memory, but there is room for only {room}"
-            )
-            .into(),
-        )),
+    let excess = if others_give_way { limit / 4 } else { 0 };
+    claim(transaction, bytes, |used| match limit.checked_sub(used) {
+        Some(free) => free.max(excess),
+        None => excess.saturating_sub(used - limit),
+    })
+}
+
+/// Checks that the machine has room for buffers. `maxmemory` does not bound them, so that keys can leave a full server.
+pub fn check_buffers(transaction: &Transaction<'_>, bytes: usize) -> CommandResult {
+    if bytes <= UNCHECKED_BYTES {
+        return Ok(());
     }
+    let machine = machine_bytes();
+    claim(transaction, bytes, |used| machine.saturating_sub(used))
+}
+
+fn machine_bytes() -> u64 {
+    crate::system::total_memory().min(crate::system::calls().memory_limit().unwrap_or(u64::MAX))
+}
+
+fn claim(
+    transaction: &Transaction<'_>,
+    bytes: usize,
+    room: impl FnOnce(u64) -> u64,
+) -> CommandResult {
+    transaction
+        .claim_memory(bytes as u64, room)
+        .map_err(|room| {
+            let line = format!(
+                "OOM This command needs {bytes} bytes of memory, but there is room for only {room}"
+            );
+            CommandError::Line(line.into())
+        })
 }
 
 fn only_deletes_keys(write: &CommandSpec) -> bool {
