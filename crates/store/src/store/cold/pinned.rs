@@ -12,6 +12,8 @@ use crate::tier::{FilePin, Loaded};
 /// Number of values that are read concurrently, and the size at which a batch has no more.
 const BATCH_KEYS: usize = 64;
 const BATCH_BYTES: usize = 1 << 20;
+/// Time for which a value may be encoded under its lock, in nanoseconds.
+const LOCKED_WORK: usize = 1_000_000;
 /// Length to which a key is cut in a message.
 const SHOWN_BYTES: usize = 128;
 
@@ -46,7 +48,9 @@ impl Entry {
         self.is_stub()
             || self.has_cold_shelves()
             || self.is_large_module()
-            || self.own_module().is_some_and(|it| it.needs_maintenance())
+            || self
+                .own_module()
+                .is_some_and(|it| it.rdb_work() > LOCKED_WORK)
     }
 }
 
@@ -80,6 +84,11 @@ impl Pinned {
     pub fn bytes(&self) -> usize {
         let stub = Some(&self.entry).filter(|it| it.is_stub());
         size_of::<Pinned>() + stub.map_or(self.entry.key().len(), Entry::allocated_bytes)
+    }
+
+    /// The same with all of a module value, which it alone holds once the key is rewritten or deleted.
+    pub(in crate::store) fn bytes_max(&self) -> usize {
+        self.bytes() + self.entry.own_module().map_or(0, |it| it.allocated_bytes())
     }
 }
 

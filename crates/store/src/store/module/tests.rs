@@ -10,7 +10,7 @@ use coterie_types::{Command, Event, RdbField, RdbPlace, Slices};
 use super::*;
 use crate::store::cold::ColdError;
 use crate::store::cold::testing::Disk;
-use crate::store::tap::{Outlet, Payload, Told};
+use crate::store::tap::{Broken, Outlet, Payload, Told};
 use crate::store::{Checksum, Store};
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
@@ -334,6 +334,28 @@ fn a_tap_sends_a_value_once_for_successive_edits_and_never_a_part() {
             String::from_utf8_lossy(command.arguments).contains(word),
             "{word}"
         );
+    }
+}
+
+#[test]
+fn waiting_values_beyond_the_first_count_against_the_limit_of_a_tap() {
+    let store = store();
+    create(&store, KEY, 1);
+    (0..5000).for_each(|_| push(&store));
+    let outlet = Arc::new(Outlet::new(4000, |_| unreachable!()));
+    store.lock(PARTITION).attach(&outlet);
+    for (snapshots, end) in [(1, None), (1, None), (2, Some(Broken::Overflow))] {
+        for _ in 0..snapshots {
+            (0..3).for_each(|_| push(&store));
+            apply(
+                &store,
+                Effect::ExpireAt {
+                    key: KEY,
+                    at: Some(1 << 41),
+                },
+            );
+        }
+        assert_eq!(outlet.cut().err(), end);
     }
 }
 

@@ -59,7 +59,9 @@ pub struct Cut {
     /// The module values of the latest transactions that did nothing but send some whole. These become one transaction, which has
     /// each key once.
     restated: BTreeMap<(DatabaseId, Vec<u8>), Pinned>,
-    restated_bytes: usize,
+    /// The memory of all pinned and restated keys, and that of the largest so far.
+    held_bytes: usize,
+    largest_bytes: usize,
 }
 
 impl Cut {
@@ -68,7 +70,17 @@ impl Cut {
         !self.pinned.is_empty()
     }
 
+    /// Returns the memory that counts against the limit. One value is exempt, or each new filter above the limit would cause a
+    /// full sync, although its zeros take no memory yet and are sent compressed.
+    fn bytes(&self) -> usize {
+        self.commands.len() + self.held_bytes.saturating_sub(self.largest_bytes)
+    }
+
     fn add(&mut self, mut unit: Unit) {
+        for bytes in unit.pinned.iter().map(|it| it.1.bytes_max()) {
+            self.held_bytes += bytes;
+            self.largest_bytes = self.largest_bytes.max(bytes);
+        }
         self.reached.extend(unit.reached);
         let names: Option<Vec<_>> = unit.pinned.iter().map(|it| it.1.module_name()).collect();
         let Some(names) = names.filter(|_| unit.commands.is_empty()) else {
@@ -76,16 +88,13 @@ impl Cut {
             return self.push(&mut unit.commands, unit.pinned.into_iter());
         };
         for (name, (_, pinned)) in names.into_iter().zip(unit.pinned) {
-            self.restated_bytes += pinned.bytes();
-            self.restated_bytes -= self
-                .restated
-                .insert(name, pinned)
-                .map_or(0, |it| it.bytes());
+            let replaced = self.restated.insert(name, pinned);
+            self.held_bytes -= replaced.map_or(0, |it| it.bytes_max());
         }
     }
 
     fn end_restated(&mut self) {
-        if std::mem::take(&mut self.restated_bytes) > 0 {
+        if !self.restated.is_empty() {
             let all = std::mem::take(&mut self.restated).into_values();
             self.push(&mut Vec::new(), all.map(|it| (0, it)));
         }
@@ -124,8 +133,7 @@ impl Outlet {
 
     pub(super) fn add(&self, unit: Unit) {
         let mut unread = self.unread.lock();
-        if unread.commands.len() + unread.pinned.bytes() + unread.restated_bytes > self.limit_bytes
-        {
+        if unread.bytes() > self.limit_bytes {
             self.ended.get_or_init(|| Broken::Overflow);
         }
         if !self.is_ended() {
