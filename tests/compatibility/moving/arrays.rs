@@ -116,3 +116,15 @@ fn only_replicas_with_arrays_count() {
         assert_eq!([&early, &late].map(contents), [&master; 2].map(contents));
     }
 }
+
+#[test]
+fn probes_meet_no_key_of_a_user() {
+    let (master, replica) = (Server::subject(), Server::redis_8());
+    let (writer, reader) = (&mut master.connect(), &mut replica.connect());
+    reader.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
+    for line in ["SET coterie:probe 1", "ARSET a 0 x", "VADD v VALUES 1 1 x"] {
+        run(writer, &[line]);
+        assert_eq!(writer.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+    }
+    assert_eq!(reader.info("unexpected_error_replies"), 0);
+}

@@ -12,24 +12,26 @@ pub struct Module {
     contents: &'static str,
     /// One of its commands that changes nothing, and never fails.
     command: &'static [&'static [u8]],
+    /// How often the name of a missing key follows that command.
+    keys: usize,
     /// The names of its data types.
     types: &'static [&'static str],
 }
-
-const KEY: &[u8] = b"coterie:probe";
 
 const MODULES: [Module; 6] = [
     Module::SEARCH,
     Module {
         name: "json",
         contents: "JSON documents",
-        command: &[b"JSON.TYPE", KEY],
+        command: &[b"JSON.TYPE"],
+        keys: 1,
         types: &["ReJSON-RL"],
     },
     Module {
         name: "bf",
         contents: "filters and sketches",
-        command: &[b"CF.EXISTS", KEY, KEY],
+        command: &[b"CF.EXISTS"],
+        keys: 2,
         types: &[
             "MBbloom--",
             "MBbloomCF",
@@ -42,19 +44,22 @@ const MODULES: [Module; 6] = [
         name: "timeseries",
         contents: "time series",
         command: &[b"TS.QUERYINDEX", b"coterie=probe"],
+        keys: 0,
         types: &["TSDB-TYPE"],
     },
     Module {
         name: "vectorset",
         contents: "vector sets",
-        command: &[b"VCARD", KEY],
+        command: &[b"VCARD"],
+        keys: 1,
         types: &["vectorset"],
     },
     // They are built into Redis 8.8, but any other server lacks them in the same way.
     Module {
         name: "array",
         contents: "arrays",
-        command: &[b"ARLEN", KEY],
+        command: &[b"ARLEN"],
+        keys: 1,
         types: &["array"],
     },
 ];
@@ -64,6 +69,7 @@ impl Module {
         name: "search",
         contents: "indexes",
         command: &[b"FT._LIST"],
+        keys: 0,
         types: &[],
     };
 
@@ -111,7 +117,14 @@ impl Probe {
         writer.command(&[b"PING"]);
         let first = ask(&mut writer);
         writer.command(&[b"MULTI"]);
-        writer.command(module.command);
+        // A user's key of another type would make the command fail, which a replica logs as critical.
+        let key = format!(
+            "coterie:probe:{:016x}",
+            crate::seams::random_range(0..u64::MAX)
+        );
+        let mut command = module.command.to_vec();
+        command.extend(std::iter::repeat_n(key.as_bytes(), module.keys));
+        writer.command(&command);
         ask(&mut writer);
         writer.command(&[b"EXEC"]);
         let failure = [first, ask(&mut writer)];
