@@ -6,7 +6,7 @@ use coterie_harness::pages::text;
 use coterie_harness::{Protocol, cold, repository, wait_until};
 use coterie_protocol::watch::{Event, EventType};
 
-use super::{Watcher, run_all, server, summary};
+use super::{Watcher, module_values, run_all, server, summary};
 
 /// The mirror is compared after each line.
 const CHANGES: &str = r#"SET s a EX 9000; APPEND s bc; SETRANGE s 7 x; SETRANGE padded 9000 y; SET "\xff\r\n" "\x00\xfe"; SET "" ""
@@ -54,17 +54,15 @@ fn events_of_every_type_rebuild_the_data() {
     let flush = watcher.assert_mirrors(client, "*");
     assert_eq!(summary(&flush), "flush");
 
+    events.extend(module_values::rebuild(&server));
     let seen = BTreeSet::from_iter(events.iter().chain(&flush).map(Event::kind));
     let guide = text(&repository().join("docs/guides/watch.md"));
     for kind in EventType::ALL
         .iter()
         .filter(|it| !matches!(it, EventType::SwapDatabases | EventType::Sibling))
     {
-        // The conformance suite causes those of module values.
-        let is_caused =
-            seen.contains(kind) || (EventType::JsonSet..=EventType::ArraySeek).contains(kind);
         assert!(
-            is_caused && guide.contains(&format!("`{}`", kind.name())),
+            seen.contains(kind) && guide.contains(&format!("`{}`", kind.name())),
             "{kind:?}"
         );
     }
