@@ -5,7 +5,6 @@ pub use coterie_cluster::{doctor, membership, topology, transport};
 pub use coterie_config::config::doors;
 pub use coterie_config::{acl, service, tls};
 pub use coterie_disk::wal;
-pub use coterie_engine::engine;
 pub use coterie_executor::node::{
     self, blocked as blocking, clients, cluster_view, latency, outstanding, pubsub, rates,
     statistics, tracking,
@@ -42,6 +41,12 @@ pub mod commands {
     }
 
     pub use crate::compat::executor::table;
+}
+
+/// The engine, without the notices of later versions.
+pub mod engine {
+    pub use coterie_engine::engine::released::{Notice, Watcher};
+    pub use coterie_engine::engine::*;
 }
 
 /// The store, with Redis' formats that were part of it.

@@ -25,6 +25,7 @@ mod redis_8;
 mod redis_crate;
 mod reference;
 mod regions;
+mod released;
 mod scenarios;
 mod search;
 mod start;

@@ -33,6 +33,8 @@ mod records;
 mod recovery;
 #[cfg(test)]
 mod recovery_tests;
+#[doc(hidden)]
+pub mod released;
 pub mod repair;
 mod replicated;
 #[cfg(test)]
@@ -91,7 +93,7 @@ pub use report::{Basis, Report, Role};
 pub use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction, links};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
-pub use watch::{Notice, Wanted, Watch, Watcher};
+pub use watch::{Notice, Wanted, Watch};
 
 /// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
 /// [`wal::FORMAT_VERSION`] instead.

@@ -96,12 +96,6 @@ pub enum Notice {
     },
 }
 
-/// Receiver of notices. It must not begin transactions.
-pub trait Watcher: Send + Sync {
-    /// Handles notices, in the order in which they occurred. `client` caused them; 0 for none.
-    fn told(&self, client: u64, notices: Vec<Notice>);
-}
-
 /// Filter of the notices that are wanted, and their receiver.
 #[derive(Default)]
 pub struct Watch {
@@ -111,11 +105,6 @@ pub struct Watch {
 
 impl Watch {
     /// Sets the receiver of notices. Only the first call has an effect.
-    pub fn attach(&self, watcher: Box<dyn Watcher>) {
-        self.report_to(move |report| watcher.told(report.client, report.notices));
-    }
-
-    /// The same for a receiver of whole reports.
     pub fn report_to(&self, receiver: impl Fn(Report) + Send + Sync + 'static) {
         let attached = self.watcher.set(Box::new(receiver));
         debug_assert!(attached.is_ok());
@@ -125,11 +114,6 @@ impl Watch {
     #[inline]
     pub fn wanted(&self) -> Wanted {
         Wanted(self.wanted.load(Ordering::Relaxed))
-    }
-
-    /// Delivers notices that a client caused; 0 for none.
-    pub fn tell(&self, client: u64, notices: Vec<Notice>) {
-        self.report(Report::new(client, notices));
     }
 
     pub(super) fn report(&self, report: Report) {
