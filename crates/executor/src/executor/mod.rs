@@ -29,6 +29,7 @@ pub mod distributed;
 pub mod entry;
 pub(crate) mod error;
 pub mod forward;
+pub mod interruption;
 pub mod local;
 pub mod offload;
 pub mod prefetch;

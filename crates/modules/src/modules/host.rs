@@ -1,6 +1,6 @@
 //! Calls the command of a data type, and gives it keys, time and settings.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
@@ -12,6 +12,7 @@ use crate::engine::Transaction;
 use crate::engine::links::{Links, Needed};
 use crate::executor::admission::resources::check_allocation;
 use crate::executor::cold::shelves::{INCOMPLETE, Loader};
+use crate::executor::interruption::{Progress, refusal};
 use crate::executor::{Call, CommandError, CommandResult, Haste, table};
 use crate::node::Node;
 
@@ -82,8 +83,7 @@ fn evaluate(
             haste: call.haste,
             links: &links,
             loader: call.loader(),
-            work: Cell::new(0),
-            interruption: Cell::new(None),
+            progress: Progress::default(),
             missing: RefCell::default(),
         };
         writes.clear();
@@ -93,17 +93,10 @@ fn evaluate(
             reply: call.reply,
             writes,
         });
-        let mut missing = server.missing.take();
-        match (server.interruption.take(), outcome) {
-            (Some(reason), _) => return Err(reason),
-            _ if !missing.is_empty() => {}
-            (None, Ok(())) => return Ok(()),
-            (None, Err(Error::Arity)) => {
-                return Err(CommandError::Arity(
-                    table::find(call.request)?.spec.name.into(),
-                ));
-            }
-            (None, Err(error)) => return Err(CommandError::Line(error.to_string().into())),
+        server.progress.uninterrupted()?;
+        let mut missing = server.missing.into_inner();
+        if missing.is_empty() {
+            return outcome.map_err(|it| refusal(it, call.request));
         }
         call.reply.truncate_to(start);
         call.link(&missing)?;
@@ -120,25 +113,14 @@ struct Server<'c, 'x> {
     /// The linked keys that the handler has asked for beyond those.
     missing: RefCell<Links>,
     loader: Loader<'c>,
-    /// In nanoseconds.
-    work: Cell<usize>,
-    interruption: Cell<Option<CommandError>>,
-}
-
-impl Server<'_, '_> {
-    fn check(&self, result: CommandResult) -> Outcome {
-        result.map_err(|reason| {
-            self.interruption.set(Some(reason));
-            Error::Interrupted
-        })
-    }
+    progress: Progress<CommandError>,
 }
 
 impl Host for Server<'_, '_> {
     fn get(&self, key: &[u8]) -> Outcome<Option<&dyn Value>> {
         let entry = self.transaction.find(self.database, key);
         if entry.is_some_and(|it| it.is_partial()) {
-            self.check(Err(INCOMPLETE))?;
+            self.progress.check(Err(INCOMPLETE))?;
         }
         entry
             .map(|it| Ok(&**it.module().ok_or(Error::WrongType)?))
@@ -179,7 +161,7 @@ impl Host for Server<'_, '_> {
 impl Resources for Server<'_, '_> {
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
         let mut bytes = 0;
-        self.check(
+        self.progress.check(
             self.loader
                 .load_chunks(chunks.inspect(|it| bytes += it.length())),
         )?;
@@ -187,12 +169,13 @@ impl Resources for Server<'_, '_> {
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {
-        self.work.update(|it| it.saturating_add(nanoseconds));
+        let work = self.progress.add_work(nanoseconds);
         // A worker goes through about a byte in a nanosecond.
-        self.check(self.haste.allow_bytes(self.work.get()))
+        self.progress.check(self.haste.allow_bytes(work))
     }
 
     fn allow_memory(&self, bytes: usize) -> Outcome {
-        self.check(check_allocation(self.node, self.transaction, bytes))
+        self.progress
+            .check(check_allocation(self.node, self.transaction, bytes))
     }
 }

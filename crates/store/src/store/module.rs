@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
 pub use coterie_types::chunks::Chunk;
-pub use coterie_types::{Change, DataType, Malformed, Tag, Value, registered};
+pub use coterie_types::{Change, DataType, Malformed, Tag, Value, command, registered};
 
 pub(super) use self::maintenance::Notes;
 pub use self::maintenance::Turn;

@@ -16,11 +16,12 @@ use super::query::{ask_under_locks, prepare};
 use super::question::Question;
 use super::{Search, defer};
 use crate::aside::aside;
+use crate::executor::interruption::refusal;
 use crate::executor::routing::whole_replica::WholeReplica;
 use crate::executor::{CommandError, Control, Deferred, reply_limit};
 use crate::node::Node;
+use question::Round;
 pub(super) use question::{Keyed, QUESTION, SeriesQuestion};
-use question::{Round, refusal};
 pub(super) use tags::Tags;
 
 const SOME_KEYS: CommandError = CommandError::line(

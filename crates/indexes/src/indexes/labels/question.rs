@@ -1,6 +1,5 @@
 //! Answers a query by labels for the series of this node.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,8 +12,9 @@ use coterie_types::command::{Error, Outcome, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::tags;
+use crate::executor::CommandError;
 use crate::executor::cold::chunks::load_chunks_blocking;
-use crate::executor::{CommandError, table};
+use crate::executor::interruption::{Progress, refusal};
 use crate::indexes::load::Loader;
 use crate::indexes::local::{Data, Task};
 use crate::indexes::pace::{Interrupt, Pace};
@@ -62,13 +62,6 @@ impl Round {
             Round::Rows(_) => return false,
         };
         true
-    }
-}
-
-pub fn refusal(error: Error, request: Request<'_>) -> CommandError {
-    match (error, table::find(request)) {
-        (Error::Arity, Ok(command)) => CommandError::Arity(command.spec.name.into()),
-        (error, _) => CommandError::Line(error.to_string().into()),
     }
 }
 
@@ -133,8 +126,7 @@ impl SeriesQuestion {
             node,
             pace: loader.pace,
             bytes_left: loader.bytes_max,
-            work: Cell::new(0),
-            interrupt: Cell::new(None),
+            progress: Progress::default(),
         };
         let mut found = Vec::new();
         for key in keys {
@@ -199,21 +191,14 @@ struct Budget<'a> {
     node: &'a Node,
     pace: &'a Pace,
     bytes_left: usize,
-    work: Cell<usize>,
-    interrupt: Cell<Option<Interrupt>>,
+    progress: Progress<Interrupt>,
 }
 
 impl Budget<'_> {
-    fn check(&self, result: Result<(), impl Into<Interrupt>>) -> Outcome {
-        result.map_err(|reason| {
-            self.interrupt.set(Some(reason.into()));
-            Error::Interrupted
-        })
-    }
-
     fn explain(&self, error: Error) -> Interrupt {
-        self.interrupt
-            .take()
+        self.progress
+            .uninterrupted()
+            .err()
             .unwrap_or_else(|| CommandError::Line(error.to_string().into()).into())
     }
 }
@@ -221,16 +206,18 @@ impl Budget<'_> {
 impl Resources for Budget<'_> {
     fn load(&self, chunks: &mut dyn Iterator<Item = &Chunk>) -> Outcome {
         let cold = Vec::from_iter(chunks.filter(|it| it.is_cold()));
-        self.check(self.pace.allow(cold.is_empty()))?;
-        self.check(load_chunks_blocking(self.node, &mut cold.into_iter()))
+        self.progress.check(self.pace.allow(cold.is_empty()))?;
+        self.progress
+            .check(load_chunks_blocking(self.node, &mut cold.into_iter()))
     }
 
     fn allow_work(&self, nanoseconds: usize) -> Outcome {
-        self.work.update(|it| it.saturating_add(nanoseconds));
-        self.check(self.pace.allow(self.work.get() <= BRIEF_NS))
+        let work = self.progress.add_work(nanoseconds);
+        self.progress.check(self.pace.allow(work <= BRIEF_NS))
     }
 
     fn allow_memory(&self, bytes: usize) -> Outcome {
-        self.check((bytes <= self.bytes_left).then_some(()).ok_or(TOO_LARGE))
+        self.progress
+            .check((bytes <= self.bytes_left).then_some(()).ok_or(TOO_LARGE))
     }
 }
