@@ -118,7 +118,7 @@ struct Server<'c, 'x> {
 
 impl Host for Server<'_, '_> {
     fn get(&self, key: &[u8]) -> Outcome<Option<&dyn Value>> {
-        let entry = self.transaction.find(self.database, key);
+        let entry = self.transaction.find_again(self.database, key);
         if entry.is_some_and(|it| it.is_partial()) {
             self.progress.check(Err(INCOMPLETE))?;
         }

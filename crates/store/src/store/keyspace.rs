@@ -152,11 +152,29 @@ impl Keyspace {
     /// Returns the entry of a key, without a search if it is still where it was just found.
     #[inline(always)]
     pub(super) fn find_again(&mut self, key: &[u8], hash: u64) -> Option<&mut Entry> {
-        let (last_hash, place) = self.last_found;
-        if last_hash == hash && self.entries.at(place).is_some_and(|it| it.has_key(key)) {
-            return self.entries.at_mut(place);
+        Self::find_from(&mut self.entries, self.last_found, key, hash)
+    }
+
+    /// The same for a caller that needs the other fields meanwhile.
+    #[inline(always)]
+    fn find_from<'t>(
+        entries: &'t mut Table<Entry>,
+        (last_hash, place): (u64, Place),
+        key: &[u8],
+        hash: u64,
+    ) -> Option<&'t mut Entry> {
+        if last_hash == hash && entries.at(place).is_some_and(|it| it.has_key(key)) {
+            return entries.at_mut(place);
         }
-        self.entries.find_mut(hash, |entry| entry.has_key(key))
+        entries.find_mut(hash, |entry| entry.has_key(key))
+    }
+
+    /// Returns the entry of a key if it is where the last lookup has ended. That needs no hash.
+    #[inline]
+    pub(super) fn just_found(&self, key: &[u8]) -> Option<&Entry> {
+        self.entries
+            .at(self.last_found.1)
+            .filter(|it| it.has_key(key))
     }
 
     /// Adds an entry. Its key must not be present.
@@ -215,7 +233,7 @@ impl Keyspace {
         hash: u64,
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
+        let entry = Self::find_from(&mut self.entries, self.last_found, key, hash)?;
         let (bytes, before) = (entry.allocated_bytes(), Times::of(entry));
         let wanted_type = |it: &Entry| MARKS.then(|| self.subscribers.wanted_type(it)).flatten();
         let old_type = wanted_type(entry);

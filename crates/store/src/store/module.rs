@@ -164,6 +164,15 @@ impl Entry {
 }
 
 impl Partition {
+    /// Like [`Partition::find`], but without a search for a module value that [`Partition::get`] has just returned.
+    #[doc(hidden)]
+    #[inline]
+    pub fn find_again(&self, database: DatabaseId, key: &[u8], now_ms: u64) -> Option<&Entry> {
+        let last = self.keyspace(database)?.just_found(key);
+        last.filter(|it| it.own_module().is_some() && !it.is_expired(now_ms))
+            .or_else(|| self.find(database, key, now_ms))
+    }
+
     /// Returns whether an effect is a part that its key does not wait for. Recovery replays the records of a resynchronization
     /// whatever the versions say, so over a checkpoint that may have the part, and later edits too.
     pub(super) fn is_stale_part(&self, database: DatabaseId, effect: &Effect<'_>) -> bool {
@@ -214,10 +223,10 @@ impl Partition {
             } => {
                 self.require(database, key, Kind::String);
                 let mut outcome = Ok(());
-                // A replay may find the key missing, or of another type.
                 let is_indexed = tag
                     .data_type()
                     .is_some_and(|it| it.may_change_indexes(bytes));
+                // A replay may find the key missing, or of another type.
                 self.update_marking(is_indexed, (database, key), version, |entry| {
                     if let Some(value) = entry.module_mut().filter(|it| it.data_type().tag() == tag)
                     {

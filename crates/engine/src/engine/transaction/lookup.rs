@@ -29,6 +29,13 @@ impl Transaction<'_> {
         self.guards[self.guard(key)].find(database, key, self.moment.now_ms)
     }
 
+    /// The same, but faster for a module value that [`Transaction::get`] has just returned.
+    #[doc(hidden)]
+    #[inline]
+    pub fn find_again(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
+        self.guards[self.guard(key)].find_again(database, key, self.moment.now_ms)
+    }
+
     /// Returns whether a key, or one of its fields, expires by a time although no logged change has said so.
     #[inline]
     pub fn is_due(&self, database: DatabaseId, key: &[u8], by_ms: u64) -> bool {

@@ -13,13 +13,13 @@ impl Entry {
     /// If that is on disk or compressed, and has not been loaded.
     #[inline]
     pub fn module(&self) -> Option<&Arc<dyn Value>> {
-        self.module_tag()?;
-        match self.loaded() {
-            Some(cold::Value::Module(value)) => Some(value),
-            _ => Some(
-                (self.own_module()).expect("a cold module value was read before it was loaded"),
-            ),
-        }
+        self.own_module().or_else(|| {
+            self.module_tag()?;
+            match self.loaded() {
+                Some(cold::Value::Module(value)) => Some(value),
+                _ => panic!("a cold module value was read before it was loaded"),
+            }
+        })
     }
 
     /// Returns the type of a module value. Reads no cold value.
