@@ -68,19 +68,29 @@ pub trait Words {
 }
 
 /// Its length is a whole number of words.
-#[derive(Clone, Default)]
-pub struct Pages {
-    tree: Option<Box<Tree>>,
-    /// What follows the last whole page, or all of a small array.
-    tail: Box<[u8]>,
+#[derive(Clone)]
+pub enum Pages {
+    Flat(Box<[u8]>),
+    Paged(Box<Tree>),
+}
+
+// Every word counts in a tiny sketch.
+const _: () = assert!(size_of::<Pages>() == size_of::<Box<[u8]>>());
+
+impl Default for Pages {
+    fn default() -> Self {
+        Pages::Flat(Box::default())
+    }
 }
 
 /// A radix tree of pages.
 #[derive(Clone, Default)]
-struct Tree {
+pub struct Tree {
     root: Node,
     height: u32,
     pages: usize,
+    /// The bytes after the last whole page.
+    tail: Box<[u8]>,
 }
 
 #[derive(Clone, Default)]
@@ -96,19 +106,22 @@ static ZEROS: Page = [0; PAGE_BYTES];
 impl Pages {
     #[inline]
     pub fn len(&self) -> usize {
-        self.paged_bytes() + self.tail.len()
+        self.paged_bytes() + self.unpaged().len()
     }
 
     /// Returns its memory once all pages have been written, so that `maxmemory` keeps room for them.
     #[inline]
     pub fn reserved_bytes(&self) -> usize {
         let shared = |bytes| size_class(size_of::<usize>() + bytes);
-        let of_tree = |tree: &Tree| {
-            size_class(size_of::<Tree>())
-                + tree.pages * shared(PAGE_BYTES)
-                + tree.pages.div_ceil(FANOUT - 1) * shared(size_of::<[Node; FANOUT]>())
-        };
-        size_class(self.tail.len()) + self.tree.as_deref().map_or(0, of_tree)
+        match self {
+            Pages::Flat(bytes) => size_class(bytes.len()),
+            Pages::Paged(tree) => {
+                size_class(size_of::<Tree>())
+                    + size_class(tree.tail.len())
+                    + tree.pages * shared(PAGE_BYTES)
+                    + tree.pages.div_ceil(FANOUT - 1) * shared(size_of::<[Node; FANOUT]>())
+            }
+        }
     }
 
     /// Cuts it, or extends it with zeros, to the fewest words that hold this many bytes.
@@ -124,11 +137,12 @@ impl Pages {
         };
         let kept = self.paged_bytes().min(pages * PAGE_BYTES);
         let moved = self.read(kept..length.min(self.len()));
-        match pages {
-            0 => self.tree = None,
-            _ => self.tree.get_or_insert_default().resize(pages),
-        }
-        self.tail = vec![0; length - pages * PAGE_BYTES].into();
+        let tail: Box<[u8]> = vec![0; length - pages * PAGE_BYTES].into();
+        *self = match std::mem::take(self) {
+            _ if pages == 0 => Pages::Flat(tail),
+            Pages::Flat(_) => Pages::Paged(Tree::default().resized(pages, tail).into()),
+            Pages::Paged(tree) => Pages::Paged(tree.resized(pages, tail).into()),
+        };
         self.write(kept, &moved);
     }
 
@@ -180,7 +194,18 @@ impl Pages {
 
     #[inline]
     fn paged_bytes(&self) -> usize {
-        self.tree.as_ref().map_or(0, |it| it.pages * PAGE_BYTES)
+        match self {
+            Pages::Flat(_) => 0,
+            Pages::Paged(tree) => tree.pages * PAGE_BYTES,
+        }
+    }
+
+    #[inline]
+    fn unpaged(&self) -> &[u8] {
+        match self {
+            Pages::Flat(bytes) => bytes,
+            Pages::Paged(tree) => &tree.tail,
+        }
     }
 
     fn pieces(&self, mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
@@ -195,23 +220,23 @@ impl Pages {
     /// Returns the contiguous bytes from an offset on, which reach at least to the end of its word.
     #[inline(always)]
     fn piece(&self, offset: usize) -> &[u8] {
-        match &self.tree {
-            Some(tree) if offset < self.paged_bytes() => {
+        match self {
+            Pages::Paged(tree) if offset < self.paged_bytes() => {
                 &tree.page(offset / PAGE_BYTES)[offset % PAGE_BYTES..]
             }
-            _ if offset < self.len() => &self.tail[offset - self.paged_bytes()..],
+            _ if offset < self.len() => &self.unpaged()[offset - self.paged_bytes()..],
             _ => &ZEROS[offset % PAGE_BYTES..],
         }
     }
 
     #[inline(always)]
     fn piece_mut(&mut self, offset: usize) -> &mut [u8] {
-        let paged_bytes = self.paged_bytes();
-        match &mut self.tree {
-            Some(tree) if offset < paged_bytes => {
-                &mut tree.page_mut(offset / PAGE_BYTES)[offset % PAGE_BYTES..]
-            }
-            _ => &mut self.tail[offset - paged_bytes..],
+        match self {
+            Pages::Flat(bytes) => &mut bytes[offset..],
+            Pages::Paged(tree) => match offset.checked_sub(tree.pages * PAGE_BYTES) {
+                Some(offset) => &mut tree.tail[offset..],
+                None => &mut tree.page_mut(offset / PAGE_BYTES)[offset % PAGE_BYTES..],
+            },
         }
     }
 }
@@ -280,7 +305,7 @@ impl Tree {
         node.page_mut()
     }
 
-    fn resize(&mut self, pages: usize) {
+    fn resized(mut self, pages: usize, tail: Box<[u8]>) -> Tree {
         while FANOUT.pow(self.height) < pages {
             let lower = std::mem::take(&mut self.root);
             self.root.children_mut()[0] = lower;
@@ -294,7 +319,11 @@ impl Tree {
                 node = &mut children[last];
             }
         }
-        self.pages = pages;
+        Tree {
+            pages,
+            tail,
+            ..self
+        }
     }
 }
 
