@@ -150,6 +150,10 @@ impl<H: Header> DataType for Type<H> {
         Ok(Arc::new(sketch))
     }
 
+    fn may_change_indexes(&self, _: &[u8]) -> bool {
+        false
+    }
+
     fn describe(&self, change: Change<'_>) -> Result<Vec<Event>, Malformed> {
         let (name, value) = match change {
             Change::Put(_) => ("create", Some(self.name().into())),

@@ -20,7 +20,8 @@ use crate::sketch::{Header, Sketch};
 const REPORTED_FILTER_BYTES: u64 = 32;
 const REPORTED_LAYER_BYTES: u64 = 64;
 
-pub fn reserve(call: &mut Call<'_, '_>, mut settings: Settings) -> Outcome {
+pub fn reserve(call: &mut Call<'_, '_>, settings: &dyn Fn() -> Settings) -> Outcome {
+    let mut settings = settings();
     let (request, options) = (call.request, call.request.skip(4));
     ensure_arity(options.len() <= 3)?;
     double(request.arg(2), "ERR bad error rate")?;
@@ -63,7 +64,7 @@ fn create_filter(call: &mut Call<'_, '_>, header: Bloom) -> Outcome<Sketch<Bloom
 #[inline]
 fn open<'a>(
     call: &mut Call<'a, '_>,
-    settings: Settings,
+    settings: impl FnOnce() -> Settings,
     may_scale: bool,
 ) -> Outcome<Cow<'a, Sketch<Bloom>>> {
     let found = find(call)?;
@@ -71,7 +72,7 @@ fn open<'a>(
     call.writes.is_verbatim = found.is_some();
     match found {
         Some(filter) => Ok(Cow::Borrowed(filter)),
-        None => create_filter(call, Bloom::new(settings, may_scale)).map(Cow::Owned),
+        None => create_filter(call, Bloom::new(settings(), may_scale)).map(Cow::Owned),
     }
 }
 
@@ -86,7 +87,7 @@ impl Addition {
     }
 }
 
-pub fn add(call: &mut Call<'_, '_>, settings: Settings) -> Outcome {
+pub fn add(call: &mut Call<'_, '_>, settings: &dyn Fn() -> Settings) -> Outcome {
     let (filter, item) = (open(call, settings, true)?, call.request.arg(2));
     let (mut header, mut draft) = (Cow::Borrowed(&filter.header), Draft::new(&filter));
     draft.allow(call.host, header.work(item))?;
@@ -95,12 +96,13 @@ pub fn add(call: &mut Call<'_, '_>, settings: Settings) -> Outcome {
     draft.finish(call, &header)
 }
 
-pub fn madd(call: &mut Call<'_, '_>, settings: Settings) -> Outcome {
+pub fn madd(call: &mut Call<'_, '_>, settings: &dyn Fn() -> Settings) -> Outcome {
     let filter = open(call, settings, true)?;
     add_all(call, &filter, call.request.skip(2))
 }
 
-pub fn insert(call: &mut Call<'_, '_>, mut settings: Settings) -> Outcome {
+pub fn insert(call: &mut Call<'_, '_>, settings: &dyn Fn() -> Settings) -> Outcome {
+    let mut settings = settings();
     let (mut may_create, mut may_scale) = (true, true);
     let mut words = call.request.skip(2).iter();
     let mut next = || words.next().ok_or(Error::Arity);
@@ -126,7 +128,7 @@ pub fn insert(call: &mut Call<'_, '_>, mut settings: Settings) -> Outcome {
     let items = call.request.skip(call.request.len() - words.len());
     ensure_arity(!items.is_empty())?;
     ensure(may_create || find::<Bloom>(call)?.is_some(), NOT_FOUND)?;
-    let filter = open(call, settings, may_scale)?;
+    let filter = open(call, || settings, may_scale)?;
     add_all(call, &filter, items)
 }
 

@@ -19,16 +19,16 @@ const CUCKOO: cuckoo::Settings = cuckoo::Settings {
 
 pub fn named(name: &str) -> Handler {
     match name {
-        "BF.ADD" => |call| bloom::commands::add(call, BLOOM),
+        "BF.ADD" => |call| bloom::commands::add(call, &|| BLOOM),
         "BF.CARD" => bloom::commands::card,
         "BF.DEBUG" => bloom::commands::debug,
         "BF.EXISTS" => bloom::commands::exists,
         "BF.INFO" => bloom::commands::info,
-        "BF.INSERT" => |call| bloom::commands::insert(call, BLOOM),
+        "BF.INSERT" => |call| bloom::commands::insert(call, &|| BLOOM),
         "BF.LOADCHUNK" => bloom::commands::loadchunk,
-        "BF.MADD" => |call| bloom::commands::madd(call, BLOOM),
+        "BF.MADD" => |call| bloom::commands::madd(call, &|| BLOOM),
         "BF.MEXISTS" => bloom::commands::mexists,
-        "BF.RESERVE" => |call| bloom::commands::reserve(call, BLOOM),
+        "BF.RESERVE" => |call| bloom::commands::reserve(call, &|| BLOOM),
         "BF.SCANDUMP" => bloom::commands::scandump,
         "CF.ADD" => |call| cuckoo::commands::add(call, CUCKOO),
         "CF.ADDNX" => |call| cuckoo::commands::addnx(call, CUCKOO),

@@ -29,17 +29,21 @@ const PROPERTY: Argument = Argument::one_of(
     ],
 );
 
+/// The settings are loaded on demand, since only a new filter needs them.
 fn run_with_settings(
     call: &mut Call<'_, '_>,
-    handler: fn(&mut command::Call<'_, '_>, Settings) -> Outcome,
+    handler: fn(&mut command::Call<'_, '_>, &dyn Fn() -> Settings) -> Outcome,
 ) -> CommandResult {
-    let config = call.node.config.load();
-    let settings = Settings {
-        error_rate: config.bf_error_rate,
-        capacity: config.bf_initial_size,
-        expansion: config.bf_expansion_factor,
+    let node = call.node;
+    let settings = || {
+        let config = node.config.load();
+        Settings {
+            error_rate: config.bf_error_rate,
+            capacity: config.bf_initial_size,
+            expansion: config.bf_expansion_factor,
+        }
     };
-    run(call, |call| handler(call, settings))
+    run(call, |call| handler(call, &settings))
 }
 
 pub static COMMANDS: &[CommandSpec] = &[
