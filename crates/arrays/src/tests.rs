@@ -152,7 +152,7 @@ proptest! {
         }
     }
 
-    /// What the translation accepts must compile.
+    /// Every pattern that the translation accepts must compile.
     #[test]
     fn fuzz_expressions(pattern in r"([-abix1,:^$.*+?|(){}\[\]\\]|\(\?|\{2\}|\\b){1,8}") {
         let outcome = Regex::new(pattern.as_bytes(), Case::Insensitive, 1).and_then(|mut it| it.is_match(b"ab\xff"));

@@ -17,7 +17,7 @@ const WIDTHS: [u32; 6] = [5, 8, 11, 15, 32, 64];
 const LEADING_BITS: u32 = 5;
 const WIDTH_BITS: u32 = 6;
 
-/// What the code of the next sample depends on.
+/// The state that the code of the next sample depends on.
 #[derive(Clone, Copy)]
 pub struct Context {
     pub sample: Sample,

@@ -48,7 +48,7 @@ impl Encoding {
     }
 }
 
-/// What becomes of a second value for a timestamp. Logs and Redis' files have these numbers, and 0 for none.
+/// The handling of a second value for a timestamp. Logs and Redis' files have these numbers, and 0 for none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Policy {
     Block = 1,

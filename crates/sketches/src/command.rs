@@ -1,4 +1,4 @@
-//! What the commands of all sketches share: their arguments, keys, writes and replies.
+//! Handles arguments, keys, writes and replies for the commands of all sketches.
 
 use std::ops::RangeBounds;
 

@@ -1,4 +1,4 @@
-//! What the commands of Bloom and cuckoo filters share, such as the chunks of `SCANDUMP` and `LOADCHUNK`.
+//! The parts that the commands of Bloom and cuckoo filters share, such as the chunks of `SCANDUMP` and `LOADCHUNK`.
 //!
 //! The first chunk is a header. The others are parts of the sub-filters, and the cursor of each is one more than the number of
 //! their bytes up to its end.

@@ -1,4 +1,4 @@
-//! What the commands of a data type see of the server.
+//! The interface between the commands of a data type and the server.
 //!
 //! A command changes nothing itself. It reads keys, writes its reply and lists [`Writes`], which the server then makes all or
 //! none. After an error, both are discarded, and the command may be called again.
@@ -103,7 +103,7 @@ fn typed<T: Value>(value: Option<&dyn Value>) -> Outcome<Option<&T>> {
         .transpose()
 }
 
-/// What a command does to one key.
+/// An action of a command on one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Write<'w> {
     Change(Tag, Change<'w>),

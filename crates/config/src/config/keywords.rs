@@ -80,7 +80,7 @@ keywords! {
         Os = "os",
     }
 
-    /// What to remove when `maxmemory` is reached.
+    /// The keys to remove when `maxmemory` is reached.
     pub enum MaxmemoryPolicy {
         /// The least recently used keys among those with an expiry.
         VolatileLru = "volatile-lru",
@@ -106,7 +106,7 @@ keywords! {
         Debug = "debug",
         /// Details, without the noise of `debug`.
         Verbose = "verbose",
-        /// What an operator wants to know in production.
+        /// The events that an operator wants to know of in production.
         Notice = "notice",
         /// Only what needs attention.
         Warning = "warning",
@@ -132,7 +132,7 @@ keywords! {
         Json = "json",
     }
 
-    /// What a node does with a request for keys that other nodes hold.
+    /// How a node handles a request for keys that other nodes hold.
     pub enum Redirect {
         /// It forwards the request to them and returns their reply.
         Proxy = "proxy",

@@ -1,4 +1,4 @@
-//! What a command costs beyond computing: the chunks that it loads, the linked keys that it asks for, and its log.
+//! The costs of a command beyond computing: the chunks that it loads, the linked keys that it asks for, and its log.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};

@@ -33,7 +33,7 @@ fn text<'m>(samples: impl Iterator<Item = (&'m u64, &'m i64)>) -> String {
     Vec::from_iter(samples.map(|(time, value)| format!("{time} {value}"))).join(" ")
 }
 
-/// What other readers of the log make of it.
+/// The state that other readers of the log derive from it.
 #[derive(Default)]
 struct Mirrors {
     follower: Database,

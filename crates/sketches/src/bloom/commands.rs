@@ -16,7 +16,7 @@ use crate::filter::{
 };
 use crate::sketch::{Header, Sketch};
 
-/// What `BF.INFO` counts for a filter and for each layer besides the bits, as in Redis.
+/// The bytes that `BF.INFO` counts for a filter and for each layer besides the bits, as in Redis.
 const REPORTED_FILTER_BYTES: u64 = 32;
 const REPORTED_LAYER_BYTES: u64 = 64;
 

@@ -21,7 +21,7 @@ use crate::pages::Words;
 use crate::patch;
 use crate::sketch::{Header, Sketch};
 
-/// What `CF.INFO` counts for a filter and for each table besides the buckets, as in Redis.
+/// The bytes that `CF.INFO` counts for a filter and for each table besides the buckets, as in Redis.
 const REPORTED_FILTER_BYTES: u64 = 40;
 const REPORTED_TABLE_BYTES: u64 = 16;
 /// Redis' default for `cf-max-expansions`.

@@ -13,7 +13,7 @@ use crate::draft::Draft;
 use crate::sketch::Sketch;
 
 const DEFAULT_COMPRESSION: u32 = 100;
-/// What `TDIGEST.INFO` counts besides the centroids, as in Redis.
+/// The bytes that `TDIGEST.INFO` counts besides the centroids, as in Redis.
 const REPORTED_HEADER_BYTES: usize = 80;
 /// The ranks that replies have for a value before all observations, and for any value if there are none.
 const RANK_BEFORE_ALL: i64 = -1;

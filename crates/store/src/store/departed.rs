@@ -30,7 +30,7 @@ impl ExpiryDetail {
     }
 }
 
-/// What partitions record of expiries.
+/// The details of expiries that partitions record.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Noted {
     pub keys: bool,

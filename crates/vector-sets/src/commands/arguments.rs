@@ -11,7 +11,7 @@ use super::ITEM_WORK;
 use crate::set::VectorSet;
 use crate::shape::DIMENSIONS;
 
-/// What errors call a vector.
+/// The name of a vector in errors.
 pub const VECTOR: &str = "vector specification";
 
 /// The unread arguments.

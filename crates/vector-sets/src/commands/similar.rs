@@ -17,7 +17,7 @@ const DEFAULT_EF: usize = 100;
 /// A compiled expression takes many times the memory of its text.
 const FILTER_BYTES_MAX: usize = 1 << 20;
 
-/// What the reply has beside the names.
+/// The parts of the reply beside the names.
 #[derive(Default)]
 struct Extras {
     scores: bool,

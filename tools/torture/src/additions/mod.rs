@@ -22,7 +22,7 @@ pub const ITEMS_MAX: usize = 3000;
 /// The duration of a bucket of the compaction rule.
 const BUCKET: usize = 4;
 
-/// What a client was told about a request.
+/// The outcome of a request, as its client was told.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Timed<T> {
     pub sent: Micros,

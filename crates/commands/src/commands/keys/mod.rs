@@ -257,7 +257,7 @@ impl Copied {
     }
 }
 
-/// What becomes of the key that is copied.
+/// The fate of the key that is copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     Kept,

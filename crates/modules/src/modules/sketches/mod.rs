@@ -77,7 +77,7 @@ const fn several(argument: Argument) -> Argument {
     argument.flagged(&["multiple"])
 }
 
-/// What the commands of one kind of sketch have in common.
+/// The properties that the commands of one kind of sketch have in common.
 struct Family {
     categories: Categories,
     group: &'static str,

@@ -15,7 +15,7 @@ use super::{MERGED_BYTES_MAX, Value};
 use crate::lock::Mutex;
 use crate::store::{Entry, Partition, Store};
 
-/// What all partitions of a store have noted about their module values.
+/// The notes of all partitions of a store about their module values.
 #[derive(Default)]
 pub(in crate::store) struct Notes {
     names: Mutex<Names>,

@@ -74,7 +74,7 @@ pub struct Partition {
     expired_fields: u64,
     /// No key or field expires before this time, Unix milliseconds.
     due_at: u64,
-    /// What is recorded in `departed`.
+    /// The details that are recorded in `departed`.
     pub(super) notes_departed: Noted,
     /// Keys that expired since the partition was locked.
     pub(super) departed: Vec<Expiry>,

@@ -23,7 +23,7 @@ const FIRST_TIMESTAMP_MS: usize = 1_800_000_000_000;
 /// A case. In its commands, `?` stands for a key.
 pub struct Write {
     pub case: &'static str,
-    /// What a key holds after a round.
+    /// The content of a key after a round.
     pub value: &'static str,
     pub(super) needs_module: bool,
     keys: usize,
