@@ -167,6 +167,7 @@ pub async fn evict(node: Arc<Node>) {
                 overhead.update(&node, &config);
             }
             evict_excess(&node, &config).await;
+            overhead.note_evicted(&node);
         }
         let is_exceeded = node.is_out_of_memory(&config);
         let exceeded = &node.statistics.memory_exceeded;

@@ -14,24 +14,39 @@ pub(super) struct Overhead {
     /// The latest measurements, without the indexes.
     seen: VecDeque<u64>,
     index_bytes: u64,
-    /// The part of `maxmemory` that was kept for the indexes.
-    index_share: u64,
+    /// The overhead in force, while it counts on evictions to shrink the indexes.
+    provisional: Option<u64>,
+    /// Whether the last update has used up the indexes' sizes.
+    needs_sizes: bool,
 }
 
 impl Overhead {
     /// Measures it, and puts it in force.
     pub fn update(&mut self, node: &Node, config: &Config) {
+        let has_sizes = node.indexes.indexer.get().is_none_or(|it| it.has_sizes());
         let indexes = node.index_bytes();
         (self.seen).push_front(node.measure_overhead().saturating_sub(indexes));
         self.seen.truncate(LOOKS);
         let others = self.seen.iter().copied().min().unwrap_or(0);
         let share = node.index_share(config, others);
-        // Indexes that shrink may have yet to hear of keys that are gone.
-        self.index_share = match indexes < self.index_bytes {
-            true => share.min(self.index_share),
-            false => share,
+        // Indexes that still hold evicted keys would have more keys evicted for the same excess.
+        let may_hold_evicted = !has_sizes || indexes < self.index_bytes;
+        let overhead = match self.provisional {
+            Some(earlier) if may_hold_evicted => earlier.min(others + share),
+            _ => others + share,
         };
         self.index_bytes = indexes;
-        node.set_overhead(others + self.index_share);
+        self.provisional = (share < indexes).then_some(overhead);
+        self.needs_sizes = has_sizes && self.provisional.is_some();
+        node.set_overhead(overhead);
+    }
+
+    /// Has the indexes measured again. To be called once the keys above the limit are evicted.
+    pub fn note_evicted(&mut self, node: &Node) {
+        if let Some(indexer) = node.indexes.indexer.get()
+            && std::mem::take(&mut self.needs_sizes)
+        {
+            indexer.request_sizes();
+        }
     }
 }

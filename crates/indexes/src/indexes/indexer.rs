@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Search;
 use super::drain::Drained;
-use super::live::{LiveIndex, Sizes};
+use super::live::{LiveIndex, SizeRequest, Sizes};
 use super::pace::{Interrupt, MOMENT, Pace};
 use crate::aside::aside;
 use crate::node::Node;
@@ -95,6 +95,15 @@ fn take_turn(node: &Node) -> Progress {
     {
         Search::of(node).saving_due.notify_one();
     }
+    publish_sizes(node, &indexes);
+    if busy.is_empty() {
+        outcome
+    } else {
+        Progress::Working
+    }
+}
+
+fn publish_sizes(node: &Node, indexes: &[Arc<LiveIndex>]) {
     let sum = |of: fn(&Sizes) -> &AtomicUsize| {
         indexes
             .iter()
@@ -106,10 +115,8 @@ fn take_turn(node: &Node) -> Progress {
     node.indexes
         .live_bytes
         .store(all.saturating_sub(garbage), Relaxed);
-    if busy.is_empty() {
-        outcome
-    } else {
-        Progress::Working
+    for index in indexes {
+        (index.sizes).advance(SizeRequest::Applied, SizeRequest::Served);
     }
 }
 
@@ -133,7 +140,15 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
             return Ok(Progress::Working);
         }
     }
+    if !index.is_applying.load(Relaxed) {
+        (index.sizes).advance(SizeRequest::Drained, SizeRequest::Applied);
+    }
+    let request = *index.sizes.request.lock();
     let drained = index.drain(node, &pace)?;
+    if let SizeRequest::Open | SizeRequest::Drained = request {
+        index.sizes.advance(request, SizeRequest::Drained);
+        index.work.notify_one();
+    }
     match drained {
         Drained::Behind(bytes) if is_too_much(node, bytes) => return Ok(Progress::Lagging),
         Drained::Building => index.scan_next(node, &pace)?,

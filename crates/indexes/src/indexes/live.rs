@@ -115,8 +115,28 @@ pub struct Sizes {
     pub documents: AtomicUsize,
     pub bytes: AtomicUsize,
     pub garbage_bytes: AtomicUsize,
+    pub request: Mutex<SizeRequest>,
     pub failures: AtomicU64,
     pub unlinked_vectors: AtomicUsize,
+}
+
+impl Sizes {
+    pub fn advance(&self, from: SizeRequest, to: SizeRequest) {
+        let mut request = self.request.lock();
+        if *request == from {
+            *request = to;
+        }
+    }
+}
+
+/// The progress of eviction's request for sizes that reflect the keys it has removed.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum SizeRequest {
+    Open,
+    Drained,
+    Applied,
+    #[default]
+    Served,
 }
 
 /// The work on an index that its file lacks, and that a restart would have to do again.

@@ -42,7 +42,7 @@ use crate::executor::{CommandError, Control, Deferred};
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::indexes::{Catalog, Indexer, StoredIndex};
-use live::LiveIndex;
+use live::{LiveIndex, SizeRequest};
 use pace::{Interrupt, Pace};
 
 pub use checkpoint::keep_saving;
@@ -142,6 +142,17 @@ impl Indexer for Search {
 
     fn save(&self, node: &Node) {
         checkpoint::save_all(node);
+    }
+
+    fn request_sizes(&self) {
+        for index in self.indexes.load().iter() {
+            *index.sizes.request.lock() = SizeRequest::Open;
+            index.work.notify_one();
+        }
+    }
+
+    fn has_sizes(&self) -> bool {
+        (self.indexes.load().iter()).all(|it| *it.sizes.request.lock() == SizeRequest::Served)
     }
 }
 

@@ -21,6 +21,12 @@ pub trait Indexer: Any + Send + Sync {
 
     /// Saves the indexes that have changed, as part of a checkpoint. Blocks, and logs its own errors.
     fn save(&self, node: &Node);
+
+    /// Asks for a new [`Indexes::live_bytes`], after the indexes have applied changes that are made by now.
+    fn request_sizes(&self);
+
+    /// Returns whether the last request for sizes has been served.
+    fn has_sizes(&self) -> bool;
 }
 
 #[derive(Default)]
