@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn the_list_has_every_refusal_of_the_executor() {
-        let source = source(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/executor"));
+        let source = source(Path::new("src/executor"));
         let code = |line: &str| line.split_once(' ').map(|it| it.0.to_owned());
         let has_code = |line: &&str| REFUSALS.iter().any(|it| code(it) == code(line));
         let lines = Vec::from_iter(source.split('"').filter(has_code));
