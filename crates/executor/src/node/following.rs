@@ -82,6 +82,8 @@ pub struct LinkProgress {
     pub heard_ms: u64,
     /// Beginnings of the replication ids of the master, and of the servers that it follows in turn.
     pub lineage: Vec<String>,
+    /// Number of increments of time series that have come without a timestamp.
+    pub estimated_timestamps: u64,
 }
 
 /// The state of a link.

@@ -132,6 +132,8 @@ fn increase(call: &mut Call<'_, '_>, sign: f64, event: &'static str) -> Outcome 
             let now = call.host.now_ms();
             last.time.clamp(now, now + CLOCK_LAG_MAX_MS)
         }
+        // Replication from Redis knows only the earliest time that an increment can have.
+        Some([b'>', b'=', earliest @ ..]) => parse_time(call.host, earliest)?.max(last.time),
         Some(argument) => parse_time(call.host, argument)?,
     };
     if time < last.time {

@@ -153,3 +153,9 @@ fn a_lagging_clock_loses_no_increment() {
         run(database, "TS.ADD s 60001 1 | TS.INCRBY s 2").contains("must be equal to or higher")
     );
 }
+
+#[test]
+fn an_increment_with_an_earliest_time_never_precedes_the_last_sample() {
+    let lines = "TS.INCRBY s 1 TIMESTAMP >=5 | TS.ADD s 900000 3 | TS.DECRBY s 1 TIMESTAMP >=6 TIMESTAMP * | TS.RANGE s - +";
+    assert_eq!(run(&mut Database::default(), lines), "5 1 900000 2");
+}

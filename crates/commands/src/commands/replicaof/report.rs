@@ -1,4 +1,4 @@
-//! Tells `INFO`, `ROLE` and the cluster page whom a node follows, and how far behind it is.
+//! Tells `INFO`, `ROLE` and the console whom a node follows, and how far behind it is.
 
 use coterie_protocol::ReplyWriter;
 
@@ -141,6 +141,10 @@ impl Summary {
             ("master_link_node", Value::text(&self.runner)),
             ("master_link_stopped", Value::flag(self.progress.is_stopped)),
             ("master_last_error", Value::text(&self.progress.last_error)),
+            (
+                "master_estimated_timestamps",
+                sum(|link| link.estimated_timestamps),
+            ),
             ("master_lineage", Value::text(lineage.join(" "))),
             ("slave_read_repl_offset", sum(|link| link.read_offset)),
             ("slave_repl_offset", sum(|link| link.applied_offset)),

@@ -12,6 +12,7 @@ use super::copy::FullCopy;
 use super::indexes;
 use super::lookout::{Lookout, Sample};
 use super::runner::Round;
+use super::source_clock::SourceClock;
 use super::stream::{Position, Resync, Stream};
 use super::trouble::{Trouble, Wish, unless_halted};
 use crate::node::following::{LinkProgress, LinkState};
@@ -34,6 +35,7 @@ pub(super) struct Link {
     sample: Option<Sample>,
     /// Whether the master's last answer had an offset and a time.
     is_timed: bool,
+    clock: Arc<SourceClock>,
 }
 
 impl Link {
@@ -44,12 +46,18 @@ impl Link {
             lookout,
             sample: None,
             is_timed: false,
+            clock: Arc::default(),
         }
     }
 
     /// Follows the master. Returns `Ok` once it has ended for the switch.
     pub(super) async fn run(mut self) -> Result<(), Trouble> {
-        let ended = self.follow().await;
+        let (clock, node) = (self.clock.clone(), self.round.node.clone());
+        let ended = tokio::select! {
+            biased;
+            never = clock.poll(&node) => match never {},
+            ended = self.follow() => ended,
+        };
         self.tell(|link| link.state = LinkState::Down);
         ended
     }
@@ -131,6 +139,7 @@ impl Link {
         if let Some(id) = id.filter(|id| *id != position.id) {
             (position.id, self.sample) = (id, None);
         }
+        self.clock.follow(address, &position.id, position.offset);
         Ok(connection)
     }
 
@@ -139,12 +148,18 @@ impl Link {
         let round = self.round.clone();
         let asked = async {
             self.lookout.sample().await?;
-            self.ask(None).await
+            Ok((self.lookout.has_increments().await, self.ask(None).await?))
         };
-        let (mut connection, resync) = unless_halted(&round.wishes, asked).await?;
+        let (has_increments, (mut connection, resync)) =
+            unless_halted(&round.wishes, asked).await?;
         let Resync::Full(position) = resync else {
             return Err(connection.broken("did not start a full sync"));
         };
+        self.clock
+            .follow(self.lookout.address(), &position.id, position.offset);
+        if has_increments {
+            self.clock.start();
+        }
         tracing::info!("starting a full sync from {}", self.lookout.address());
         let (applier, mut copy) = (
             Applier::new(&round.node, &round.wishes),
@@ -212,7 +227,8 @@ impl Link {
         let mut wishes = round.wishes.subscribe();
         self.tell(|link| (link.state, link.applied_offset) = (LinkState::Up, position.offset));
         loop {
-            let mut changes = stream.take(&mut connection.input)?;
+            let mut changes = stream.take(&mut connection.input, &self.clock)?;
+            self.note_estimated(stream.take_estimated());
             let read_offset = stream.read_offset() + connection.input.len() as u64;
             self.tell(|link| link.read_offset = read_offset);
             // Questions come first, because after a broken connection the changes arrive again.
@@ -290,12 +306,33 @@ impl Link {
             self.tell(|link| {
                 (link.source_offset, link.lineage) = (sample.offset, sample.lineage.clone())
             });
+            self.clock.note(&sample);
             self.sample.get_or_insert(sample);
         }
         Ok(())
     }
 
+    fn note_estimated(&self, count: u64) {
+        if count == 0 {
+            return;
+        }
+        let mut is_first = false;
+        self.tell(|link| {
+            is_first = link.estimated_timestamps == 0;
+            link.estimated_timestamps += count;
+        });
+        self.clock.start();
+        if is_first {
+            tracing::warn!(
+                "{} replicates TS.INCRBY or TS.DECRBY without a timestamp, so those samples can have earlier timestamps \
+                 here, and merge. For an exact copy, have its clients pass TIMESTAMP",
+                self.lookout.address()
+            );
+        }
+    }
+
     fn note_applied(&mut self, offset: u64) {
+        self.clock.forget_before(offset);
         let reached = self.sample.take_if(|sample| sample.offset <= offset);
         let time_ms = reached.as_ref().and_then(|it| it.time_ms);
         self.tell(|link| {

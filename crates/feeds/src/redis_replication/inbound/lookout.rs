@@ -107,6 +107,12 @@ impl Lookout {
         Ok(())
     }
 
+    /// Returns whether the master is known to have executed increments of time series.
+    pub(super) async fn has_increments(&mut self) -> bool {
+        let names = |text: &str| text.contains("_ts.incrby:") || text.contains("_ts.decrby:");
+        matches!(self.ask(&["INFO", "commandstats"]).await, Ok(Ok(text)) if names(&text))
+    }
+
     /// Returns a lookout for each master whose stream is needed for all data of this server.
     pub(crate) async fn masters(&mut self) -> Result<Vec<Lookout>, Trouble> {
         let alone = vec![Lookout::new(&self.node, self.address.clone())];

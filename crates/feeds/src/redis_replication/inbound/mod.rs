@@ -15,6 +15,7 @@ pub mod plan;
 mod redo;
 mod runner;
 mod shards;
+mod source_clock;
 mod stream;
 mod switch;
 pub mod trouble;

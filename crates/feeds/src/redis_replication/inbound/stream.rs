@@ -4,9 +4,11 @@ use bytes::{Buf, BytesMut};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Limits, OwnedRequest, Scanner};
 
+use super::source_clock::SourceClock;
 use super::trouble::Trouble;
 use crate::node::feed::Module;
 use crate::rdb::BYTES_MAX;
+use crate::redis_replication::samples;
 
 /// A place in a master's stream at which another connection can go on.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +34,7 @@ pub(super) struct Stream {
     database: u64,
     /// The commands of a transaction whose end has not arrived.
     transaction: Option<Vec<Change>>,
+    estimated: u64,
 }
 
 impl Stream {
@@ -42,6 +45,7 @@ impl Stream {
             database: from.database,
             whole: from,
             transaction: None,
+            estimated: 0,
         }
     }
 
@@ -55,8 +59,17 @@ impl Stream {
         self.offset
     }
 
+    /// Returns how many increments have come without a timestamp since the last call.
+    pub(super) fn take_estimated(&mut self) -> u64 {
+        std::mem::take(&mut self.estimated)
+    }
+
     /// Takes all whole commands out of the input. Returns those to apply; those of a transaction only with its last.
-    pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Vec<Change>, Trouble> {
+    pub(super) fn take(
+        &mut self,
+        input: &mut BytesMut,
+        clock: &SourceClock,
+    ) -> Result<Vec<Change>, Trouble> {
         let limits = Limits {
             bulk_bytes: BYTES_MAX,
             ..Limits::default()
@@ -83,8 +96,15 @@ impl Stream {
                 || is("replconf")
                 || Module::is_probe(name))
             {
+                let mut time_ms = None;
+                if samples::lacks_timestamp(request) {
+                    self.estimated += 1;
+                    time_ms = clock.time_at(self.offset);
+                }
+                let change =
+                    time_ms.map_or_else(|| request.into(), |it| samples::not_before(request, it));
                 let waiting = self.transaction.as_mut().unwrap_or(&mut changes);
-                waiting.push((self.database, request.into()));
+                waiting.push((self.database, change));
             }
             input.advance(length);
             self.offset += length as u64;
