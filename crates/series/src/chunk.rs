@@ -107,7 +107,7 @@ impl Context {
             value ^= bits.take(Some(self.window()).filter(|it| *it > 0)?) << self.trailing;
         }
         Some(Sample {
-            time: self.sample.time.checked_add(self.delta)?,
+            time: self.sample.time.wrapping_add(self.delta),
             value: f64::from_bits(value),
         })
     }
@@ -254,6 +254,15 @@ impl Iterator for Samples<'_> {
         }
         Some(sample)
     }
+}
+
+/// Decodes a compressed stream of Redis, whose timestamps need not ascend.
+pub fn unordered_samples(first: Sample, stream: &[u8]) -> impl Iterator<Item = Sample> {
+    let (mut bits, mut context) = (BitReader::new(stream), Context::new(first));
+    std::iter::successors(Some(first), move |previous| {
+        context.sample = *previous;
+        context.decode(&mut bits).filter(|_| !bits.has_overrun())
+    })
 }
 
 pub fn interval_of(chunk: &Chunk) -> Interval {

@@ -1,21 +1,24 @@
 //! Reads the fields of a series. Every sample is decoded and appended, so no damage reaches a chunk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_base::compaction::Aggregator;
+use coterie_types::chunks::Chunks;
 use coterie_types::{Malformed, RdbField};
 
 use super::{NO_BUCKET, VERSION};
 use crate::accumulator::{Accumulator, State};
-use crate::chunk::Samples;
+use crate::chunk::{Samples, unordered_samples};
 use crate::options::{CHUNK_SIZES, Encoding, Policy, Tolerance};
 use crate::rule::{Grid, Key, Rule};
-use crate::sample::{Sample, TIME_MAX};
+use crate::sample::{Interval, Sample, TIME_MAX};
 use crate::{Series, rows};
 
 const OLDEST_VERSION: u16 = 7;
 const VERSION_WITH_IGNORE: u16 = 8;
 const VERSION_WITH_NAN: u16 = 9;
+/// A sample that is out of order takes far more memory while it is sorted in than its two bits in a dump.
+const STRAYS_MAX: usize = 1 << 16;
 
 type Read<T> = Result<T, Malformed>;
 
@@ -68,8 +71,12 @@ pub fn read(version: u16, fields: &[RdbField<'_>]) -> Read<Series> {
         BTreeSet::from_iter(series.rules.iter().map(|it| &it.destination)).len()
             == series.rules.len(),
     )?;
-    fields.list::<(), ()>(|it| it.chunk(&mut series))?;
-    require(fields.rest.next().is_none()).map(|()| series)
+    let mut loading = Loading {
+        series,
+        strays: BTreeMap::new(),
+    };
+    fields.list::<(), ()>(|it| it.chunk(&mut loading))?;
+    require(fields.rest.next().is_none()).map(|()| loading.finish())
 }
 
 impl<'a> Fields<'a> {
@@ -177,10 +184,10 @@ impl<'a> Fields<'a> {
         })
     }
 
-    fn chunk(&mut self, series: &mut Series) -> Read<()> {
-        if series.options.encoding == Encoding::Uncompressed {
+    fn chunk(&mut self, loading: &mut Loading) -> Read<()> {
+        if loading.series.options.encoding == Encoding::Uncompressed {
             let [_first, count, _size] = self.numbers()?;
-            return append(series, count, rows::samples(self.text()?));
+            return loading.extend(count, rows::samples(self.text()?)).map(drop);
         }
         let [
             _size,
@@ -198,26 +205,63 @@ impl<'a> Fields<'a> {
             time,
             value: f64::from_bits(value),
         };
-        append(
-            series,
-            count,
-            Samples::new(first, u32::MAX, self.text()?, Encoding::Compressed),
-        )?;
-        require(
-            count == 0
-                || series
-                    .last
-                    .is_some_and(|it| (it.time, it.value.to_bits()) == (last_time, last_value)),
-        )
+        let last = loading.extend(count, unordered_samples(first, self.text()?))?;
+        require(last.is_none_or(|it| (it.time, it.value.to_bits()) == (last_time, last_value)))
     }
 }
 
-fn append(series: &mut Series, count: u64, mut samples: impl Iterator<Item = Sample>) -> Read<()> {
-    for _ in 0..count {
-        let sample = samples
-            .next()
-            .filter(|it| it.time <= TIME_MAX && series.ends_before(it.time));
-        series.append(sample.ok_or(Malformed)?);
+/// A series that is getting its samples.
+///
+/// If a late sample extends the destination of a rule, Redis does not note the new end, and then appends samples that belong
+/// before it. Those *strays* are sorted in, and of two with the same timestamp the later one stays.
+struct Loading {
+    series: Series,
+    strays: BTreeMap<u64, f64>,
+}
+
+impl Loading {
+    /// Returns the last of the samples.
+    fn extend(
+        &mut self,
+        count: u64,
+        mut samples: impl Iterator<Item = Sample>,
+    ) -> Read<Option<Sample>> {
+        (0..count).try_fold(None, |_, _| {
+            let sample = samples
+                .next()
+                .filter(|it| it.time <= TIME_MAX)
+                .ok_or(Malformed)?;
+            if self.series.ends_before(sample.time) {
+                self.series.append(sample);
+            } else {
+                self.strays.insert(sample.time, sample.value);
+                require(self.strays.len() <= STRAYS_MAX)?;
+            }
+            Ok(Some(sample))
+        })
     }
-    Ok(())
+
+    fn finish(self) -> Series {
+        let Loading { series, strays } = self;
+        if strays.is_empty() {
+            return series;
+        }
+        let mut sorted = Series {
+            sealed: Chunks::default(),
+            open: None,
+            last: None,
+            ..series.clone()
+        };
+        let mut strays = strays.into_iter().peekable();
+        let sealed = series.sealed.overlapping(Interval::ALL.range());
+        for sample in sealed.flat_map(Samples::of).chain(series.head_samples()) {
+            while let Some((time, value)) = strays.next_if(|it| it.0 <= sample.time) {
+                sorted.append(Sample { time, value });
+            }
+            if sorted.ends_before(sample.time) {
+                sorted.append(sample);
+            }
+        }
+        sorted
+    }
 }
