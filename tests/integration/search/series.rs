@@ -184,6 +184,76 @@ fn default_rules_work_for_clients_that_are_redirected() {
     assert_eq!(at_master(&["TS.RANGE raw_SUM_10 - + LATEST"]), "0 1 10 2");
 }
 
+/// Connects to the node that does not redirect a key.
+fn master_of(cluster: &Cluster, key: &str) -> Connection {
+    let is_master = |node: &usize| {
+        !cluster
+            .client(*node)
+            .call(&["PERSIST", key])
+            .is_error("MOVED")
+    };
+    cluster.client((0..3).find(is_master).unwrap())
+}
+
+#[test]
+fn madd_keeps_its_order_between_the_ends_of_a_rule() {
+    for setup in [setup(), setup().flag("redirect", "moved")] {
+        let setup = setup.sharded().flag("ts-duplicate-policy", "sum");
+        let cluster = Cluster::start(setup.flag("ts-compaction-policy", "sum:10m:0m"));
+        for key in ["a", "b", "c"] {
+            let (client, sums) = (&mut master_of(&cluster, key), format!("{key}_SUM_10"));
+            expect(client, &format!("TS.ADD {key} 1 1"), "1");
+            // The rule replaces the first of these sums, and the second is added to its result.
+            let line = format!("TS.MADD {sums} 0 100 {key} 10 2 {key} 20 4 {sums} 10 200");
+            expect(client, &line, "0 10 20 10");
+            expect(
+                &mut master_of(&cluster, &sums),
+                &format!("TS.RANGE {sums} - +"),
+                "0 1 10 202",
+            );
+        }
+    }
+}
+
+#[test]
+fn a_redirected_script_that_needs_another_slot_for_a_rule_changes_nothing() {
+    let setup = setup().sharded().flag("redirect", "moved");
+    let cluster = Cluster::start(setup.flag("ts-compaction-policy", "sum:10m:0m;max:10m:0m"));
+    let client = &mut master_of(&cluster, "raw");
+    let script = "EVAL \"redis.call('TS.ADD', KEYS[1], 2, 1) return redis.pcall('TS.ADD', KEYS[1], 10, 1)\" 1";
+    run(client, &["TS.ADD raw 1 1"]);
+    refuses(client, &format!("{script} raw"), "hash tag");
+    run(client, &["MULTI", &format!("{script} raw")]);
+    refuses(client, "EXEC", "hash tag");
+    expect(client, "TS.RANGE raw - +", "1 1");
+    expect(client, &format!("{script} {{raw}}"), "10");
+}
+
+#[test]
+fn samples_that_redis_has_out_of_order_are_sorted_in() {
+    // Redis 8.8 has dumped this destination of a rule in both encodings. Its timestamps are 0, 20, 10 and 20.
+    let dumps = [
+        "07814d20c1f9360f1009050164020002300202021404000000000000204002040201020002000400000000000000000200020002010230\
+         020402404b02813ff000000000000002000214020a028140200000000000000201023205c3113009a330f103b3ff47d10300e01b000100\
+         00000e007e53f69b44c5c360",
+        "07814d20c1f9360f1009050164020002300201021404000000000000204002040201020002000400000000000000000200020002020200\
+         0203023005c31930010000e0030002f03f14e0030e200f000a2005e00100011c4002140201023005c31130011400e00300012040e0030d\
+         e00a000000000e00463036cf3a2e93d2",
+    ];
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    for dump in dumps {
+        let bytes = (0..dump.len())
+            .step_by(2)
+            .map(|at| format!("\\x{}", &dump[at..at + 2]));
+        client.expect_ok(&format!(
+            "RESTORE d 0 \"{}\" REPLACE",
+            String::from_iter(bytes)
+        ));
+        expect(client, "TS.RANGE d - +", "0 1 10 7 20 8");
+    }
+}
+
 #[test]
 fn a_key_stays_indexed_after_another_partition_has_had_a_copy() {
     let cluster = Cluster::start(setup().sharded());

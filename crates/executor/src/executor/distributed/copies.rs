@@ -1,13 +1,15 @@
 //! Executes a command in one partition on copies of other keys, which include the linked keys that it asks for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_protocol::Request;
+use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, Request};
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
-use super::message::{Action, Extent, Invocation, Output};
+use super::message::{Action, Extent, Invocation, Output, body};
 use crate::engine::links::{Links, Needed};
+use crate::executor::CommandError;
+use crate::executor::reply::error_line;
 use crate::store::intents::Changes;
 
 /// A statement, a key of the partition that executes it, and its request for that partition.
@@ -26,16 +28,69 @@ impl Attempt {
                 .map(|it| (it.1, it.0.run(it.2, Changes::new()))),
         );
         let mut outputs = self.step(actions, false).await?;
-        for (part, output) in parts.into_iter().zip(&mut outputs) {
-            let Some(links) = output.missing_links() else {
-                continue;
-            };
-            if !of_one || self.is_early() {
-                return Err(Abort::Unlinked);
+        let unlinked = Vec::from_iter(
+            (parts.into_iter().zip(&mut outputs))
+                .filter_map(|(part, output)| Some((part, output.missing_links()?, output))),
+        );
+        let Some(&((statement, ..), ..)) = unlinked.first() else {
+            return Ok(outputs);
+        };
+        if !of_one || self.is_early() {
+            return Err(Abort::Unlinked);
+        }
+        let linked = BTreeSet::from_iter(
+            unlinked
+                .iter()
+                .flat_map(|it| it.1.keys())
+                .map(Vec::as_slice),
+        );
+        if unlinked.len() > 1 && statement.keys().any(|key| linked.contains(key)) {
+            let mut replies = BTreeMap::new();
+            for ((_, key, request), _, output) in unlinked {
+                output.reply.clear();
+                ReplyWriter::new(&mut output.reply, statement.resp)
+                    .array(statement.spec.keys.of(request).len());
+                replies.insert(self.courier.partition_of(key), &mut output.reply);
             }
-            *output = self.run_on_copies(part, BTreeMap::new(), links).await?;
+            self.run_in_order(statement, replies).await?;
+        } else {
+            for (part, links, output) in unlinked {
+                *output = self.run_on_copies(part, BTreeMap::new(), links).await?;
+            }
         }
         Ok(outputs)
+    }
+
+    /// Executes the parts of some partitions in the order of the statement's keys, because those link to each other. Appends
+    /// the result of each key to the reply of its part.
+    async fn run_in_order(
+        &mut self,
+        statement: &Statement,
+        mut replies: BTreeMap<PartitionId, &mut Vec<u8>>,
+    ) -> Result<(), Abort> {
+        let words = Vec::from_iter(statement.request.request().iter());
+        let by_key = words[1..].chunks(statement.spec.keys.step());
+        let mut by_key = Vec::from_iter(by_key.map(|it| (self.courier.partition_of(it[0]), it)));
+        by_key.retain(|it| replies.contains_key(&it.0));
+        let runs = Vec::from_iter(by_key.chunk_by(|one, next| one.0 == next.0));
+        for run in runs {
+            let mut request = OwnedRequest::new(&words[..1]);
+            run.iter()
+                .flat_map(|it| it.1)
+                .for_each(|word| request.push(word));
+            let part = (statement, request.request().arg(1), request.request());
+            let output = self
+                .run_on_copies(part, BTreeMap::new(), Links::new())
+                .await?;
+            if let Some(line) = error_line(&output.reply) {
+                // The earlier changes are staged, so the whole transaction has to end.
+                return Err(CommandError::Stopped(line.to_vec()).into());
+            }
+            replies
+                .entry(run[0].0)
+                .and_modify(|it| it.extend_from_slice(body(&output.reply)));
+        }
+        Ok(())
     }
 
     /// The partitions of the copied keys then adopt the changes.

@@ -76,11 +76,16 @@ pub(crate) fn takes(node: &Node, origin: &Origin, spec: &CommandSpec) -> bool {
         )
     });
     let may_be_stale = is_split_read(spec) && level == Some(Quorum::Count(1));
+    let is_split = spec.parts != Parts::Refused;
+    // Compaction rules can connect the parts of a `TS.MADD`, and replication from Redis can't follow a redirect.
+    let is_needed = match is_split {
+        true => spec.categories.contains(Categories::TIMESERIES),
+        false => origin.is_link,
+    };
     !spec.locks.is_all()
         && !spec.flags.is_for_leader()
         && !may_be_stale
-        && (!origin.is_link || spec.parts == Parts::Refused)
-        && is_available_in(node, origin.database)
+        && (is_available(node, origin) || is_needed && has_participants(node, origin.database))
 }
 
 /// Returns whether a command can be part of a distributed transaction.

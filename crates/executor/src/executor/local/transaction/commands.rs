@@ -8,13 +8,14 @@ use std::time::Instant;
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
+use crate::config::Redirect;
 use crate::executor::batch::Batch;
 use crate::executor::blocking::Patience;
 use crate::executor::local::Data;
 use crate::executor::local::handler::{call_control, call_data, count_lookups};
 use crate::executor::offload::Haste;
 use crate::executor::reply::write_failure;
-use crate::executor::routing::router::MOVING;
+use crate::executor::routing::router::{MOVING, may_lock_any};
 use crate::executor::session::{Session, track_read};
 use crate::executor::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::executor::statistics::{Pending, finish, finish_in_script, show_script};
@@ -30,6 +31,9 @@ const REPEATABLE_BYTES_MAX: usize = 4096;
 const REPEATABLE_COMMANDS_MAX: u32 = 1024;
 /// Number of commands after which a unit that runs in place looks at the clock.
 const CLOCK_EVERY: u32 = 8;
+
+const LINK_OUT_OF_REACH: &str = "ERR With 'redirect moved', a script can't reach the other key of this compaction rule. Give \
+     both keys the same hash tag, or use MULTI instead of the script. Nothing was done.";
 
 impl Unit<'_> {
     /// Executes the next command, appending its reply or its error to `out`. The commands after it may add
@@ -110,6 +114,7 @@ impl Unit<'_> {
             node,
             session,
             batch,
+            here,
             ..
         } = self;
         match result {
@@ -132,6 +137,14 @@ impl Unit<'_> {
                 let pending = Pending::new(node, reply, command, request, session, began, false);
                 self.later.push((start, pending));
                 return Ok(());
+            }
+            // A script's own keys are locked by now, so it lacks a linked one.
+            Err(CommandError::NotLocked)
+                if to_end.is_some()
+                    && batch.config.redirect == Redirect::Moved
+                    && !may_lock_any(batch, *here) =>
+            {
+                return Err(CommandError::Stopped(LINK_OUT_OF_REACH.into()));
             }
             Err(error) if error.is_miss() || matches!(error, CommandError::NotLocked) => {
                 let counted = &mut session.outstanding.loads.request.counted;
