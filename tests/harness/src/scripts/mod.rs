@@ -100,6 +100,11 @@ impl Script {
         if !self.name.starts_with(MODULES) {
             return Some(options);
         }
+        Script::with_modules(options)
+    }
+
+    /// Has a Redis load the modules in `COTERIE_TEST_REDIS_MODULES`; `None` if that is not set.
+    pub fn with_modules(options: Options) -> Option<Options> {
         let paths = std::env::var("COTERIE_TEST_REDIS_MODULES").ok()?;
         let load = |options: Options, path| options.flag("loadmodule", path);
         Some(paths.split(':').fold(options, load))

@@ -112,22 +112,30 @@ impl Writer {
         while !encoded.is_empty() {
             commands.clear();
             encoded = Told::split(encoded, &mut commands)?;
-            self.select(commands.first()?.database);
-            if commands.len() > 1 {
-                self.command(&[b"MULTI"]);
-            }
-            for command in &commands {
-                self.select(command.database);
-                (self.field_expiries).extend(command.is_field_expiry.then_some(self.bytes.len()));
-                self.note(command.arguments);
-                self.begin_command(command.count as usize);
-                self.bytes.extend_from_slice(command.arguments);
-            }
-            if commands.len() > 1 {
-                self.command(&[b"EXEC"]);
-            }
+            commands.first()?;
+            self.transaction(&commands);
         }
         Some(())
+    }
+
+    pub(super) fn transaction(&mut self, commands: &[Told<'_>]) {
+        let Some(first) = commands.first() else {
+            return;
+        };
+        self.select(first.database);
+        if commands.len() > 1 {
+            self.command(&[b"MULTI"]);
+        }
+        for command in commands {
+            self.select(command.database);
+            (self.field_expiries).extend(command.is_field_expiry.then_some(self.bytes.len()));
+            self.note(command.arguments);
+            self.begin_command(command.count as usize);
+            self.bytes.extend_from_slice(command.arguments);
+        }
+        if commands.len() > 1 {
+            self.command(&[b"EXEC"]);
+        }
     }
 
     fn note(&mut self, mut arguments: &[u8]) {
@@ -166,7 +174,7 @@ impl Writer {
 }
 
 /// Takes the first of some bulk strings.
-fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
     let end = arguments.iter().position(|byte| *byte == b'\r')?;
     let length = usize::try_from(parse_u64(arguments.get(1..end)?)?).ok()?;
     let (argument, rest) = arguments.get(end + 2..)?.split_at_checked(length)?;

@@ -1,6 +1,7 @@
 //! State of a node as the master of Redis replicas: the stream of commands that they share, and how far each has come.
 
 mod backlog;
+mod deferred;
 mod modules;
 pub mod source;
 mod walk;
@@ -20,6 +21,7 @@ use crate::lock::{Mutex, place};
 use crate::rdb::export::Format;
 use backlog::Backlog;
 pub use backlog::{Audience, Chunk, Writer};
+pub use deferred::Deferred;
 pub use modules::Module;
 use modules::Probe;
 use source::{CopyPlan, Sources};

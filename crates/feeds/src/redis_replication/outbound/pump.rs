@@ -12,7 +12,7 @@ use super::{FeedError, indexes};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::feed::source::{Ask, CopyPlan, limit_bytes};
-use crate::node::feed::{Begun, Chunk, Feed, Module, Replica, Wish, Writer};
+use crate::node::feed::{Begun, Chunk, Deferred, Feed, Module, Replica, Wish, Writer};
 use crate::node::indexes::Catalog;
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
@@ -23,6 +23,8 @@ struct Pump {
     node: Arc<Node>,
     feed: Arc<Feed>,
     leaders: Vec<Leader>,
+    /// One for each leader.
+    deferred: Vec<Deferred>,
     writer: Writer,
     /// The libraries that replicas have.
     libraries: Arc<Libraries>,
@@ -49,6 +51,7 @@ pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wi
         node,
         feed,
         leaders: Vec::new(),
+        deferred: Vec::new(),
         writer: Writer::default(),
         pinged: Instant::now(),
     };
@@ -75,6 +78,8 @@ impl Pump {
         taken: &mut Vec<Wish>,
     ) -> Result<(), FeedError> {
         leaders::open(&self.node, self.feed.number, &mut self.leaders).await?;
+        self.deferred
+            .resize_with(self.leaders.len(), Deferred::default);
         let mut pause = IDLE_PAUSE;
         while !self.is_unused() {
             let mut next = tokio::time::timeout(pause, wishes.recv())
@@ -90,6 +95,14 @@ impl Pump {
                 next = copy.is_none().then(|| wishes.try_recv().ok()).flatten();
             }
             let is_copy_refused = self.fetch(copy).await?;
+            // A wish is about all changes so far.
+            if copy.is_some() {
+                self.deferred
+                    .iter_mut()
+                    .for_each(|it| it.flush(&mut self.writer));
+            } else if !taken.is_empty() && !self.deferred.iter().all(Deferred::is_empty) {
+                self.fetch(None).await?;
+            }
             if let Some(copy) = copy.filter(|_| is_copy_refused) {
                 // Other leaders may have begun their parts.
                 let end = Ask::EndCopy(copy.number);
@@ -123,7 +136,7 @@ impl Pump {
             // Commands on indexes may get in front of these changes.
             self.writer.forget_database();
         }
-        for leader in &self.leaders {
+        for (leader, deferred) in self.leaders.iter().zip(&mut self.deferred) {
             let cut = Ask::Cut(copy.filter(|_| !is_copy_refused));
             let mut answer = leaders::ask(node, leader, number, cut).await?;
             is_copy_refused |= answer.is_copy_refused;
@@ -133,7 +146,11 @@ impl Pump {
                 changes.append(&mut answer.bytes);
                 tokio::task::yield_now().await;
             }
-            (self.writer.transactions(&changes)).ok_or(FeedError::Malformed)?;
+            let written = match self.leaders.len() {
+                1 => self.writer.transactions(&changes),
+                _ => deferred.write(&changes, &mut self.writer),
+            };
+            written.ok_or(FeedError::Malformed)?;
         }
         let libraries = node.functions.libraries();
         if !Arc::ptr_eq(&libraries, &self.libraries) {

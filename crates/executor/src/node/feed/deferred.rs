@@ -1,0 +1,136 @@
+//! Keeps the commands of a time series behind the other key of its rule, which another leader may send.
+//!
+//! Redis refuses a rule whose destination is missing, and drops one at the next sample if the destination does not name its
+//! source. So a new rule, and the first edit of a series that was sent whole, wait until all other leaders have been polled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie_protocol::DatabaseId;
+
+use super::backlog::{Writer, take_argument};
+use crate::rdb::module_type;
+use crate::store::tap::Told;
+
+/// Number of polls, each a millisecond or more apart, in which the other parts of a distributed transaction are expected.
+const RECENT_POLLS: u32 = 8192;
+
+type Name = (DatabaseId, Vec<u8>);
+
+/// A [`Told`] that owns its arguments.
+struct Command {
+    is_field_expiry: bool,
+    count: u32,
+    arguments: Vec<u8>,
+}
+
+/// The commands of one leader that wait for its next poll.
+#[derive(Default)]
+pub struct Deferred {
+    commands: BTreeMap<Name, Vec<Command>>,
+    /// The series that were recently sent whole and not edited since, in a younger and an older generation.
+    restored: [BTreeSet<Name>; 2],
+    polls: u32,
+}
+
+impl Deferred {
+    pub fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
+    /// Writes the commands that have waited, and then those of a poll that need not. `None` if they are malformed.
+    pub fn write(&mut self, mut encoded: &[u8], writer: &mut Writer) -> Option<()> {
+        self.flush(writer);
+        self.polls = (self.polls + 1) % RECENT_POLLS;
+        if self.polls == 0 {
+            self.restored[1] = std::mem::take(&mut self.restored[0]);
+        }
+        let mut commands = Vec::new();
+        while !encoded.is_empty() {
+            commands.clear();
+            encoded = Told::split(encoded, &mut commands)?;
+            commands.first()?;
+            commands.retain(|it| !self.defers(it));
+            writer.transaction(&commands);
+        }
+        Some(())
+    }
+
+    pub fn flush(&mut self, writer: &mut Writer) {
+        for ((database, _), commands) in std::mem::take(&mut self.commands) {
+            writer.transaction(&Vec::from_iter(commands.iter().map(|it| Told {
+                database,
+                is_field_expiry: it.is_field_expiry,
+                count: it.count,
+                arguments: &it.arguments,
+            })));
+        }
+    }
+
+    fn defers(&mut self, command: &Told<'_>) -> bool {
+        let mut arguments = command.arguments;
+        let mut word = || take_argument(&mut arguments).unwrap_or_default();
+        let verb = word();
+        if self.is_empty() && verb != b"RESTORE" && !verb.starts_with(b"TS.") {
+            return false;
+        }
+        let name = (command.database, word().to_vec());
+        let begins = match verb {
+            // Its first argument is no key.
+            b"XGROUP" => return false,
+            b"DEL" | b"SET" | b"RESTORE" => {
+                // They replace all that the waiting commands would do to the key, and another rule may wait for them.
+                self.commands.remove(&name);
+                let (_expiry, payload) = (word(), word());
+                if verb == b"RESTORE" && module_type(payload).is_some_and(|it| it == "TSDB-TYPE") {
+                    self.restored[0].insert(name);
+                }
+                return false;
+            }
+            [b'T', b'S', b'.', rest @ ..] => {
+                let was_restored = self.restored.each_mut().map(|it| it.remove(&name));
+                was_restored.contains(&true) || rest == b"CREATERULE"
+            }
+            _ => false,
+        };
+        let waits = begins || self.commands.contains_key(&name);
+        if waits {
+            self.commands.entry(name).or_default().push(Command {
+                is_field_expiry: command.is_field_expiry,
+                count: command.count,
+                arguments: command.arguments.to_vec(),
+            });
+        }
+        waits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::tap::put_argument;
+
+    #[test]
+    fn only_the_source_of_a_new_rule_waits_until_it_is_replaced() {
+        let mut deferred = Deferred::default();
+        for (line, waits) in [
+            ("TS.ADD s 1 1", false),
+            ("TS.CREATERULE s d", true),
+            ("TS.ADD other 1 1", false),
+            ("PERSIST s", true),
+            ("DEL s", false),
+            ("SADD s member", false),
+        ] {
+            let mut arguments = Vec::new();
+            line.split(' ')
+                .for_each(|it| put_argument(it.as_bytes(), &mut arguments));
+            let command = Told {
+                database: DatabaseId(0),
+                is_field_expiry: false,
+                count: line.split(' ').count() as u32,
+                arguments: &arguments,
+            };
+            assert_eq!(deferred.defers(&command), waits, "{line}");
+        }
+        assert!(deferred.is_empty());
+    }
+}

@@ -1,0 +1,95 @@
+//! Time series move between Redis and a sharded cluster, with their rules and open buckets.
+
+use coterie_harness::scripts::Script;
+use coterie_harness::{Cluster, Connection, Link, Program, Server, Setup};
+
+use super::{follow, info, run_all, settle, source, switch};
+
+const AGGREGATORS: [&str; 8] = [
+    "sum", "avg", "min", "range", "first", "last", "count", "twa",
+];
+
+fn redis() -> Option<Server> {
+    let options = Script::with_modules(source(Program::Redis8));
+    if options.is_none() {
+        println!("this test needs COTERIE_TEST_REDIS_MODULES");
+    }
+    options.map(Server::start)
+}
+
+fn sharded() -> Setup {
+    Setup::new(3, Link::Loopback)
+        .flag("partitions", "8")
+        .sharded()
+}
+
+/// Gives each aggregator a rule with a closed and an open bucket. Half of the destinations are renamed.
+fn fill(client: &mut Connection, prefix: &str) {
+    for (index, aggregator) in AGGREGATORS.iter().enumerate() {
+        let (key, suffix) = (format!("{prefix}:{aggregator}"), ["new", "old"][index % 2]);
+        run_all(client, &format!(
+            "TS.CREATE {key}\nTS.CREATE {key}:{suffix}\nTS.CREATERULE {key} {key}:{suffix} AGGREGATION {aggregator} 8
+             TS.MADD {key} 0 1 {key} 4 3 {key} 8 5\nRENAME {key}:{suffix} {key}:new\nTS.ADD {key} 12 9"
+        ));
+    }
+}
+
+/// Closes the open buckets on two servers that no longer replicate.
+fn assert_rules_agree(mut clients: [&mut Connection; 2]) {
+    for prefix in ["copied", "streamed"] {
+        for aggregator in AGGREGATORS {
+            let [one, other] = clients.each_mut().map(|client| {
+                run_all(client, &format!("TS.ADD {prefix}:{aggregator} 16 1"));
+                client.run(&format!("TS.RANGE {prefix}:{aggregator}:new - +"))
+            });
+            assert_eq!(one, other, "{prefix}:{aggregator}");
+            assert_eq!(one.items().len(), 2);
+        }
+    }
+}
+
+#[test]
+fn rules_move_into_a_sharded_cluster_even_if_it_redirects() {
+    let Some(redis) = redis() else { return };
+    let cluster = Cluster::start(sharded().flag("redirect", "moved"));
+    let (from, to) = (&mut redis.connect(), &mut cluster.client(0));
+    fill(from, "copied");
+    follow(to, redis.port());
+    fill(from, "streamed");
+    settle(from, to);
+    switch(to);
+    to.expect_ok("CONFIG SET redirect proxy");
+    assert_rules_agree([from, to]);
+}
+
+#[test]
+fn rules_move_out_of_a_sharded_cluster() {
+    let Some(redis) = redis() else { return };
+    let cluster = Cluster::start(sharded());
+    let (from, to) = (&mut cluster.client(0), &mut redis.connect());
+    fill(from, "copied");
+    follow(to, cluster.address(0).port());
+    fill(from, "streamed");
+    assert_eq!(from.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+    switch(to);
+    assert_rules_agree([from, to]);
+}
+
+#[test]
+fn increments_without_a_timestamp_keep_their_total_and_are_reported() {
+    let Some(redis) = redis() else { return };
+    let target = Server::subject();
+    let (from, to) = (&mut redis.connect(), &mut target.connect());
+    follow(to, redis.port());
+    for _ in 0..20 {
+        run_all(
+            from,
+            "TS.INCRBY n 1\nTS.ADD n * 7 ON_DUPLICATE LAST\nTS.DECRBY n 2 TIMESTAMP *",
+        );
+    }
+    settle(from, to);
+    let (theirs, ours) = (from.run("TS.GET n").items(), to.run("TS.GET n").items());
+    assert!(ours[0].integer() <= theirs[0].integer());
+    assert_eq!(ours[1], theirs[1]);
+    assert_eq!(info(to, "master_estimated_timestamps"), "40");
+}
