@@ -75,6 +75,30 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
 }
 
 #[test]
+fn series_outgrow_the_memory_limit() {
+    let server = Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "8mb"));
+    let client = &mut server.connect();
+    fill(client, "s");
+    let expected = client.run("TS.RANGE s - +");
+    // Each has about 40 KiB.
+    for number in 0..400 {
+        run(client, &format!("COPY s {number}"));
+    }
+    for number in (0..400).step_by(40) {
+        run(
+            client,
+            &format!("TS.ADD {number} 0 1|TS.ADD {number} 9000 1"),
+        );
+        assert_eq!(
+            client.run(&format!("TS.RANGE {number} 1 {SAMPLES}")),
+            expected
+        );
+    }
+    assert!(reads(client) > 0);
+    assert_never_blocked(client);
+}
+
+#[test]
 fn a_damaged_chunk_fails_only_the_commands_that_need_it() {
     let mut server = tiered();
     fill(&mut server.connect(), "s");
