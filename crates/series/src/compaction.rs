@@ -87,6 +87,11 @@ pub fn append(batch: &mut Batch<'_>, key: &[u8], series: &Series, sample: Sample
         if let Some(closed) = rule.closed_by(sample)
             && keep_if_linked(batch, key, rule)?
         {
+            // As in Redis, an expired aggregate is dropped. It would appear if the retention grew.
+            let head = batch.get_linked(&rule.destination, Extent::Head)?;
+            if head.is_some_and(|it| closed.time < it.horizon()) {
+                continue;
+            }
             store(batch, &rule.destination, closed)?;
             batch.notify("ts.add:dest", &rule.destination);
         }

@@ -159,3 +159,12 @@ fn an_increment_with_an_earliest_time_never_precedes_the_last_sample() {
     let lines = "TS.INCRBY s 1 TIMESTAMP >=5 | TS.ADD s 900000 3 | TS.DECRBY s 1 TIMESTAMP >=6 TIMESTAMP * | TS.RANGE s - +";
     assert_eq!(run(&mut Database::default(), lines), "5 1 900000 2");
 }
+
+#[test]
+fn a_bucket_that_closes_beyond_the_retention_of_its_destination_is_dropped() {
+    let database = &mut with_rule("sum");
+    run(database, "TS.ALTER d RETENTION 10 | TS.ADD d 100 5");
+    run(database, "TS.ADD s 1 1 | TS.ADD s 11 1");
+    run(database, "TS.ALTER d RETENTION 0");
+    assert_eq!(run(database, "TS.RANGE d - +"), "100 5");
+}
