@@ -1,0 +1,109 @@
+// Runs the lines of the command line. It has no connection, so transactions and `SELECT` are the page's own work.
+
+import { shown } from "./bytes.js";
+import { riskOf } from "./command-risks.js";
+import { help, loadSpecs, specOf } from "./command-table.js";
+import { lineOf, split, upperCase } from "./command-words.js";
+import { byId, confirmed } from "./elements.js";
+import { replyText } from "./reply-text.js";
+import { pipeline, Refusal, runOnNodes, session, transaction } from "./requests.js";
+
+/** @typedef {{text: string, tone?: "bad" | "quiet", milliseconds?: number}} Outcome */
+
+/**
+ * The open transaction.
+ * @type {{database: number, commands: Uint8Array[][]} | undefined}
+ */
+let queue;
+
+export const promptText = () => `db${session.database}${queue ? "(TX)" : ""}>`;
+
+/**
+ * @param {string} name
+ * @param {Uint8Array[][]} commands
+ */
+async function isWanted(name, commands) {
+  const risks = commands.map((it) => riskOf(upperCase(it)));
+  const lines = commands.filter((_, index) => risks[index]).map((it) => shown(lineOf(it)));
+  const reasons = [...new Set(risks.filter(Boolean))].join(" ");
+  return lines.length === 0 || confirmed(`Run ${name}? ${reasons}`, "Run", lines.join("\n"));
+}
+
+/**
+ * @param {() => Promise<import("./resp.js").Reply>} send
+ * @returns {Promise<Outcome>}
+ */
+async function timed(send) {
+  const start = performance.now();
+  const reply = await send().catch((error) => {
+    throw error instanceof Refusal ? error : new Error("No reply arrived from this node. A write may still have taken effect.");
+  });
+  return { milliseconds: performance.now() - start, text: replyText(reply), tone: reply.isError ? "bad" : undefined };
+}
+
+/**
+ * @param {string} name `MULTI`, `EXEC` or `DISCARD`
+ * @param {number} selected the database
+ * @returns {Promise<Outcome>}
+ */
+async function controlTransaction(name, selected) {
+  if (name === "MULTI") {
+    if (queue) throw new Error("ERR MULTI calls can not be nested");
+    queue = { database: selected, commands: [] };
+    return { text: "OK" };
+  }
+  if (!queue) throw new Error(`ERR ${name} without MULTI`);
+  const { database, commands } = queue;
+  if (name === "EXEC") {
+    if (database !== session.database) throw new Error(`MULTI began in database ${database}. Choose that again, or DISCARD.`);
+    if (!(await isWanted("this transaction", commands))) return { text: "Not run. MULTI is still open.", tone: "quiet" };
+  }
+  queue = undefined;
+  if (name === "DISCARD") return { text: "OK" };
+  return commands.length === 0 ? { text: "(empty array)" } : timed(() => transaction(commands));
+}
+
+/** @param {string} number */
+function selectDatabase(number) {
+  if (!/^\d+$/.test(number) || Number(number) >= session.databases) {
+    throw new Error(`SELECT takes a number from 0 to ${session.databases - 1}.`);
+  }
+  Object.assign(byId("database"), { value: number }).dispatchEvent(new Event("change"));
+  return { text: "OK" };
+}
+
+/** @param {Uint8Array[]} words */
+async function listClients(words) {
+  const start = performance.now();
+  const answers = await runOnNodes(words.map((it) => new TextDecoder().decode(it)));
+  const milliseconds = performance.now() - start;
+  const parts = answers.map((it) => `# ${it.address}\n${it.reply ? replyText(it.reply) || "(none)" : `(error) ${it.failure}`}`);
+  return { text: parts.join("\n"), milliseconds };
+}
+
+/**
+ * @param {string} line
+ * @param {number} database that was selected when the line was entered
+ * @returns {Promise<Outcome>}
+ */
+export async function runLine(line, database) {
+  const { words, isComplete } = split(line);
+  if (!isComplete) throw new Error("A quote is not closed, or not followed by a space.");
+  await loadSpecs();
+  const names = upperCase(words);
+  const [name, ...rest] = names;
+  if (name === "HELP") return { text: help(rest) };
+  if (["MULTI", "EXEC", "DISCARD"].includes(name)) {
+    if (rest.length > 0) throw new Error(`ERR wrong number of arguments for '${name.toLowerCase()}' command`);
+    return controlTransaction(name, database);
+  }
+  if (queue) {
+    queue.commands.push(words);
+    return { text: "QUEUED" };
+  }
+  if (database !== session.database) throw new Error("Not run, since another database was selected while this line waited.");
+  if (name === "SELECT") return selectDatabase(rest.join(" "));
+  if (name === "CLIENT" && rest[0] === "LIST") return listClients(words);
+  if (!(await isWanted(specOf(names)?.name ?? name, [words]))) return { text: "Not run.", tone: "quiet" };
+  return timed(async () => (await pipeline([words]))[0]);
+}
