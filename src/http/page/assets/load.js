@@ -1,78 +1,119 @@
-// Shows the work of the cluster and of this node: commands and their durations over time, and the slow ones.
+// Draws the graphs of the cluster or of one node, over a span that the user chooses.
 
-import { duration, element, fill, rounded, table, timeOfDay } from "./elements.js";
-
-/**
- * @typedef {{atMs: number, perSecond: number, medianNs: number | null, p99Ns: number | null}} Sample
- * @typedef {{at: number, microseconds: number, command: string, client: string}} SlowCommand
- */
-
-const SVG = "http://www.w3.org/2000/svg";
+import { Chart } from "./chart.js";
+import { element, failure, note, select, update } from "./elements.js";
+import { ask, poll } from "./requests.js";
+import { duration, rounded, size } from "./units.js";
 
 /**
- * @param {string} place id of an element
- * @param {Sample[]} samples
+ * @typedef {{nowMs: number, spanMs: number, stepMs: number,
+ *   columns: {atMs: number[]} & Record<string, (number | null)[]>}} History
+ * @typedef {object} Graph
+ * @property {string} title
+ * @property {(value: number) => string} format
+ * @property {Record<string, string>} lines their names, by column
+ * @property {boolean} [isOfWorstNode] whether the cluster's value is that of a single node
+ * @property {boolean} [isOptional] whether it is left out while it has no values
  */
-export function showLoad(place, samples) {
-  const last = samples.at(-1);
-  if (!last) {
-    fill(place, element("p", "quiet", "The first sample is being taken."));
-    return;
+
+/** @type {Graph[]} */
+const GRAPHS = [
+  { title: "Commands", format: (it) => `${rounded(it)}/s`, lines: { commandsPerSecond: "" } },
+  { title: "Execution time", format: duration, lines: { p99Ns: "p99", medianNs: "median" } },
+  { title: "Errors", format: (it) => `${rounded(it)}/s`, lines: { errorsPerSecond: "" } },
+  { title: "Memory", format: size, lines: { memoryBytes: "" }, isOfWorstNode: true },
+  { title: "Disk (file system)", format: size, lines: { diskBytes: "" }, isOfWorstNode: true },
+  { title: "Replication lag", format: size, lines: { lagBytes: "" }, isOfWorstNode: true },
+  { title: "Standby lag", format: (it) => duration(1e6 * it), lines: { standbyLagMs: "" }, isOptional: true },
+];
+
+/** @type {Record<string, {label: string, intervalMs: number}>} */
+const SPANS = {
+  minutes: { label: "Last 10 minutes", intervalMs: 5000 },
+  hour: { label: "Last hour", intervalMs: 15_000 },
+  day: { label: "Last day", intervalMs: 360_000 },
+};
+
+/** A sample waits for slow nodes, so a shorter distance between two is no gap. */
+const SAMPLED_WITHIN_MS = 6000;
+
+export class Graphs {
+  /** @type {History | undefined} */
+  #history;
+  /** @type {{atMs: number, text: string}[]} */
+  #marks = [];
+  #polling = new AbortController();
+  #charts = GRAPHS.map(({ title, format }) => new Chart(title, format));
+  #grid = Object.assign(element("div", "charts", ...this.#charts.map((it) => it.element)), { hidden: true });
+  #node = Object.assign(select([["", "Cluster"]]), { ariaLabel: "Graphs of" });
+  #span = Object.assign(select(Object.entries(SPANS).map(([name, it]) => [name, it.label])), { ariaLabel: "Time span" });
+  #remark = element("div", "");
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    const head = element("div", "row heading", element("h2", "", "Load"), this.#remark, this.#node, this.#span);
+    this.element = Object.assign(element("section", "card", head, this.#grid), { id: "graphs", ariaLabel: "Load" });
+    head.addEventListener("change", () => this.#follow());
+    signal.addEventListener("abort", () => this.#polling.abort());
+    this.#follow();
   }
-  const now =
-    last.p99Ns === null || last.medianNs === null
-      ? "no commands"
-      : `p99 ${duration(last.p99Ns)}, median (dashed) ${duration(last.medianNs)}`;
-  fill(
-    place,
-    chart(`Commands per second: ${rounded(last.perSecond)}`, samples, ["perSecond"], rounded),
-    chart(`Execution time: ${now}`, samples, ["p99Ns", "medianNs"], duration),
-  );
-}
 
-/**
- * @param {string} caption
- * @param {Sample[]} samples at least one
- * @param {(keyof Sample)[]} figures a line for each
- * @param {(value: number) => string} format
- */
-function chart(caption, samples, figures, format) {
-  const lines = figures.map((figure) => samples.map((sample) => sample[figure]));
-  const peak = Math.max(...lines.flat().map((value) => value ?? 0));
-  const picture = document.createElementNS(SVG, "svg");
-  picture.setAttribute("viewBox", `0 0 ${Math.max(samples.length - 1, 1)} 100`);
-  picture.setAttribute("preserveAspectRatio", "none");
-  picture.setAttribute("aria-hidden", "true");
-  picture.append(...lines.map((values) => line(values, peak || 1)));
-  const axis = [timeOfDay(samples[0].atMs), `0 to ${format(peak)}`, timeOfDay(samples[samples.length - 1].atMs)];
-  return element(
-    "figure",
-    "",
-    element("figcaption", "", caption),
-    picture,
-    element("div", "axis quiet", ...axis.map((text) => element("span", "", text))),
-  );
-}
+  /** @param {import("./cluster.js").Member[]} nodes */
+  offer(nodes) {
+    const chosen = this.#node.value;
+    update(this.#node, new Option("Cluster", ""), ...nodes.map((node) => new Option(node.address, node.id)));
+    this.#node.hidden = nodes.length === 1;
+    const kept = nodes.some((node) => node.id === chosen) ? chosen : "";
+    if (this.#node.value !== kept) this.#node.value = kept;
+    if (kept !== chosen) this.#follow();
+  }
 
-/**
- * Returns a line with gaps where there are no values. A value between two gaps is a dot.
- * @param {(number | null)[]} values
- * @param {number} peak
- */
-function line(values, peak) {
-  const steps = values.map((value, x) => {
-    if (value === null) return "";
-    const point = `${x} ${(100 - (100 * value) / peak).toFixed(1)}`;
-    return x === 0 || values[x - 1] === null ? `M${point}h0` : `L${point}`;
-  });
-  const path = document.createElementNS(SVG, "path");
-  path.setAttribute("d", steps.join(""));
-  return path;
-}
+  /** @param {{atMs: number, text: string}[]} failovers */
+  mark(failovers) {
+    this.#marks = failovers;
+    this.#draw();
+  }
 
-/** @param {SlowCommand[]} commands */
-export function showSlowLog(commands) {
-  const rows = commands.map((it) => [timeOfDay(it.at * 1000), duration(it.microseconds * 1000), it.command, it.client]);
-  const list = table(["Time", "Duration", "Command", "Client"], rows, (column) => column === 2);
-  fill("slow-log", rows.length > 0 ? list : element("p", "quiet", "No command was slow."));
+  #follow() {
+    this.#polling.abort();
+    this.#polling = new AbortController();
+    const [{ signal }, span, node] = [this.#polling, this.#span.value, this.#node.value];
+    const refresh = async () => {
+      const history = await ask("graphs", node ? { span, node } : { span });
+      if (signal.aborted) return;
+      this.#history = history;
+      this.#draw();
+    };
+    this.#outdate();
+    poll(signal, SPANS[span].intervalMs, refresh, (error) => {
+      if (signal.aborted) return;
+      this.#outdate();
+      update(this.#remark, failure(error));
+    });
+  }
+
+  #outdate() {
+    this.#history = undefined;
+    this.#grid.classList.add("stale");
+  }
+
+  #draw() {
+    if (!this.#history) return;
+    const { nowMs, spanMs, stepMs, columns } = this.#history;
+    // A node that has just started would otherwise show a speck at the edge.
+    const fromMs = Math.max(nowMs - spanMs, Math.min(columns.atMs[0] ?? nowMs, nowMs - spanMs / 10));
+    const isOfSeveral = !this.#node.value && !this.#node.hidden;
+    for (const [index, graph] of GRAPHS.entries()) {
+      const lines = Object.entries(graph.lines).map(([column, name]) => ({
+        name: graph.isOfWorstNode && isOfSeveral ? "worst node" : name,
+        values: columns[column],
+      }));
+      const chart = this.#charts[index];
+      chart.element.hidden = Boolean(graph.isOptional) && lines[0].values.every((it) => it === null);
+      chart.show({ times: columns.atMs, lines, range: [fromMs, nowMs], gapMs: stepMs + SAMPLED_WITHIN_MS, marks: this.#marks });
+    }
+    update(this.#remark, this.#marks.some((it) => it.atMs >= fromMs) ? note("Dashed lines mark changes of leader.") : "");
+    this.#grid.hidden = false;
+    this.#grid.classList.remove("stale");
+  }
 }

@@ -1,0 +1,93 @@
+// The overview: keeps each part up to date by itself, so that one that is refused or held up leaves the others alone.
+
+import { inOrder, nodeCards } from "./cluster.js";
+import { card, element, failure, table, update } from "./elements.js";
+import { Graphs } from "./load.js";
+import { Partitions } from "./partitions.js";
+import { ask, poll } from "./requests.js";
+import { findingsList, verdict, viewpoint } from "./verdict.js";
+
+/** @typedef {{atMs: number, text: string, isFailover: boolean}} ClusterEvent */
+
+/** @param {string} id */
+const place = (id, className = "") => Object.assign(element("div", className), { id });
+
+class Overview {
+  /** @type {import("./cluster.js").Cluster | null} */
+  #cluster = null;
+  /** @type {import("./cluster.js").FiguresById} */
+  #figures = {};
+  /** @type {import("./verdict.js").Finding[]} */
+  #findings = [];
+  #verdict = Object.assign(place("verdict"), { role: "status" });
+  #viewpoint = place("viewpoint", "quiet");
+  #advice = place("findings");
+  #nodes = Object.assign(element("ul", "grid"), { id: "nodes", ariaLabel: "Nodes" });
+  #figuresFailure = place("figures-failure");
+  #events = place("events", "scrolls");
+  #partitions = new Partitions();
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    this.signal = signal;
+    this.graphs = new Graphs(signal);
+    this.elements = [
+      Object.assign(element("section", "card health", this.#verdict, this.#viewpoint, this.#advice), { ariaLabel: "Health" }),
+      this.#nodes,
+      this.#figuresFailure,
+      this.graphs.element,
+      this.#partitions.rebalancing,
+      element("div", "grid", this.#partitions.element, card("Recent events", this.#events)),
+    ];
+    this.#follow("cluster", 2000, this.#verdict, (cluster) => (this.#cluster = cluster && inOrder(cluster)));
+    this.#follow("nodes", 2000, this.#figuresFailure, (figures) => {
+      this.#figures = figures ?? {};
+      if (figures) update(this.#figuresFailure);
+    });
+    // Each request makes all nodes report.
+    this.#follow("findings", 10_000, this.#advice, (findings) => {
+      this.#findings = findings ?? [];
+      if (findings) update(this.#advice, ...findingsList(findings));
+    });
+    this.#follow("events", 4000, this.#events, (events) => events && this.#showEvents(events));
+  }
+
+  /**
+   * @param {string} route
+   * @param {number} intervalMs
+   * @param {Element} failures where they are shown
+   * @param {(answer: any) => unknown} take gets `null` if there is no answer
+   */
+  #follow(route, intervalMs, failures, take) {
+    const show = (/** @type {unknown} */ answer) => {
+      take(answer);
+      this.#showCluster();
+    };
+    poll(this.signal, intervalMs, () => ask(route).then(show), (error) => {
+      show(null);
+      update(failures, failure(error));
+    });
+  }
+
+  #showCluster() {
+    const cluster = this.#cluster;
+    const parts = [this.#nodes, this.#partitions.element, this.#partitions.rebalancing];
+    for (const part of parts) part.classList.toggle("stale", !cluster);
+    if (!cluster) return;
+    update(this.#verdict, ...verdict(cluster, this.#figures, this.#findings));
+    update(this.#viewpoint, viewpoint(cluster));
+    update(this.#nodes, ...nodeCards(cluster, this.#figures));
+    this.#partitions.show(cluster);
+    this.graphs.offer(cluster.nodes);
+  }
+
+  /** @param {ClusterEvent[]} events */
+  #showEvents(events) {
+    const rows = events.map((it) => [new Date(it.atMs).toLocaleString(), element("span", it.isFailover ? "warn" : "", it.text)]);
+    update(this.#events, ...table(["Time", "Event"], rows, ["quiet"]).children);
+    this.graphs.mark(events.filter((event) => event.isFailover));
+  }
+}
+
+/** @type {import("./elements.js").View} */
+export const openOverview = (root, signal) => root.append(...new Overview(signal).elements);

@@ -1,0 +1,120 @@
+// Watches a cluster of three in the overview, while it is healthy and while nodes fail. The option is its layout.
+
+import assert from "node:assert/strict";
+import { MARKUP, checkLook, have, options, password, picture, sees, server, tabTo, visit, whileRunning } from "./console.js";
+
+const isSharded = options[0] === "sharded";
+const name = isSharded ? "overview-sharded" : "overview";
+
+async function healthy(page) {
+  await sees(page, "#verdict", "Healthy The data survives the failure of any 1 node.");
+  await sees(page, "#partitions", "256 partitions: 0 under-replicated, 0 unavailable, 0 without a leader.");
+  for (const zone of ["a", "b", "c"]) {
+    await sees(page, `#nodes li:has-text('zone ${zone}')`, /version \d.*Memory\d.*Keys30Disk\d.*Clients\d/);
+  }
+  await sees(page, "#viewpoint", isSharded ? "sharded layout" : "single layout");
+  const roles = isSharded ? [/leads \d+, holds 256.*Lag\d/] : [/leader/, /follower.*Lag\d/];
+  for (const role of roles) await sees(page, "#nodes li", role);
+  assert.equal(await page.locator("#map .square").count(), isSharded ? 256 : 0);
+  await page.locator("#moves").waitFor({ state: "hidden" });
+  await sees(page, "figcaption", /Commands [1-9]/);
+  await sees(page, "figcaption", /Execution timep99 \d/);
+  assert.equal(await page.locator(".chart:visible").count(), 6);
+  await checkLook(page, name);
+}
+
+async function graphsByKeyboard(page) {
+  await sees(page, "figcaption", /Memoryworst node \d/);
+  for (const [label, query] of [["Graphs of", /minutes&node=/], ["Time span", /hour&node=/], ["Time span", /day&node=/]]) {
+    await tabTo(page, page.getByLabel(label));
+    await Promise.all([page.waitForResponse(query), page.keyboard.press("ArrowDown")]);
+  }
+  await page.keyboard.press("Home");
+  await sees(page, ".charts:not(.stale) figcaption", /Memory \d/);
+  await tabTo(page, page.locator(".plot").nth(3));
+  await page.keyboard.press("ArrowLeft");
+  await sees(page, ".tooltip", /\d [kMG]B/);
+  await page.getByLabel("Graphs of").selectOption("");
+}
+
+async function survival(page) {
+  const three = ["up", "up", "up"];
+  for (const [liveness, changes, figures, expected] of [
+    [["up"], {}, {}, /no replicas/],
+    [three, { fewestCopies: 1 }, {}, /can lose acknowledged writes/],
+    [three, {}, { awaitsData: true }, /1 still copying data: the next failure/],
+    [three, {}, null, /any 1 node, unless/],
+    [["up", "up", "suspect"], {}, {}, /2 of 3 nodes are up: the next failure/],
+    [["up", "down", "down"], { partitions: [{ state: "unavailable" }] }, {}, /unavailable now/],
+    [[...three, "up", "up"], { toleratedFailures: 2, fewestCopies: 3 }, {}, /any 2 nodes\./],
+    [[...three, "up", "up"], { toleratedFailures: 2 }, {}, /any 1 node\./],
+  ]) {
+    const nodes = liveness.map((it, id) => ({ id, liveness: it }));
+    const given = [{ nodes, partitions: [], toleratedFailures: 1, fewestCopies: 2, ...changes }, [figures, {}, {}, {}, {}]];
+    assert.match(await page.evaluate(async (it) => (await import("/verdict.js")).survival(...it), given), expected);
+  }
+}
+
+/** Adds a standby and markup to the node's answers. */
+async function standby(page) {
+  const answer = (route) => page.evaluate(async (it) => (await fetch(`/api/${it}`)).json(), route);
+  const [cluster, nodes, graphs] = await Promise.all(["cluster", "nodes", "graphs?span=minutes"].map(answer));
+  cluster.nodes[0].zone = MARKUP;
+  for (const it of Object.values(nodes)) it.region = { role: "primary", isUp: true, lagMs: 120 };
+  graphs.columns.standbyLagMs.fill(120);
+  for (const [route, json] of Object.entries({ cluster, nodes, graphs })) {
+    await page.route(`**/api/${route}*`, (it) => it.fulfill({ json }));
+  }
+  await page.reload();
+  await sees(page, "#nodes li", /Standby regionlink up.*Standby lag120 ms/);
+  await sees(page, "#nodes li", MARKUP);
+  await sees(page, "figcaption", "Standby lag");
+  await checkLook(page, "overview-standby");
+  await page.close();
+}
+
+async function restricted(page) {
+  await sees(page, "#verdict .bad", "COTERIE.TOPOLOGY");
+  await sees(page, "figcaption", /Memory.*\d/);
+  assert.equal(await page.locator("#nodes li").count(), 0);
+  await page.close();
+}
+
+async function oneDown(page) {
+  await have("kill the leader");
+  await sees(page, "#nodes li:has(.bad)", isSharded ? "leads 0, holds 256down" : "followerdown");
+  await sees(page, "#verdict", "Degraded, but all data is available 2 of 3 nodes are up: the next failure");
+  await sees(page, "#partitions", "256 under-replicated, 0 unavailable, 0 without a leader.");
+  await sees(page, "#findings p", /warning Node .* is down.*coterie-ctl node remove/);
+  await sees(page, "#events td", "partitions got a new leader.");
+  await page.locator(".chart .mark").first().waitFor({ state: "attached" });
+  await picture(page, `${name}-node-down`);
+  await page.locator("#partitions summary").press("Enter");
+  await sees(page, "#partitions td", "under-replicated");
+}
+
+async function blockedMoves(page) {
+  await have("plan moves");
+  await sees(page, "#moves", /\d+ of 256 partitions are in place/);
+  await sees(page, "#moves td", "is down");
+  await picture(page, "overview-moves", { fullPage: true });
+}
+
+await visit(async (open) => {
+  const keys = Array.from({ length: 30 }, (_, number) => `user:${number}`);
+  await server(...keys.map((key) => `SET ${key} value`), `ACL SETUSER watcher on >${password} +info`);
+  await server("CONFIG SET console-writes no");
+  const page = await open("overview");
+  await whileRunning(keys.map((key) => `GET ${key}`), () => healthy(page));
+  if (!isSharded) {
+    await graphsByKeyboard(page);
+    await survival(page);
+    await standby(await open("overview"));
+    await restricted(await open("overview", "watcher"));
+  }
+  await oneDown(page);
+  if (isSharded) await blockedMoves(page);
+  await have("kill this one");
+  await sees(page, "#verdict", "This node does not answer.");
+  await page.locator("#nodes.stale").waitFor();
+});
