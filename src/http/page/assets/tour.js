@@ -21,7 +21,7 @@ const STEPS = [
     view: "commands",
     title: "Run a command",
     text: "The commands are those of Redis, with completion and help as you type.",
-    example: { text: "Run this one for the bestsellers.", parameters: { line: `ZRANGE ${PREFIX}bestsellers 0 4 REV WITHSCORES` } },
+    example: { text: "Run this for the bestsellers.", parameters: { line: `ZRANGE ${PREFIX}bestsellers 0 4 REV WITHSCORES` } },
   },
   {
     view: "search",
