@@ -1,7 +1,7 @@
 // Browses and edits values of every type, also while another client changes them.
 
 import assert from "node:assert/strict";
-import { checkLook, have, MARKUP, password, picture, sees, server, tabTo, visit } from "./console.js";
+import { checkLook, have, MARKUP, password, picture, sees, server, tabTo, visit, whileRunning } from "./console.js";
 
 const MANY = 20_000;
 const [CHANGED, EXISTS] = ["Another client has changed", "exists already"];
@@ -244,6 +244,7 @@ async function restrictions(page, open) {
   }
   await have("allow writes");
   await page.reload();
+  await settled(page);
 }
 
 /** Opens a key, and checks that this takes far fewer commands and bytes than reading it, or all keys, would. */
@@ -261,9 +262,11 @@ async function opensCheaply(page, key, text) {
 async function largeData(page) {
   const names = Array.from({ length: MANY }, (_, index) => `many:${index}`);
   const pairs = names.flatMap((name) => [name, "1"]);
-  await server(["MSET", ...pairs], ["HSET", "large:hash", ...pairs], ["RPUSH", "large:list", ...names]);
+  // The node's time limit is for a whole request.
+  for (const it of [["MSET", ...pairs], ["HSET", "large:hash", ...pairs], ["RPUSH", "large:list", ...names]]) await server(it);
   const samples = names.flatMap((_, index) => ["large:series", String(1.7e12 + 1000 * index), Math.sin(index / 900).toFixed(2)]);
-  await server(["JSON.SET", "large:json", "$", JSON.stringify(names)], "TS.CREATE large:series", ["TS.MADD", ...samples]);
+  await server(["JSON.SET", "large:json", "$", JSON.stringify(names)], "TS.CREATE large:series");
+  await server(["TS.MADD", ...samples]);
   await opensCheaply(page, "large:hash", "20,000 fields");
   await enter(page, "Field or pattern", "many:19999");
   await sees(page, "#value td", "many:19999");
@@ -311,8 +314,8 @@ async function liveChanges(page) {
   await checkLook(page, "data-changes");
 
   await have("kill the leader");
-  // Writes are refused until there is a new leader.
-  while (!(await server("SET live:after failover").catch(() => false))) await page.waitForResponse("**/api/commands");
+  // Writes are refused until there is a new leader, and the view may skip ahead meanwhile.
+  await whileRunning(["SET live:after failover"], () => sees(page, "#changes tr", "live:after"));
   await press(page, "live:after");
   await sees(page, "#value pre", "failover");
 }

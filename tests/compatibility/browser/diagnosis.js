@@ -14,7 +14,7 @@ async function reports(page, section, verb, text) {
   do {
     assert.ok(Date.now() < deadline, `${section} shows ${text}`);
     await press(scope, verb);
-    await scope.locator("[aria-busy]").waitFor({ state: "detached" });
+    await scope.locator("[aria-busy]").first().waitFor({ state: "detached" });
   } while ((await scope.filter({ hasText: text }).count()) === 0);
 }
 

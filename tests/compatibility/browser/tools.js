@@ -324,6 +324,8 @@ async function failover(page) {
   for (let reply; (reply = await enter(page, "SET city Bergen")) !== "OK"; ) {
     assert.ok(reply.startsWith("(error) ") && Date.now() < deadline, reply);
   }
+  // A query needs the leaders of all other partitions too.
+  while (!(await server("FT.SEARCH shoes *").catch(() => false))) assert.ok(Date.now() < deadline, "queries work again");
   await go(page, "api");
   await press(page, "GET /api/v1/kv/{key}");
   await send(page, "200");

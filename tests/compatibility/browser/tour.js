@@ -53,7 +53,7 @@ async function steps(page) {
     await next(page, index + 2);
     await page.locator(`.view-${view}`).waitFor();
     if (view !== "search") continue;
-    const example = new URLSearchParams(page.url().split("?")[1]);
+    const example = new URLSearchParams((await page.evaluate(() => location.hash)).split("?")[1]);
     assert.match(await server(["FT.SEARCH", example.get("index"), example.get("query")]), /red kettle/);
     await page.reload();
     await sees(page, "#tour h2", "3 of 5");

@@ -68,6 +68,7 @@ function selectDatabase(number) {
   if (!/^\d+$/.test(number) || Number(number) >= session.databases) {
     throw new Error(`SELECT takes a number from 0 to ${session.databases - 1}.`);
   }
+  if (byId("database").hasAttribute("disabled")) throw new Error("Not run, since the console is still changing this database.");
   Object.assign(byId("database"), { value: number }).dispatchEvent(new Event("change"));
   return { text: "OK" };
 }

@@ -1,7 +1,7 @@
 // Writes that overwrite nothing which the user has not seen, and the buttons that lead to them.
 
 import { shown } from "./bytes.js";
-import { button, confirmed } from "./elements.js";
+import { button, confirmed, inOneDatabase } from "./elements.js";
 import { pipeline, run, session } from "./requests.js";
 
 /**
@@ -74,7 +74,7 @@ export async function writeIf({ read, expected, otherwise = CHANGED }, ...comman
  */
 export function changeButton({ refresh }, text, action, row) {
   if (!session.mayWrite) return "";
-  const made = button(text, () => action().then(refresh), row === undefined ? "" : "plain");
+  const made = button(text, () => inOneDatabase(action).then(refresh), row === undefined ? "" : "plain");
   made.classList.toggle("bad", text === "Delete");
   if (row !== undefined) made.ariaLabel = `${text} ${shown(row, 200)}`;
   return made;

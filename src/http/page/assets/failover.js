@@ -1,6 +1,6 @@
 // The tour's last step: restarts the leader of a local cluster while a counter is incremented, and tells what happened.
 
-import { button, byId, confirmed, element, failure, fill, note } from "./elements.js";
+import { button, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
 import { Refusal, ask, pause, run, runOnNodes, session } from "./requests.js";
 import { PREFIX } from "./sample-data.js";
 import { counted, duration } from "./units.js";
@@ -185,9 +185,7 @@ export async function failoverTrial(signal) {
     if (!(await confirmed("Restart the leader, and close its clients' connections?", "Restart", leader.address))) return;
     for (const outdated of [outcome, detour, hint]) fill(outdated);
     // In another database, increments would seem to be missing.
-    byId("database").toggleAttribute("disabled", true);
-    fill(outcome, ...(await trial(leader, slot, signal, progress).catch((error) => [failure(error)])));
-    byId("database").toggleAttribute("disabled", false);
+    fill(outcome, ...(await inOneDatabase(() => trial(leader, slot, signal, progress)).catch((error) => [failure(error)])));
     fill(hint, (await alternatives(slot, signal)).crash);
   }
   const starter = button("Restart the leader while writing", start, elsewhere ? "" : "primary");

@@ -1,7 +1,7 @@
 // Offers sample data and a tour of the views: by itself on an empty server, and later by a button.
 
 import { toBase64 } from "./bytes.js";
-import { button, byId, confirmed, element, failure, fill, note } from "./elements.js";
+import { button, byId, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
 import { CONTINUATION, failoverTrial } from "./failover.js";
 import { run, session } from "./requests.js";
 import { INDEX, PREFIX, addSample, hasSample, removeSample } from "./sample-data.js";
@@ -102,7 +102,7 @@ class Tour {
     const text = `Take a tour of five steps, with a small shop as sample data in the keys ${PREFIX}*`;
     const hint = session.mayWrite ? "" : note("To add or remove it, set 'console-writes yes' on this node.");
     this.#show("Welcome to Coterie", [element("p", "", text), hint], [
-      mayLoad ? button("Add sample data and start", () => addSample().then(() => this.go(0)), "primary") : "",
+      mayLoad ? button("Add sample data and start", () => inOneDatabase(addSample).then(() => this.go(0)), "primary") : "",
       button(mayLoad ? "Start without" : "Start the tour", () => this.go(0), mayLoad ? "" : "primary"),
       session.mayWrite && isLoaded ? button("Remove sample data", () => this.#remove()) : "",
       button("Not now", () => this.#close()),
@@ -137,7 +137,7 @@ class Tour {
   async #remove() {
     const subject = `Its keys under ${PREFIX} with your changes to them, and the index ${INDEX}. Other keys stay.`;
     if (!(await confirmed("Remove the sample data?", "Remove", subject))) return;
-    await removeSample();
+    await inOneDatabase(removeSample);
     this.#close();
     this.reloadView();
   }
