@@ -8,6 +8,8 @@ use crate::node::Node;
 /// Number of recent measurements, of which the lowest counts. This ignores short peaks, such as the copies of a large
 /// value while it is written.
 const LOOKS: usize = 5;
+/// Number of updates for which the indexer is awaited. Long queries or a steady backlog could hold it up for ever.
+const WAITS_MAX: usize = 50;
 
 #[derive(Default)]
 pub(super) struct Overhead {
@@ -18,12 +20,15 @@ pub(super) struct Overhead {
     provisional: Option<u64>,
     /// Whether the last update has used up the indexes' sizes.
     needs_sizes: bool,
+    waits: usize,
 }
 
 impl Overhead {
     /// Measures it, and puts it in force.
     pub fn update(&mut self, node: &Node, config: &Config) {
-        let has_sizes = node.indexes.indexer.get().is_none_or(|it| it.has_sizes());
+        let has_sizes =
+            self.waits == WAITS_MAX || node.indexes.indexer.get().is_none_or(|it| it.has_sizes());
+        self.waits = if has_sizes { 0 } else { self.waits + 1 };
         let indexes = node.index_bytes();
         (self.seen).push_front(node.measure_overhead().saturating_sub(indexes));
         self.seen.truncate(LOOKS);

@@ -145,7 +145,9 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     }
     let request = *index.sizes.request.lock();
     let drained = index.drain(node, &pace)?;
-    if let SizeRequest::Open | SizeRequest::Drained = request {
+    if let SizeRequest::Open | SizeRequest::Drained = request
+        && !matches!(drained, Drained::Behind(_))
+    {
         index.sizes.advance(request, SizeRequest::Drained);
         index.work.notify_one();
     }

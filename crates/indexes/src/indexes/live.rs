@@ -264,13 +264,13 @@ impl LiveIndex {
         let Some((batch, _)) = queue.batches.pop_front() else {
             return Ok(false);
         };
+        self.is_applying.store(true, Relaxed);
         drop(queue);
         let began = Instant::now();
-        self.is_applying.store(true, Relaxed);
         contents.apply(node.engine.store(), batch);
         self.usage.count_indexing(began.elapsed());
-        self.is_applying.store(false, Relaxed);
         self.note_work(contents, began);
+        self.is_applying.store(false, Relaxed);
         if contents.index.needs_maintenance() {
             self.work.notify_one();
         }
