@@ -18,6 +18,10 @@ type Name = (DatabaseId, Vec<u8>);
 
 /// A [`Told`] that owns its arguments.
 struct Command {
+    /// Its place among the commands that were looked at.
+    number: u64,
+    /// The key that a new rule writes to.
+    destination: Option<Name>,
     is_field_expiry: bool,
     count: u32,
     arguments: Vec<u8>,
@@ -29,6 +33,9 @@ pub struct Deferred {
     commands: BTreeMap<Name, Vec<Command>>,
     /// The series that were recently sent whole and not edited since, in a younger and an older generation.
     restored: [BTreeSet<Name>; 2],
+    /// The keys that were deleted while commands waited, each with the number of the deletion.
+    deleted: BTreeMap<Name, u64>,
+    number: u64,
     polls: u32,
 }
 
@@ -56,14 +63,29 @@ impl Deferred {
     }
 
     pub fn flush(&mut self, writer: &mut Writer) {
-        for ((database, _), commands) in std::mem::take(&mut self.commands) {
-            writer.transaction(&Vec::from_iter(commands.iter().map(|it| Told {
-                database,
+        let commands = self.take();
+        writer.transaction(&Vec::from_iter(commands.iter().map(|(database, it)| {
+            Told {
+                database: *database,
                 is_field_expiry: it.is_field_expiry,
                 count: it.count,
                 arguments: &it.arguments,
-            })));
+            }
+        })));
+    }
+
+    /// Returns the waiting commands in their order, without rules whose destination has since been deleted.
+    fn take(&mut self) -> Vec<(DatabaseId, Command)> {
+        let (deleted, mut all) = (std::mem::take(&mut self.deleted), Vec::new());
+        for ((database, _), commands) in std::mem::take(&mut self.commands) {
+            all.extend(commands.into_iter().map(|it| (database, it)));
         }
+        all.retain(|(_, command)| {
+            let deletion = command.destination.as_ref().and_then(|it| deleted.get(it));
+            deletion.is_none_or(|it| *it < command.number)
+        });
+        all.sort_by_key(|it| it.1.number);
+        all
     }
 
     fn defers(&mut self, command: &Told<'_>) -> bool {
@@ -74,6 +96,7 @@ impl Deferred {
             return false;
         }
         let name = (command.database, word().to_vec());
+        self.number += 1;
         let begins = match verb {
             // Its first argument is no key.
             b"XGROUP" => return false,
@@ -81,7 +104,9 @@ impl Deferred {
                 // They replace all that the waiting commands would do to the key, and another rule may wait for them.
                 self.commands.remove(&name);
                 let (_expiry, payload) = (word(), word());
-                if verb == b"RESTORE" && module_type(payload).is_some_and(|it| it == "TSDB-TYPE") {
+                if verb != b"RESTORE" {
+                    self.deleted.insert(name, self.number);
+                } else if module_type(payload).is_some_and(|it| it == "TSDB-TYPE") {
                     self.restored[0].insert(name);
                 }
                 return false;
@@ -95,6 +120,9 @@ impl Deferred {
         let waits = begins || self.commands.contains_key(&name);
         if waits {
             self.commands.entry(name).or_default().push(Command {
+                number: self.number,
+                destination: (verb == b"TS.CREATERULE")
+                    .then(|| (command.database, word().to_vec())),
                 is_field_expiry: command.is_field_expiry,
                 count: command.count,
                 arguments: command.arguments.to_vec(),
@@ -119,6 +147,10 @@ mod tests {
             ("PERSIST s", true),
             ("DEL s", false),
             ("SADD s member", false),
+            ("TS.CREATERULE z kept", true),
+            ("TS.CREATERULE y gone", true),
+            ("DEL gone", false),
+            ("TS.CREATERULE a gone", true),
         ] {
             let mut arguments = Vec::new();
             line.split(' ')
@@ -131,6 +163,10 @@ mod tests {
             };
             assert_eq!(deferred.defers(&command), waits, "{line}");
         }
-        assert!(deferred.is_empty());
+        let rules = deferred
+            .take()
+            .into_iter()
+            .map(|it| it.1.destination.unwrap().1);
+        assert_eq!(Vec::from_iter(rules), [b"kept", b"gone"]);
     }
 }

@@ -96,7 +96,7 @@ impl Pump {
             }
             let is_copy_refused = self.fetch(copy).await?;
             // A wish is about all changes so far.
-            if copy.is_some() {
+            if copy.is_some() && !is_copy_refused {
                 self.deferred
                     .iter_mut()
                     .for_each(|it| it.flush(&mut self.writer));
