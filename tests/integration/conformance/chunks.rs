@@ -76,15 +76,15 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
 
 #[test]
 fn series_outgrow_the_memory_limit() {
-    let server = Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "8mb"));
+    let server = Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "32mb"));
     let client = &mut server.connect();
     fill(client, "s");
     let expected = client.run("TS.RANGE s - +");
     // Each has about 40 KiB.
-    for number in 0..400 {
+    for number in 0..1200 {
         run(client, &format!("COPY s {number}"));
     }
-    for number in (0..400).step_by(40) {
+    for number in (0..1200).step_by(40) {
         run(
             client,
             &format!("TS.ADD {number} 0 1|TS.ADD {number} 9000 1"),
