@@ -1,4 +1,4 @@
-//! The HTTP port: health checks, metrics for Prometheus, and the cluster page.
+//! The HTTP port: health checks, metrics for Prometheus, and the console.
 //!
 //! Its thread never locks a partition, so it answers while a script holds one. What needs data runs on a second thread.
 
@@ -27,8 +27,8 @@ use crate::node::Node;
 use crate::server::workers::Worker;
 use data_thread::DataThread;
 pub use listener::bind;
-use page::History;
 pub(crate) use page::answer as answer_survey;
+use page::{History, Watches};
 pub(crate) use starting::while_starting;
 
 /// The page may load its own files and ask its own node, and can't turn text into markup.
@@ -62,6 +62,9 @@ pub enum HttpError {
 struct Site {
     node: Arc<Node>,
     data: DataThread,
+    /// The same thread with places of its own, so that blocked commands hold up no metrics.
+    console: DataThread,
+    watches: Watches,
     history: Mutex<History>,
 }
 
@@ -76,6 +79,8 @@ impl Http {
         let site = Arc::new(Site {
             node: node.clone(),
             data: DataThread::new(reading.handle().clone()),
+            console: DataThread::new(reading.handle().clone()),
+            watches: Watches::default(),
             history: Mutex::default(),
         });
         for listener in &listeners {

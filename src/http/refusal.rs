@@ -3,6 +3,8 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
+use crate::api::console::Refused;
+
 /// Why a request is not answered. No text repeats what the request has sent to log in.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
@@ -35,9 +37,25 @@ pub enum Refusal {
         "The data can't be read now: it is blocked by a script, a long-running command or CLIENT PAUSE."
     )]
     Late,
+    #[error("No reply arrived in time. A write may still have taken effect.")]
+    Unanswered,
+    #[error(
+        "The command was executed, but its reply exceeds 'max-reply-size' or the console's limit of 16 MiB."
+    )]
+    TooLarge,
+    #[error("This request comes from another site's page.")]
+    ForeignSite,
+    #[error("{1}")]
+    Api(StatusCode, String),
     /// The error reply of a command.
     #[error("{0}")]
     Command(String),
+}
+
+impl From<Refused> for Refusal {
+    fn from(refused: Refused) -> Self {
+        Refusal::Api(refused.status, refused.message)
+    }
 }
 
 impl IntoResponse for Refusal {
@@ -49,10 +67,14 @@ impl IntoResponse for Refusal {
                 let headers = [(header::WWW_AUTHENTICATE, challenge)];
                 return (StatusCode::UNAUTHORIZED, headers, text).into_response();
             }
-            Refusal::Protected | Refusal::Unproven | Refusal::ForeignHost | Refusal::Rights(_) => {
-                StatusCode::FORBIDDEN
-            }
-            Refusal::Parameter(_) => StatusCode::BAD_REQUEST,
+            Refusal::Protected
+            | Refusal::Unproven
+            | Refusal::ForeignHost
+            | Refusal::ForeignSite
+            | Refusal::Rights(_) => StatusCode::FORBIDDEN,
+            Refusal::Api(status, _) => status,
+            Refusal::Unanswered => StatusCode::GATEWAY_TIMEOUT,
+            Refusal::Parameter(_) | Refusal::TooLarge => StatusCode::BAD_REQUEST,
             Refusal::NoKey => StatusCode::NOT_FOUND,
             Refusal::Late => StatusCode::SERVICE_UNAVAILABLE,
             Refusal::Command(line) => match line.split(' ').next() {

@@ -10,6 +10,8 @@ use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 use super::Site;
 use super::listener::Ends;
 use super::refusal::Refusal;
+use crate::acl::Account;
+use crate::api::console::Console;
 use crate::api::credentials::{basic, is_own_host};
 use crate::config::ClientCertificates;
 use crate::executor::admission::permissions::{self, log_in};
@@ -22,6 +24,7 @@ use crate::node::clients::Client;
 pub struct Visitor {
     node: Arc<Node>,
     session: Session,
+    ends: Ends,
 }
 
 impl FromRequestParts<Arc<Site>> for Visitor {
@@ -61,7 +64,11 @@ impl Visitor {
         // A browser can't follow `MOVED`, and a look at a key must not save it from eviction.
         session.origin.proxied = true;
         session.origin.no_touch = true;
-        Ok(Visitor { node, session })
+        Ok(Visitor {
+            node,
+            session,
+            ends,
+        })
     }
 
     /// Logs in by HTTP Basic.
@@ -71,9 +78,19 @@ impl Visitor {
         log_in(&self.node, session, auth.request(), &name, &password).ok()
     }
 
-    fn has_password(&self) -> bool {
+    pub fn account(&self) -> &Arc<Account> {
         let user = self.session.origin.user.as_ref();
-        user.is_some_and(|account| !account.user().no_password)
+        user.expect("a visitor begins as the default user")
+    }
+
+    fn has_password(&self) -> bool {
+        !self.account().user().no_password
+    }
+
+    /// Returns a client of the API that acts as this user.
+    pub fn console(&self) -> Result<Console, Refusal> {
+        let ends = (self.ends.peer, self.ends.local);
+        Ok(Console::open(&self.node, ends, self.account().clone())?)
     }
 
     /// Refuses a request that may come from another site's script, whose name was made to resolve to this node (DNS

@@ -1,21 +1,16 @@
-//! The page in Chromium, and all JavaScript under a linter and a type checker. `browser/` pins the packages, which are
+//! The console in Chromium, and all JavaScript under a linter and a type checker. `browser/` pins the packages, which are
 //! installed below `target/` at the first run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::sync::{Mutex, OnceLock};
 
 use coterie_harness::install::{install_once, run};
 use coterie_harness::site::cluster;
 use coterie_harness::{Cluster, Connection};
 
 use crate::clients::packages::{node_packages, run_script};
-
-const MARKUP: &str =
-    r#"<img src=x onerror="document.title='run'"><script>document.title='run'</script>"#;
 
 /// The other directories with JavaScript, by the name of their copy.
 const SOURCES: [(&str, &str); 3] = [
@@ -82,41 +77,7 @@ fn the_scripts_pass_eslint_and_the_type_checker() {
     }
 }
 
-/// Ends the load when it is dropped, also by a panic.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
-}
-
-/// Gives the charts something to show.
-fn keep_reading(mut client: Connection, has_ended: &AtomicBool) {
-    for number in (0..300).cycle().take_while(|_| !has_ended.load(Relaxed)) {
-        if client.try_run(&format!("GET user:{number}")).is_err() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-/// Writes the keys and the slow command that the script looks for, and sets its password.
-fn prepare(client: &mut Connection) {
-    let pairs = (0..300).map(|number| format!(" user:{number} value"));
-    let line = format!("MSET{}", pairs.collect::<String>());
-    client.expect_ok(&line);
-    let reply = client.call(&["HSET", MARKUP, MARKUP, MARKUP]);
-    assert_eq!(reply.integer(), Some(1), "{reply}");
-    // On a busy machine, later commands would push the slow one out.
-    for line in [
-        "DEBUG SLEEP 0.02",
-        "CONFIG SET slowlog-log-slower-than -1",
-        "CONFIG SET requirepass hidden",
-    ] {
-        assert!(client.run(line).is_ok(), "{line}");
-    }
-}
+const PASSWORD: &str = "hidden";
 
 /// Adds a node. With a database whose reads one replica answers, its moves wait for the node that is down.
 fn plan_moves(cluster: &mut Cluster, client: &mut Connection) {
@@ -126,36 +87,63 @@ fn plan_moves(cluster: &mut Cluster, client: &mut Connection) {
     cluster.add();
 }
 
-#[test]
-fn a_person_sees_the_cluster_its_keys_and_its_troubles() {
-    visit_page("sharded");
-}
-
-#[test]
-fn a_person_sees_one_leader_in_the_default_layout() {
-    visit_page("auto");
-}
-
-fn visit_page(layout: &str) {
+/// Runs a script of `browser/` against the console of a follower among three nodes.
+fn visit(script: &str, layout: &str) {
+    // A browser and three nodes fill two cores.
+    static TURN: Mutex<()> = Mutex::new(());
     let mut visit = Command::new("node");
-    visit.arg(workshop().join("visit.js"));
+    visit.arg(workshop().join(script));
+    let _turn = TURN.lock();
     let (mut cluster, sites) = cluster(layout, 256);
-    visit.args([&format!("http://127.0.0.1:{}/", sites[0].port), "hidden"]);
-    visit.arg(layout);
-    let (mut client, reader) = (cluster.client(0), cluster.client(0));
-    prepare(&mut client);
-    let has_ended = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let _ending = Ending(&has_ended);
-        scope.spawn(|| keep_reading(reader, &has_ended));
-        run_script(&mut visit, |line| {
-            match line {
-                "kill another" => cluster.kill(2),
-                "plan moves" => plan_moves(&mut cluster, &mut client),
-                "kill this one" => cluster.kill(0),
-                _ => return false,
-            }
-            true
-        });
+    let leader = match layout {
+        "sharded" => 0,
+        _ => {
+            cluster.wait_for_layout("single");
+            cluster.only_leader()
+        }
+    };
+    let own = (leader + 1) % 3;
+    let mut client = cluster.client(own);
+    client.expect_ok(&format!("CONFIG SET requirepass {PASSWORD}"));
+    let address = format!("http://127.0.0.1:{}/", sites[own].port);
+    run_script(visit.args([&address, PASSWORD, layout]), |line| {
+        match line {
+            "kill the leader" => cluster.kill(leader),
+            "kill this one" => cluster.kill(own),
+            "plan moves" => plan_moves(&mut cluster, &mut client),
+            "allow writes" => client.expect_ok("CONFIG SET console-writes yes"),
+            _ => return false,
+        }
+        true
     });
+}
+
+#[test]
+fn the_overview_shows_one_leader_and_its_failover() {
+    visit("overview.js", "auto");
+}
+
+#[test]
+fn the_overview_shows_partitions_and_their_moves() {
+    visit("overview.js", "sharded");
+}
+
+#[test]
+fn values_of_every_type_are_browsed_and_edited() {
+    visit("data.js", "auto");
+}
+
+#[test]
+fn commands_queries_and_requests_are_tried() {
+    visit("tools.js", "auto");
+}
+
+#[test]
+fn the_diagnosis_covers_all_nodes() {
+    visit("diagnosis.js", "sharded");
+}
+
+#[test]
+fn the_tour_ends_with_a_failover() {
+    visit("tour.js", "auto");
 }

@@ -233,7 +233,7 @@ fn replayed() {
     start(&requests).unwrap();
 }
 
-/// The cluster page only reads.
+/// `/api/value` only reads.
 #[test]
 fn http() {
     let (server, site) = site::server(&[]);

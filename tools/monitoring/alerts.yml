@@ -64,7 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partition migrations are waiting for a node that is down."
-          description: "The cluster page names it. Start it, or drain it if it is permanently lost."
+          description: "The console names it. Start it, or drain it if it is permanently lost."
 
       - alert: CoterieReplicaLag
         expr: coterie_replica_lag_bytes > 256e6 and coterie_peer_up == 1

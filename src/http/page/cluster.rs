@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use coterie_protocol::{DatabaseId, NodeId, PartitionId};
+use coterie_protocol::{DatabaseId, NodeId, PartitionId, Quorum};
 use serde_json::{Value, json};
 
 use crate::commands::replicaof::report::Summary;
@@ -15,7 +15,7 @@ use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
 use crate::node::leads::{Lead, leads};
-use crate::topology::{Member, MemberState, Step, Wait};
+use crate::topology::{Member, MemberState, Policy, Step, Wait};
 
 /// Describes the cluster. Nodes are referred to by their index in the list of nodes.
 pub async fn cluster(
@@ -38,12 +38,29 @@ pub async fn cluster(
         },
         "epoch": view.topology.epoch.0,
         "hasQuorum": view.has_quorum,
+        "toleratedFailures": view.tolerated_failures(),
+        "fewestCopies": fewest_copies(&view),
         "obstacles": obstacles(&site.node, &view),
         "following": Summary::of(&site.node).map(|it| json!({"isUp": it.is_up(), "text": it.sentence()})),
         "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
         "moves": moves(&view),
     })))
+}
+
+/// Returns on how few nodes a write of some database may be when it is acknowledged.
+fn fewest_copies(view: &ClusterView) -> usize {
+    let topology = &view.topology;
+    let copies = |it: &Policy| {
+        let replicas = topology.members.len().min(it.replicas.into());
+        match (it.merges(), it.sloppy_quorum) {
+            (true, true) => 1,
+            (true, false) => it.write_quorum.of(replicas),
+            (false, _) => (it.write_quorum.of(replicas)).max(Quorum::Majority.of(replicas)),
+        }
+    };
+    let others = topology.policies.values().map(copies);
+    others.fold(copies(&topology.default_policy), usize::min)
 }
 
 fn index(view: &ClusterView, id: NodeId) -> Option<usize> {

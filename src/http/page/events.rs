@@ -22,6 +22,8 @@ use crate::topology::MemberState;
 pub struct Event {
     pub at_ms: u64,
     pub text: String,
+    /// Whether partitions got a new leader.
+    pub is_failover: bool,
 }
 
 /// Remembers the last known state, to tell what differs from it.
@@ -36,11 +38,15 @@ pub struct Observer {
 
 impl Observer {
     /// Returns the changes that this node sees by itself.
-    pub fn of_cluster(&mut self, node: &Node, view: &ClusterView) -> Vec<String> {
-        let mut events = match self.view.replace(view.clone()) {
+    pub fn of_cluster(&mut self, view: &ClusterView) -> Vec<String> {
+        match self.view.replace(view.clone()) {
             Some(before) => [members(&before, view), topology(&before, view)].concat(),
             None => vec!["This node started.".to_owned()],
-        };
+        }
+    }
+
+    /// Describes the change of leaders, if there was one.
+    pub fn of_leaders(&mut self, node: &Node, view: &ClusterView) -> Option<String> {
         let (leads, mut changed) = (leads(node, view), 0);
         self.leaders.resize(leads.len(), None);
         for (known, lead) in self.leaders.iter_mut().zip(leads) {
@@ -49,10 +55,7 @@ impl Observer {
             }
         }
         let all = self.leaders.len();
-        events.extend(
-            (changed > 0).then(|| format!("{changed} of {all} partitions got a new leader.")),
-        );
-        events
+        (changed > 0).then(|| format!("{changed} of {all} partitions got a new leader."))
     }
 
     /// Returns the changes that the members report.

@@ -1,12 +1,15 @@
 //! Samples the cluster all the time, so that a page that is opened after an alert shows its cause.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_protocol::NodeId;
+
 use super::events::{Event, Observer};
-use super::load::Sample;
-use super::nodes::{Status, Statuses};
+use super::graphs::{Graphs, Values};
+use super::load::{Reading, Sample, rate};
+use super::nodes::{Figures, Status, Statuses, lag_bytes};
 use super::survey::survey;
 use crate::http::Site;
 use crate::node::cluster_view::ClusterView;
@@ -23,6 +26,8 @@ pub struct History {
     pub(super) own_load: VecDeque<Sample>,
     pub(super) cluster_load: VecDeque<Sample>,
     pub(super) events: VecDeque<Event>,
+    pub(super) cluster_graphs: Graphs,
+    pub(super) node_graphs: BTreeMap<NodeId, Graphs>,
 }
 
 impl History {
@@ -31,17 +36,60 @@ impl History {
             let (earlier, later) = (self.statuses.get(id)?, statuses.get(id)?);
             (earlier.run_id == later.run_id).then_some([&earlier.load, &later.load])
         };
+        let members = &view.topology.members;
         if let Some(own) = readings(&view.own) {
             let all: Vec<_> = statuses.keys().filter_map(readings).collect();
-            push(&mut self.own_load, Sample::of_node(own, at_ms), SAMPLES_MAX);
-            push(
-                &mut self.cluster_load,
+            let (load, ids) = (
                 Sample::of_cluster(&all, at_ms),
-                SAMPLES_MAX,
+                Vec::from_iter(members.keys()),
             );
+            push(&mut self.own_load, Sample::of_node(own, at_ms), SAMPLES_MAX);
+            push(&mut self.cluster_load, load, SAMPLES_MAX);
+            (self.cluster_graphs).add(at_ms, values(load, &all, &statuses, &ids));
+        }
+        self.node_graphs.retain(|id, _| members.contains_key(id));
+        for id in members.keys() {
+            let graphs = self.node_graphs.entry(*id).or_default();
+            if let Some(own) = readings(id) {
+                let load = Sample::of_node(own, at_ms);
+                graphs.add(at_ms, values(load, &[own], &statuses, &[id]));
+            }
         }
         self.statuses = statuses;
     }
+}
+
+/// Returns the figures of some members. The load is their sum, and the rest that of the worst.
+fn values(
+    load: Sample,
+    readings: &[[&Reading; 2]],
+    statuses: &Statuses,
+    ids: &[&NodeId],
+) -> Values {
+    let float = |number: Option<u64>| number.map(|it| it as f64);
+    let highest = |level: fn(&Figures) -> Option<u64>| {
+        float(
+            ids.iter()
+                .filter_map(|id| level(&statuses.get(id)?.figures))
+                .max(),
+        )
+    };
+    [
+        Some(load.per_second),
+        // A forwarded command fails on two nodes, so a sum would count it twice.
+        readings
+            .chunks(1)
+            .map(|one| rate(one, |it| it.errors))
+            .reduce(f64::max),
+        Some(rate(readings, |it| it.forwarded)),
+        Some(rate(readings, |it| it.spanning)),
+        float(load.median_ns),
+        float(load.p99_ns),
+        highest(|it| Some(it.memory_bytes as u64)),
+        highest(Figures::disk_used_bytes),
+        float(ids.iter().filter_map(|id| lag_bytes(statuses, id)).max()),
+        highest(Figures::standby_lag_ms),
+    ]
 }
 
 fn push<T>(latest: &mut VecDeque<T>, item: T, limit: usize) {
@@ -56,7 +104,8 @@ pub async fn sample(site: Arc<Site>) {
     let (node, mut observer) = (&site.node, Observer::default());
     loop {
         let (view, at_ms) = (ClusterView::of(node), node.now_ms());
-        let mut events = observer.of_cluster(node, &view);
+        let mut events = observer.of_cluster(&view);
+        let failover = observer.of_leaders(node, &view);
         let answers = survey::<Status>(node, &view).await;
         let answers = view.topology.members.keys().zip(answers);
         let statuses = answers
@@ -66,8 +115,14 @@ pub async fn sample(site: Arc<Site>) {
         {
             let mut history = site.history.lock();
             history.add_load(&view, statuses, at_ms);
-            for text in events {
-                push(&mut history.events, Event { at_ms, text }, EVENTS_MAX);
+            let others = events.into_iter().map(|it| (it, false));
+            for (text, is_failover) in others.chain(failover.map(|it| (it, true))) {
+                let event = Event {
+                    at_ms,
+                    text,
+                    is_failover,
+                };
+                push(&mut history.events, event, EVENTS_MAX);
             }
         }
         tokio::time::sleep(INTERVAL).await;

@@ -20,9 +20,9 @@ use crate::node::Node;
 #[serde(rename_all = "camelCase")]
 pub struct Sample {
     at_ms: u64,
-    per_second: f64,
-    median_ns: Option<u64>,
-    p99_ns: Option<u64>,
+    pub per_second: f64,
+    pub median_ns: Option<u64>,
+    pub p99_ns: Option<u64>,
 }
 
 /// The node's counters at one moment.
@@ -33,7 +33,10 @@ pub struct Reading {
     at_ns: u64,
     commands: u64,
     /// Those of the commands that other nodes have forwarded, and count too.
-    forwarded: u64,
+    pub forwarded: u64,
+    /// Requests that have used several partitions, under one leader or as a distributed transaction.
+    pub spanning: u64,
+    pub errors: u64,
     /// Executions of all commands, by the longest duration of their bucket.
     durations: BTreeMap<u64, u64>,
 }
@@ -52,6 +55,9 @@ impl Reading {
         Reading {
             at_ns: now_ns(),
             forwarded: node.statistics.forwarded_here.load(Relaxed),
+            spanning: node.statistics.spanning.load(Relaxed)
+                + node.distributed.commits.load(Relaxed),
+            errors: node.statistics.error_replies.load(Relaxed),
             commands: node.statistics.commands_processed.load(Relaxed),
             durations,
         }
@@ -98,7 +104,7 @@ impl Sample {
 }
 
 /// Returns the growth of a counter per second, over all nodes. One that fell was reset, and counts as not grown.
-fn rate(readings: &[[&Reading; 2]], counter: fn(&Reading) -> u64) -> f64 {
+pub fn rate(readings: &[[&Reading; 2]], counter: fn(&Reading) -> u64) -> f64 {
     let of_node = |[earlier, later]: &[&Reading; 2]| {
         let elapsed_ns = later.at_ns.saturating_sub(earlier.at_ns).max(1);
         counter(later).saturating_sub(counter(earlier)) as f64 * 1e9 / elapsed_ns as f64
@@ -131,6 +137,7 @@ mod tests {
             commands,
             forwarded,
             durations: BTreeMap::from([(duration, commands)]),
+            ..Reading::default()
         };
         let start = Reading::default();
         let (origin, leader) = (

@@ -1,49 +1,42 @@
-//! The cluster page: its files, and the JSON that its script asks for.
+//! The console: its files, and the routes that its scripts use.
 
 mod cluster;
+mod commands;
 mod events;
+mod files;
 mod findings;
+mod graphs;
 mod history;
 mod keys;
 mod load;
+mod node_commands;
 mod nodes;
 mod replies;
 mod slow_log;
 mod survey;
+mod trial;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::header;
 use axum::middleware::map_request_with_state;
-use axum::routing::get;
+use axum::routing::{get, post};
 
 use super::Site;
 use super::refusal::Refusal;
 use super::visitor::Visitor;
+pub use commands::Watches;
 pub use history::{History, sample};
 pub use survey::answer;
 
 /// Time for the commands of one request.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-
-/// Path, media type and content of each file.
-#[rustfmt::skip]
-const FILES: [(&str, &str, &str); 9] = [
-    ("/", "text/html; charset=utf-8", include_str!("assets/index.html")),
-    ("/page.css", "text/css; charset=utf-8", include_str!("assets/page.css")),
-    ("/icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
-    ("/main.js", SCRIPT, include_str!("assets/main.js")),
-    ("/elements.js", SCRIPT, include_str!("assets/elements.js")),
-    ("/requests.js", SCRIPT, include_str!("assets/requests.js")),
-    ("/cluster.js", SCRIPT, include_str!("assets/cluster.js")),
-    ("/load.js", SCRIPT, include_str!("assets/load.js")),
-    ("/keys.js", SCRIPT, include_str!("assets/keys.js")),
-];
+/// Largest body of a request.
+const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the routes of the page.
 pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
@@ -56,8 +49,14 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
         .route("/api/cluster-load", get(load::of_cluster))
         .route("/api/slow-log", get(slow_log::slow_log))
         .route("/api/keys", get(keys::keys))
-        .route("/api/value", get(keys::value));
-    for (path, media_type, content) in FILES {
+        .route("/api/value", get(keys::value))
+        .route("/api/graphs", get(graphs::graphs))
+        .route("/api/session", get(commands::session))
+        .route("/api/commands", post(commands::commands))
+        .route("/api/node-command", post(node_commands::node_command))
+        .route("/api/try", post(trial::trial))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+    for (path, media_type, content) in files::all() {
         let file = move || async move { ([(header::CONTENT_TYPE, media_type)], content) };
         routes = routes.route(path, get(file));
     }
@@ -67,5 +66,21 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
 /// Guards the files too, so that a browser asks for the password when the page is opened.
 async fn admit(visitor: Visitor, request: Request) -> Result<Request, Refusal> {
     visitor.check_host(request.headers())?;
-    Ok(request)
+    match is_from_other_site(&request) {
+        true => Err(Refusal::ForeignSite),
+        false => Ok(request),
+    }
+}
+
+/// Other sites may only link to the console. Browsers omit `Sec-Fetch-Site` on plain HTTP, but send `Origin` with each `POST`.
+fn is_from_other_site(request: &Request) -> bool {
+    let field = |name| (request.headers().get(name)).map(|it| it.to_str().unwrap_or_default());
+    let is_link = request.method().is_safe() && field("sec-fetch-dest") == Some("document");
+    match (field("sec-fetch-site"), field("origin")) {
+        (Some("same-origin" | "none"), _) | (None, None) => false,
+        (Some(_), _) => !is_link,
+        (None, Some(origin)) => origin
+            .split_once("://")
+            .is_none_or(|it| Some(it.1) != field("host")),
+    }
 }

@@ -15,7 +15,7 @@ use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
-use crate::node::cluster_view::log_failure;
+use crate::node::cluster_view::{ClusterView, log_failure};
 use crate::node::key_count::{count_cold, count_keys};
 use crate::node::memory::total_system_bytes;
 use crate::node::region::Summary;
@@ -32,6 +32,17 @@ pub struct Status {
     /// Changes when the node restarts.
     pub run_id: String,
     pub log_failure: Option<String>,
+    /// The bytes of its write-ahead log that other members have yet to acknowledge, by their ids.
+    unacknowledged: BTreeMap<String, u64>,
+}
+
+/// Returns how many bytes of the other members' logs a member lacks. Only their writers know that.
+pub fn lag_bytes(statuses: &Statuses, id: &NodeId) -> Option<u64> {
+    let id = id.to_string();
+    let each = statuses
+        .values()
+        .filter_map(|it| it.unacknowledged.get(&id));
+    each.copied().reduce(u64::saturating_add)
 }
 
 /// What the page shows of a node.
@@ -39,7 +50,11 @@ pub struct Status {
 #[serde(default, rename_all = "camelCase")]
 pub struct Figures {
     pub version: String,
-    memory_bytes: usize,
+    process_id: Option<u32>,
+    http_port: Option<u16>,
+    /// Whether it still waits for a copy of some partition.
+    awaits_data: bool,
+    pub memory_bytes: usize,
     /// The lowest of `maxmemory`, the container's limit and the machine's memory.
     memory_limit_bytes: u64,
     disk_free_bytes: u64,
@@ -53,6 +68,17 @@ pub struct Figures {
     change_log_limit_bytes: u64,
     /// `None` without a link to another region.
     region: Option<Region>,
+}
+
+impl Figures {
+    pub fn disk_used_bytes(&self) -> Option<u64> {
+        (self.disk_total_bytes > 0)
+            .then(|| self.disk_total_bytes.saturating_sub(self.disk_free_bytes))
+    }
+
+    pub fn standby_lag_ms(&self) -> Option<u64> {
+        self.region.as_ref()?.lag_ms
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -107,9 +133,19 @@ impl Report for Status {
         let resources = *node.resources.lock();
         let limits = [node.config.load().maxmemory, resources.memory_limit];
         let limits = limits.into_iter().filter(|limit| *limit > 0);
+        let view = ClusterView::of(node);
+        let peers = view.peers.iter();
         Status {
+            unacknowledged: peers
+                .filter_map(|(id, it)| Some((id.to_string(), it.behind_bytes?)))
+                .collect(),
             figures: Figures {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
+                process_id: Some(std::process::id()),
+                http_port: Some(node.config.load().http_port).filter(|it| *it != 0),
+                awaits_data: node
+                    .cluster()
+                    .is_some_and(|it| it.awaited_data(&view).is_some()),
                 memory_bytes: node.used_memory(),
                 memory_limit_bytes: limits.fold(total_system_bytes(), u64::min),
                 disk_free_bytes: resources.disk_free,
@@ -135,9 +171,10 @@ pub async fn nodes(
 ) -> Result<Json<Value>, Refusal> {
     visitor.check_right(&["INFO"])?;
     let history = site.history.lock();
-    let each = history.statuses.iter();
-    Ok(Json(
-        each.map(|(id, it)| (id.to_string(), json!(it.figures)))
-            .collect(),
-    ))
+    let each = history.statuses.iter().map(|(id, status)| {
+        let mut figures = json!(status.figures);
+        figures["lagBytes"] = lag_bytes(&history.statuses, id).into();
+        (id.to_string(), figures)
+    });
+    Ok(Json(each.collect()))
 }

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
+use super::node_commands;
 use super::nodes::Status;
 use crate::aside::try_aside;
 use crate::doctor::{Answers, Facts};
@@ -38,7 +40,11 @@ pub fn answer(node: &Arc<Node>, question: &[u8]) -> Option<Answer<Vec<u8>>> {
     } else if question == Facts::QUESTION {
         Some(encoded::<Facts>(node.clone()))
     } else {
-        None
+        let order = question.strip_prefix(node_commands::QUESTION)?;
+        Some(Box::pin(node_commands::answer(
+            node.clone(),
+            order.to_vec(),
+        )))
     }
 }
 
@@ -56,22 +62,24 @@ fn encoded<R: Report>(node: Arc<Node>) -> Answer<Vec<u8>> {
 
 /// Asks all members that are not down, at the same time.
 pub async fn survey<R: Report>(node: &Arc<Node>, view: &ClusterView) -> Answers<R> {
-    let ask = |id: &NodeId| match view.peer(*id).liveness {
-        _ if *id == view.own => Some(encoded::<R>(node.clone())),
-        Liveness::Down => None,
-        _ => Some(call(node, *id, R::QUESTION)),
+    let ids = view.topology.members.keys();
+    let answers = Vec::from_iter(ids.map(|id| ask(node, view, *id, R::QUESTION)));
+    join_all(answers).await
+}
+
+/// Returns a member's answer, or why it has given none; `None` if it is down.
+pub async fn ask<R: DeserializeOwned>(
+    node: &Arc<Node>,
+    view: &ClusterView,
+    id: NodeId,
+    question: &[u8],
+) -> Option<Result<R, String>> {
+    let call = match view.peer(id).liveness {
+        _ if id == view.own => answer(node, question)?,
+        Liveness::Down => return None,
+        _ => call(node, id, question),
     };
-    let calls: Vec<_> = view.topology.members.keys().map(ask).collect();
-    let (deadline, mut answers) = (Instant::now() + PATIENCE, Vec::new());
-    for call in calls {
-        answers.push(match call {
-            Some(call) => Some(decode(
-                &timeout_at(deadline, call).await.unwrap_or_default(),
-            )),
-            None => None,
-        });
-    }
-    answers
+    Some(decode(&timeout(PATIENCE, call).await.unwrap_or_default()))
 }
 
 fn call(node: &Node, id: NodeId, question: &[u8]) -> Answer<Vec<u8>> {
@@ -82,7 +90,7 @@ fn call(node: &Node, id: NodeId, question: &[u8]) -> Answer<Vec<u8>> {
     }
 }
 
-fn decode<R: Report>(answer: &[u8]) -> Result<R, String> {
+fn decode<R: DeserializeOwned>(answer: &[u8]) -> Result<R, String> {
     let reason = match answer {
         [] => "it does not answer",
         _ => "it runs an earlier version",

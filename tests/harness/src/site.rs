@@ -35,10 +35,10 @@ pub fn server(flags: &[(&str, &str)]) -> (Server, Site) {
     (server, Site::at(port))
 }
 
-/// Starts three nodes with HTTP ports, in the zones a, b and c.
+/// Starts three nodes with HTTP ports and consoles that may write, in the zones a, b and c.
 pub fn cluster(layout: &str, partitions: u16) -> (Cluster, Vec<Site>) {
     let setup = Setup::new(3, Link::Loopback).flag("partitions", &partitions.to_string());
-    let mut cluster = Cluster::empty(setup.flag("layout", layout));
+    let mut cluster = Cluster::empty(setup.flag("layout", layout).flag("console-writes", "yes"));
     let mut sites = Vec::new();
     for (index, zone) in ["a", "b", "c"].into_iter().enumerate() {
         let port = free_port();
@@ -93,11 +93,28 @@ impl Site {
     }
 
     pub fn request(&self, method: &str, path: &str) -> Answer {
+        self.send(method, path, &[], "")
+    }
+
+    pub fn post(&self, path: &str, body: &serde_json::Value) -> Answer {
+        self.send(
+            "POST",
+            path,
+            &["Content-Type: application/json"],
+            &body.to_string(),
+        )
+    }
+
+    pub fn send(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
         let mut request = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\n", self.host);
         if let Some(header) = &self.authorization {
             request += &format!("Authorization: {header}\r\n");
         }
-        request += "Connection: close\r\n\r\n";
+        request.extend(headers.iter().map(|it| format!("{it}\r\n")));
+        request += &format!(
+            "Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
         let (mut stream, mut text) = (self.connect(), String::new());
         stream.write_all(request.as_bytes()).expect("a request");
         stream.read_to_string(&mut text).expect("an answer");

@@ -1,4 +1,4 @@
-//! The disk tier in `INFO`, in metrics and on the cluster page.
+//! The disk tier in `INFO`, in metrics and in the console.
 
 use coterie_harness::{cold, site, wait_until};
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod console;
 mod health;
 mod keys;
 mod metrics;

@@ -1,4 +1,4 @@
-//! The link between regions in `INFO`, in metrics, on the cluster page and in the doctor's findings.
+//! The link between regions in `INFO`, in metrics, in the console and in the doctor's findings.
 
 use coterie_harness::site::Site;
 use coterie_harness::{Cluster, Setup, free_port, wait_until};

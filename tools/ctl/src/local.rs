@@ -31,7 +31,7 @@ const STOP: Duration = Duration::from_secs(15);
 const TAIL: usize = 20;
 /// API port of the first node, if it is free.
 const API_PORT: u16 = 8080;
-/// Port of the first node's cluster page, if it is free.
+/// Port of the first node's console, if it is free.
 const HTTP_PORT: u16 = 9121;
 
 /// Runs a cluster of several processes on this machine, until Ctrl-C.
@@ -46,7 +46,7 @@ pub struct Arguments {
     /// Port of the first node for HTTP and gRPC; the others use the ports after it; 0 for none [default: 8080, or the next free ports]
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
     api_port: Option<u16>,
-    /// Port of the first node for the cluster page and metrics; the others use the ports after it; 0 for none [default: 9121, or the next free ports]
+    /// Port of the first node for the console and metrics; the others use the ports after it; 0 for none [default: 9121, or the next free ports]
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
     http_port: Option<u16>,
     /// Directory for data and logs; the data of an earlier run is used again
@@ -242,6 +242,9 @@ impl Cluster {
                 command.args([flag, &(first + (port - self.first_port)).to_string()]);
             }
         }
+        if self.first_http_port.is_some() {
+            command.args(["--console-writes", "yes"]);
+        }
         if port != self.first_port {
             let first = format!("127.0.0.1:{}", self.first_port);
             command.args(["--join", &first]);
@@ -329,7 +332,7 @@ impl Cluster {
         if let Some(port) = self.first_http_port {
             writeln!(
                 output,
-                "  http://127.0.0.1:{port}/ in a browser; each node serves this page"
+                "  http://127.0.0.1:{port}/ is the console, with sample data and a tour"
             )?;
         }
         writeln!(

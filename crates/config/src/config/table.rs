@@ -122,10 +122,12 @@ parameters! {
         /// Batch the socket I/O of many clients with io_uring, where the system allows it. Turn this off if a seccomp
         /// filter kills processes that call io_uring_setup.
         io_uring: bool = "yes", Kind::Bool, Live;
-        /// TCP port for health checks, metrics and the cluster page; 0 for none.
+        /// TCP port for health checks, metrics and the console; 0 for none.
         http_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Addresses to listen on for HTTP, in the same format as bind.
         http_bind: Vec<String> = "127.0.0.1 -::1", Kind::List, AtStart;
+        /// Let the console on the http-port run every command that its ACL user may run. Otherwise it only reads data.
+        console_writes: bool = "no", Kind::Bool, Live;
         /// TCP port for data over HTTP and gRPC, at the addresses of bind; 0 for none.
         api_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Origins of the web pages that may use the api-port, such as `https://app.example.com`. `*` allows all.

@@ -43,6 +43,7 @@ pub struct Pipeline<'r> {
     caller: Caller<'r>,
     turn: Option<oneshot::Sender<()>>,
     held: Option<Held>,
+    reply_bytes_max: Option<usize>,
 }
 
 /// What kind of caller the requests come from.
@@ -63,6 +64,7 @@ impl<'r> Pipeline<'r> {
             caller: Caller::Stateless(&[]),
             turn: None,
             held: None,
+            reply_bytes_max: None,
         }
     }
 
@@ -86,6 +88,14 @@ impl<'r> Pipeline<'r> {
     /// Has the replies counted while it waits, for a caller that runs many pipelines at a time.
     pub fn counted_in(self, held: Option<Held>) -> Self {
         Pipeline { held, ..self }
+    }
+
+    /// Gives the replies together a lower limit than the server's.
+    pub fn limited_to(self, reply_bytes_max: Option<usize>) -> Self {
+        Pipeline {
+            reply_bytes_max,
+            ..self
+        }
     }
 
     /// Has the requests replayed on a node without clients. None blocks or is offloaded, and the caller makes them durable.
@@ -120,6 +130,7 @@ pub fn begin<'a>(
         caller,
         turn,
         held,
+        reply_bytes_max,
     } = pipeline;
     // Forwarded requests are offloaded by their front end, which keeps their order.
     let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
@@ -141,6 +152,7 @@ pub fn begin<'a>(
         caller,
         turn,
         held,
+        reply_bytes_max,
         replies,
         committed: 0,
         first: None,
@@ -164,6 +176,7 @@ pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &Owne
         caller: Caller::Session,
         turn: None,
         held: None,
+        reply_bytes_max: None,
     };
     Reply::to(
         request.request(),
@@ -178,6 +191,7 @@ struct Execution<'s, 'r> {
     caller: Caller<'r>,
     turn: Option<oneshot::Sender<()>>,
     held: Option<Held>,
+    reply_bytes_max: Option<usize>,
     replies: &'s mut Replies,
     /// Number of replies that are final.
     committed: usize,
@@ -244,7 +258,8 @@ impl Execution<'_, '_> {
 
     /// Returns what is left for further replies, since all are in memory together.
     fn budget(&self, config: &Config) -> Budget {
-        Budget::new(reply_limit::of_server(config).saturating_sub(self.replies.bytes.len()))
+        let limit = reply_limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
+        Budget::new(limit.saturating_sub(self.replies.bytes.len()))
     }
 
     /// Goes on after the first attempt until all replies are final.

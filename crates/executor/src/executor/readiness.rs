@@ -1,4 +1,4 @@
-//! Judges whether a node can serve now, for the health checks of all ports, the cluster page and `coterie-ctl`.
+//! Judges whether a node can serve now, for the health checks of all ports, the console and `coterie-ctl`.
 
 use crate::executor::admission::region::check_complete;
 use crate::node::cluster_view::{ClusterView, Liveness, Slots};

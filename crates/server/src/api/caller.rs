@@ -11,7 +11,7 @@ use hyper::{HeaderMap, Uri};
 use tokio::runtime::Handle;
 
 use super::query::Query;
-use super::{ApiError, Connection, ErrorKind, cors, credentials};
+use super::{ApiError, Connection, ErrorKind, console, cors, credentials};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
 use crate::executor::entry::is_about_connection;
@@ -45,22 +45,29 @@ enum Mode {
 }
 
 impl Caller {
-    /// Checks protected mode, the credentials and the host. The caller begins in database 0, with RESP3.
-    pub fn authenticate(
+    /// Checks protected mode and the credentials. The caller begins in database 0, with RESP3.
+    pub fn new(
         connection: &Arc<Connection>,
-        headers: &HeaderMap,
-        uri: &Uri,
+        credentials: Option<HeaderValue>,
     ) -> Result<Caller, ApiError> {
-        let node = &connection.node;
-        let credentials = headers.get(AUTHORIZATION).cloned();
-        let caller = Caller {
+        Ok(Caller {
             account: log_in(connection, credentials.as_ref())?,
             credentials,
             connection: connection.clone(),
             database: DatabaseId(0),
             consistency: Consistency::default(),
             resp: RespVersion::Resp3,
-        };
+        })
+    }
+
+    /// The same for the head of a request, whose host it checks, too.
+    pub fn authenticate(
+        connection: &Arc<Connection>,
+        headers: &HeaderMap,
+        uri: &Uri,
+    ) -> Result<Caller, ApiError> {
+        let node = &connection.node;
+        let caller = Caller::new(connection, headers.get(AUTHORIZATION).cloned())?;
         // Another site can make its name resolve to this node (DNS rebinding), but knows no password.
         if !caller.has_password() {
             let announced = &node.config.load().cluster_announce_hostname;
@@ -179,6 +186,16 @@ impl Caller {
         session.origin.consistency = self.consistency;
         // HTTP clients can't follow `MOVED`.
         session.origin.proxied = true;
+        // A look at a key in the console must not save it from eviction.
+        session.origin.no_touch = self.connection.console_user.is_some();
+    }
+
+    /// Refuses a command that comes from the console, and needs `console-writes`.
+    pub fn check_console(&self, request: &OwnedRequest) -> Result<(), ApiError> {
+        match self.connection.console_user {
+            Some(_) => console::check(self.node(), request.request()),
+            None => Ok(()),
+        }
     }
 
     /// Executes a command. An error reply is returned as an error.
@@ -245,7 +262,16 @@ impl Caller {
                 }
                 requests.push(OwnedRequest::new(&["EXEC"]));
             }
-            let replies = execute(node, &mut session, Pipeline::new(requests)).await;
+            let limit = connection
+                .console_user
+                .as_ref()
+                .map(|_| console::REPLY_BYTES_MAX);
+            let replies = execute(
+                node,
+                &mut session,
+                Pipeline::new(requests).limited_to(limit),
+            )
+            .await;
             session.publish(node.now_ms());
             connection.return_session(session);
             replies
@@ -260,13 +286,18 @@ impl Caller {
 
     /// Makes the checks that must refuse all commands of a request. Returns the command's flags.
     fn admit(&self, owned: &OwnedRequest, mode: Mode) -> Result<Flags, ApiError> {
+        self.check_console(owned)?;
         let request = owned.request();
         let flags = table::by_name(request.name()).map_or(Flags::empty(), |it| it.spec.flags);
         if flags.intersects(Flags::ENDS_MULTI | Flags::REFUSES_MULTI)
             || mode == Mode::Transaction && is_about_connection(request)
         {
+            let advice = match self.connection.console_user {
+                Some(_) => "Use redis-cli instead of the console",
+                None => "For a transaction, post only its commands to /multi-exec",
+            };
             return Err(ApiError::invalid(format!(
-                "ERR '{}' needs a connection, and the caller has none. For a transaction, post only its commands to /multi-exec",
+                "ERR '{}' needs a connection, and the caller has none. {advice}",
                 request.name().escape_ascii()
             )));
         }
@@ -283,6 +314,9 @@ fn log_in(
     connection: &Connection,
     credentials: Option<&HeaderValue>,
 ) -> Result<Arc<Account>, ApiError> {
+    if let Some(user) = &connection.console_user {
+        return Ok(user.clone());
+    }
     if is_denied(&connection.node, connection.client().is_local) {
         return Err(ApiError::of_line(PROTECTED[1..].trim_end().as_bytes()));
     }

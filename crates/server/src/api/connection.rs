@@ -11,6 +11,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::credentials::Login;
 use super::{ApiError, ErrorKind};
+use crate::acl::Account;
 use crate::executor::session::Session;
 use crate::lock::Mutex;
 use crate::node::Node;
@@ -35,6 +36,8 @@ pub struct Connection {
     pub stopping: CancellationToken,
     /// The credentials that were verified last.
     pub login: Mutex<Option<Login>>,
+    /// The user of the console, if the requests come from there.
+    pub console_user: Option<Arc<Account>>,
     /// Whether the next bytes begin an HTTP/1 request.
     pub awaits_head: AtomicBool,
     /// Whether the client may still be sending the body of a request that was answered.
@@ -63,6 +66,7 @@ impl Connection {
             node,
             stopping,
             login: Mutex::new(None),
+            console_user: None,
             awaits_head: AtomicBool::new(true),
             has_refused_body: AtomicBool::new(false),
             idle_sessions: Mutex::new(vec![session]),

@@ -5,6 +5,7 @@
 mod body;
 mod caller;
 mod connection;
+pub mod console;
 mod cors;
 pub mod credentials;
 mod dispatch;

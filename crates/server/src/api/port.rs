@@ -128,7 +128,7 @@ impl ApiPort {
 }
 
 /// Answers the requests of one connection.
-async fn serve(stream: Box<dyn Stream>, connection: Arc<Connection>) {
+pub(super) async fn serve(stream: Box<dyn Stream>, connection: Arc<Connection>) {
     let (builder, client) = (builder(connection.request_timeout()), connection.client());
     let shared = connection.clone();
     let service = service_fn(move |request| {

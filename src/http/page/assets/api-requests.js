@@ -23,7 +23,7 @@ export function curlLine({ method, target, headers, body }) {
   if (method !== "GET") words.push("-X", method);
   // Otherwise curl would resolve a key named `..`, and so address something else.
   if (/\/\.\.?([/?]|$)/.test(target)) words.push("--path-as-is");
-  words.push(`${location.protocol}//${location.hostname}:${session.apiPort ?? "API_PORT"}${target}`);
+  words.push(`${session.apiHasTls ? "https" : "http"}://${location.hostname}:${session.apiPort ?? "API_PORT"}${target}`);
   for (const [name, value] of Object.entries(headers)) words.push("-H", `${name}: ${value}`);
   // With `-d`, a body that begins with `@` would name a file.
   if (body !== undefined) words.push("--data-raw", body);

@@ -9,7 +9,7 @@ import { timeOfDay } from "./units.js";
 /** @typedef {import("./resp.js").Reply} Reply */
 
 const [INTERVAL_MS, ROWS] = [1000, 200];
-/** Each request has the log searched, so the servers get a rest after a flood, and when nothing has changed for a while. */
+/** The servers get a rest after a flood, and when nothing has changed for a while. */
 const [REST_MS, QUIET_AFTER_MS] = [4000, 30_000];
 /** A tab that was hidden for longer does not have the log read from where it left. */
 const ABSENT_MS_MAX = 60_000;

@@ -20,7 +20,7 @@ import { duration, rounded, size } from "./units.js";
 const GRAPHS = [
   { title: "Commands", format: (it) => `${rounded(it)}/s`, lines: { commandsPerSecond: "" } },
   { title: "Execution time", format: duration, lines: { p99Ns: "p99", medianNs: "median" } },
-  { title: "Errors", format: (it) => `${rounded(it)}/s`, lines: { errorsPerSecond: "" } },
+  { title: "Errors", format: (it) => `${rounded(it)}/s`, lines: { errorsPerSecond: "" }, isOfWorstNode: true },
   { title: "Memory", format: size, lines: { memoryBytes: "" }, isOfWorstNode: true },
   { title: "Disk (file system)", format: size, lines: { diskBytes: "" }, isOfWorstNode: true },
   { title: "Replication lag", format: size, lines: { lagBytes: "" }, isOfWorstNode: true },

@@ -1,36 +1,63 @@
-// Keeps each part of the page up to date by itself, so that one that is refused or held up leaves the others alone.
+// Shows the view that the address names, such as `#data?prefix=user:`, and ends the work of the one before.
 
-import { showCluster, showEvents, showFigures, showFindings } from "./cluster.js";
-import { byId, element, fill } from "./elements.js";
-import { startKeyBrowser } from "./keys.js";
-import { showLoad, showSlowLog } from "./load.js";
-import { ask, reason } from "./requests.js";
+import { openApi } from "./api.js";
+import { openCommandLine } from "./command-line.js";
+import { openData } from "./data.js";
+import { openDiagnosis } from "./diagnosis.js";
+import { byId, element, failure, field, fill, link } from "./elements.js";
+import { openOverview } from "./overview.js";
+import { ask, session } from "./requests.js";
+import { openSearch } from "./search.js";
+import { startTour } from "./tour.js";
 
-const INTERVAL_MS = 2000;
+/** @type {{name: string, title: string, open: import("./elements.js").View}[]} */
+const VIEWS = [
+  { name: "overview", title: "Overview", open: openOverview },
+  { name: "data", title: "Data", open: openData },
+  { name: "commands", title: "Command line", open: openCommandLine },
+  { name: "search", title: "Search", open: openSearch },
+  { name: "diagnosis", title: "Diagnosis", open: openDiagnosis },
+  { name: "api", title: "HTTP API", open: openApi },
+];
 
-/**
- * @template Answer
- * @param {string} name of the request
- * @param {(answer: Answer) => void} show
- * @param {string} place id of the element that tells of a failure
- * @param {string[]} others ids of the elements that are outdated then
- */
-async function follow(name, show, place, others = []) {
-  for (;;) {
-    try {
-      if (!document.hidden) show(await ask(name));
-    } catch (error) {
-      fill(place, element("p", "bad", reason(error)));
-      for (const id of others) byId(id).classList.add("stale");
-    }
-    await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
-  }
+let current = new AbortController();
+
+function showView() {
+  current.abort();
+  current = new AbortController();
+  const [name, query] = location.hash.slice(1).split(/\?(.*)/s);
+  const view = VIEWS.find((it) => it.name === name) ?? VIEWS[0];
+  for (const [index, tab] of [...byId("views").children].entries()) tab.ariaCurrent = VIEWS[index] === view ? "page" : null;
+  document.title = `${view.title} · Coterie`;
+  const root = element("div", `stack view-${view.name}`, element("h1", "unseen", view.title));
+  byId("view").replaceChildren(root);
+  view.open(root, current.signal, new URLSearchParams(query));
 }
 
-follow("cluster", showCluster, "verdict", ["nodes", "partitions-summary", "map", "partitions", "moves"]);
-follow("nodes", showFigures, "figures-failure");
-follow("findings", showFindings, "findings");
-follow("events", showEvents, "events");
-for (const name of ["cluster-load", "load"]) follow(name, showLoad.bind(null, name), name);
-follow("slow-log", showSlowLog, "slow-log");
-startKeyBrowser();
+function databaseField() {
+  const input = Object.assign(element("input", ""), { type: "number", min: 0, max: session.databases - 1, value: 0, required: true });
+  input.addEventListener("change", () => {
+    if (!input.validity.valid) {
+      input.valueAsNumber = session.database;
+      return;
+    }
+    session.database = input.valueAsNumber;
+    showView();
+  });
+  return field("Database", Object.assign(input, { id: "database" }));
+}
+
+function readOnlyBadge() {
+  return Object.assign(element("span", "badge", "read-only"), { title: "To change data, set 'console-writes yes' on this node." });
+}
+
+try {
+  Object.assign(session, await ask("session"));
+  fill(byId("views"), ...VIEWS.map((view) => link(view.title, view.name)));
+  fill(byId("session"), databaseField(), element("span", "", `User ${session.user}`), session.mayWrite ? "" : readOnlyBadge());
+  addEventListener("hashchange", showView);
+  showView();
+  startTour(byId("tour"), showView);
+} catch (error) {
+  fill(byId("view"), failure(error));
+}

@@ -1,22 +1,123 @@
-// Asks the node that served the page.
+// Asks the node that served the console, and runs commands there as the user who logged in.
+
+import { fromBase64, toBase64 } from "./bytes.js";
+import { decode } from "./resp.js";
+
+/** @typedef {import("./bytes.js").Argument[]} Command */
 
 /** Longer than the node itself waits for a command. */
 const ANSWERED_WITHIN_MS = 15_000;
 
+/** The answer of `/api/session`, and the selected database. */
+export const session = {
+  user: "",
+  mayWrite: false,
+  databases: 1,
+  apiHasTls: false,
+  partitions: 256,
+  apiPort: /** @type {number | null} */ (null),
+  database: 0,
+};
+
+/** The node has refused a request, with its own sentence. */
+export class Refusal extends Error {
+  /**
+   * @param {number} status
+   * @param {string} message
+   */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
 /**
- * Returns the JSON of an answer. Throws an error with the node's own sentence if it refuses.
+ * @param {string} path
+ * @param {RequestInit} [options]
+ */
+async function send(path, options) {
+  // `fetch` refuses an address with a password in it, which that of the page may have.
+  const address = new URL(`api/${path}`, location.origin + location.pathname);
+  const response = await fetch(address, { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
+    throw new Error("This node does not answer.");
+  });
+  if (!response.ok) throw new Refusal(response.status, (await response.text()).trim() || response.statusText);
+  return response;
+}
+
+/**
  * @param {string} name
  * @param {Record<string, string>} parameters
  */
-export async function ask(name, parameters = {}) {
-  // `fetch` refuses an address with a password in it, which that of the page may have.
-  const address = new URL(`api/${name}?${new URLSearchParams(parameters)}`, location.origin + location.pathname);
-  const response = await fetch(address, { signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
-    throw new Error("This node does not answer.");
-  });
-  if (!response.ok) throw new Error((await response.text()).trim() || response.statusText);
-  return response.json();
+export const ask = async (name, parameters = {}) => (await send(`${name}?${new URLSearchParams(parameters)}`)).json();
+
+/**
+ * @param {string} name
+ * @param {object} body
+ */
+export const post = (name, body) => send(name, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+
+/**
+ * @param {Command[]} commands
+ * @param {boolean} isAtomic
+ */
+async function execute(commands, isAtomic) {
+  const response = await post("commands", { db: session.database, commands: commands.map((it) => it.map(toBase64)), isAtomic });
+  return decode(new Uint8Array(await response.arrayBuffer()));
 }
 
-/** @param {unknown} error */
-export const reason = (error) => (error instanceof Error ? error.message : String(error));
+/**
+ * Runs up to 2,000 commands in their order. Their errors are among the replies.
+ * @param {Command[]} commands
+ */
+export const pipeline = async (commands) => (commands.length > 0 ? execute(commands, false) : []);
+
+/**
+ * Runs commands atomically, and returns the reply of `EXEC`.
+ * @param {Command[]} commands
+ */
+export const transaction = async (commands) => (await execute(commands, true))[0];
+
+/**
+ * Runs a command, and throws if its reply is an error.
+ * @param {Command} command
+ */
+export const run = async (...command) => (await pipeline([command]))[0].checked();
+
+/**
+ * Runs a command that concerns a single node, such as `SLOWLOG GET`, on all of them or on one.
+ * @param {string[]} command
+ * @param {string} [node] its id
+ */
+export async function runOnNodes(command, node) {
+  /** @type {{id: string, address: string, reply?: string, failure?: string}[]} */
+  const answers = await (await post("node-command", { command, node })).json();
+  return answers.map(({ id, address, reply, failure }) => {
+    const decoded = reply ? decode(fromBase64(reply))[0] : undefined;
+    return decoded?.isError ? { id, address, failure: decoded.text } : { id, address, reply: decoded, failure };
+  });
+}
+
+/** @param {number} milliseconds */
+export const pause = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+/**
+ * Repeats some work while the page is visible. It ends when a permission is lacking, since each refusal enters `ACL LOG`.
+ * @param {AbortSignal} signal
+ * @param {number} intervalMs
+ * @param {() => Promise<unknown>} work
+ * @param {(error: unknown) => void} report
+ */
+export async function poll(signal, intervalMs, work, report) {
+  while (!signal.aborted) {
+    try {
+      await work();
+    } catch (error) {
+      report(error);
+      const isDenied = error instanceof Refusal ? [401, 403].includes(error.status) : String(error).includes("NOPERM");
+      if (isDenied) return;
+    }
+    await pause(intervalMs);
+    if (document.hidden) await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+  }
+}

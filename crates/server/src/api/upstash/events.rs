@@ -26,6 +26,7 @@ pub fn serves(path: &str) -> bool {
 
 /// Subscribes for as long as the client reads the response.
 pub async fn subscribe(caller: Caller, request: &OwnedRequest) -> Result<Response, ApiError> {
+    caller.check_console(request)?;
     let node = caller.node().clone();
     let mut listener = Listener::register(caller, request.clone())?;
     let reply = Box::pin(execute_one(&node, &mut listener.session, request)).await;

@@ -1,0 +1,152 @@
+//! Serves the console like a client of the API port, but lets it only read unless `console-writes` is on.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use coterie_protocol::{OwnedRequest, Request};
+use tokio::io::DuplexStream;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{ApiError, Caller, Connection, ErrorKind, port};
+use crate::acl::Account;
+use crate::executor::spec::{Categories, CommandSpec};
+use crate::executor::{Flags, table};
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::node::ports::PortKind;
+use crate::server::admission::{Arrival, Registered};
+
+/// Commands, or containers of commands, that only describe the server.
+#[rustfmt::skip]
+const DESCRIBING: &[&str] = &[
+    "acl|cat", "acl|whoami", "client|list", "cluster|info", "cluster|keyslot", "cluster|myid", "cluster|nodes",
+    "cluster|shards", "cluster|slots", "command", "commandlog|get", "commandlog|len", "coterie.layout|get",
+    "coterie.node|list", "coterie.policy|get", "coterie.topology", "echo", "ft._list", "hotkeys|get", "info",
+    "item.function|list", "latency|doctor", "latency|histogram", "latency|history", "latency|latest", "memory|doctor",
+    "memory|stats", "module|list", "ping", "slowlog|get", "slowlog|len", "time",
+];
+/// Commands that count as reads, but change what other clients see or run a user's code.
+const WITH_SIDE_EFFECTS: &[&str] = &["ft.config", "ft.cursor", "item.call_ro", "touch"];
+/// The console's own search for hot keys, which ends by itself.
+const BRIEF_PROFILE: &str = "HOTKEYS START METRICS 2 CPU NET COUNT 20 DURATION 5";
+
+/// Largest size of the replies to one request. A browser can't show more.
+pub const REPLY_BYTES_MAX: usize = 16 << 20;
+
+/// A client for the time of one request of the console.
+pub struct Console(Arc<Connection>);
+
+/// Why the console's commands were not executed.
+pub struct Refused {
+    pub status: hyper::StatusCode,
+    pub message: String,
+}
+
+impl From<ApiError> for Refused {
+    fn from(error: ApiError) -> Self {
+        Refused {
+            message: error.message.clone(),
+            status: error.into_response().status(),
+        }
+    }
+}
+
+impl Console {
+    /// Registers a client that acts as this user, whatever credentials its requests have.
+    pub fn open(
+        node: &Arc<Node>,
+        ends: (SocketAddr, SocketAddr),
+        user: Arc<Account>,
+    ) -> Result<Self, Refused> {
+        let arrival = Arrival::over_tcp(node.clients.next_id(), ends, PortKind::PLAIN, -1);
+        let registered =
+            Registered::new(node.clone(), arrival).ok_or_else(ApiError::too_many_clients)?;
+        let (stopping, tracked) = (CancellationToken::new(), TaskTracker::new().token());
+        let mut connection = Connection::new(node.clone(), registered, stopping, tracked);
+        connection.console_user = Some(user);
+        Ok(Console(Arc::new(connection)))
+    }
+
+    pub fn client(&self) -> Arc<Client> {
+        self.0.client().clone()
+    }
+
+    /// Executes commands in their order, and returns their replies in RESP3.
+    pub async fn pipeline(
+        self,
+        database: u32,
+        requests: Vec<OwnedRequest>,
+    ) -> Result<Vec<u8>, Refused> {
+        Ok(self
+            .caller(database)?
+            .pipeline(requests)
+            .await?
+            .into_bytes())
+    }
+
+    /// Executes commands atomically, and returns the reply of `EXEC`.
+    pub async fn transaction(
+        self,
+        database: u32,
+        requests: Vec<OwnedRequest>,
+    ) -> Result<Vec<u8>, Refused> {
+        Ok(self.caller(database)?.transaction(requests).await?.bytes)
+    }
+
+    /// Answers the HTTP requests that arrive on a stream.
+    pub async fn serve(self, stream: DuplexStream) {
+        port::serve(Box::new(stream), self.0).await;
+    }
+
+    fn caller(&self, database: u32) -> Result<Caller, ApiError> {
+        let mut caller = Caller::new(&self.0, None)?;
+        caller.select(database)?;
+        Ok(caller)
+    }
+}
+
+/// Checks a command that the console executes by another way than [`Console`].
+pub fn admit(node: &Node, request: Request<'_>) -> Result<(), Refused> {
+    Ok(check(node, request)?)
+}
+
+pub(super) fn check(node: &Node, request: Request<'_>) -> Result<(), ApiError> {
+    if node.config.load().console_writes {
+        return Ok(());
+    }
+    let spec = table::lookup(request)?.spec;
+    let has = |word: &[u8]| request.iter().any(|it| it.eq_ignore_ascii_case(word));
+    let refused = if (request.iter()).eq(BRIEF_PROFILE.split(' ').map(str::as_bytes)) {
+        match node
+            .hot_keys
+            .latest()
+            .map(|it| (it.plan.count, it.plan.duration_ms))
+        {
+            None | Some((20, Some(5000))) => return Ok(()),
+            Some(_) => "replace another client's HOTKEYS result".to_owned(),
+        }
+    } else if !only_reads(spec) {
+        format!("run {}", spec.name.replace('|', " ").to_uppercase())
+    } else if spec.is_query() && has(b"WITHCURSOR") {
+        // An index has only a few, which applications need.
+        "open cursors".to_owned()
+    } else {
+        return Ok(());
+    };
+    let message = format!(
+        "The console is read-only, and does not {refused}. To allow that, set 'console-writes yes' on this node."
+    );
+    Err(ApiError::new(ErrorKind::Forbidden, message))
+}
+
+fn only_reads(spec: &CommandSpec) -> bool {
+    let container = spec.name.split_once('|').map_or(spec.name, |it| it.0);
+    let is_in = |names: &[&str]| names.contains(&spec.name) || names.contains(&container);
+    let risky = Categories::ADMIN | Categories::DANGEROUS | Categories::SCRIPTING;
+    let reads_data = spec.flags.contains(Flags::READONLY)
+        && !spec.flags.may_write()
+        && !spec.flags.intersects(Flags::ADMIN | Flags::INTERNAL)
+        && !spec.categories.intersects(risky);
+    is_in(DESCRIBING) || spec.name.ends_with("|help") || reads_data && !is_in(WITH_SIDE_EFFECTS)
+}

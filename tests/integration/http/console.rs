@@ -1,0 +1,175 @@
+//! The routes by which the console runs commands, and their guards.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_harness::site::{Answer, Site, cluster, server};
+use coterie_harness::wait_until;
+use serde_json::{Value, json};
+
+const WRITES: (&str, &str) = ("console-writes", "yes");
+
+fn commands(lines: &[&str]) -> Value {
+    let encode =
+        |line: &&str| Value::from_iter(line.split(' ').map(|it| BASE64_STANDARD.encode(it)));
+    json!({ "commands": Value::from_iter(lines.iter().map(encode)) })
+}
+
+fn run(site: &Site, lines: &[&str]) -> Answer {
+    site.post("/api/commands", &commands(lines))
+}
+
+fn on_nodes(site: &Site, line: &str) -> Answer {
+    site.post(
+        "/api/node-command",
+        &json!({ "command": Value::from_iter(line.split(' ')) }),
+    )
+}
+
+fn parsed(answer: Answer) -> Value {
+    serde_json::from_str(&answer.body).expect(&answer.body)
+}
+
+fn decoded(base64: &Value) -> String {
+    String::from_utf8(BASE64_STANDARD.decode(base64.as_str().unwrap()).unwrap()).unwrap()
+}
+
+/// Returns the response of the HTTP API.
+fn tried(site: &Site, method: &str, target: &str) -> String {
+    let answer = site.post("/api/try", &json!({ "method": method, "target": target }));
+    decoded(&parsed(answer)["response"])
+}
+
+#[test]
+fn it_only_reads_until_writes_are_turned_on() {
+    let (server, site) = server(&[]);
+    let mut client = server.connect();
+    client.expect_ok("SET key 1");
+    assert_eq!(
+        run(&site, &["GET key", "GET none"]).body,
+        "$1\r\n1\r\n_\r\n"
+    );
+    let refused = "DEL key,GETEX key PX 1,FLUSHALL,KEYS *,EVAL_RO return 0,FCALL_RO f 0,PUBLISH a b,SUBSCRIBE a,TOUCH key,\
+        CONFIG SET console-writes yes,CONFIG GET requirepass,ACL LIST,SHUTDOWN,FT.CREATE i SCHEMA a TAG,FT.DROPINDEX i,\
+        FT.ALIASDEL a,FT.CONFIG SET TIMEOUT 1,FT.AGGREGATE i * WITHCURSOR,\
+        SLOWLOG RESET,CLIENT PAUSE 1,HOTKEYS START METRICS 1 CPU";
+    for line in refused.split(',') {
+        let answer = run(&site, &["GET key", line]);
+        assert_eq!(answer.status, 403, "{line}");
+        let response = tried(&site, "POST", &format!("/{}", line.replace(' ', "/")));
+        assert!(response.contains("console is read-only"), "{response}");
+    }
+    for line in ["COTERIE.NODE RESTART", "CLIENT KILL TYPE normal"] {
+        assert_eq!(on_nodes(&site, line).status, 403, "{line}");
+    }
+    assert_eq!(on_nodes(&site, "DEL key").status, 400);
+    client.expect_ok("CONFIG SET console-writes yes");
+    assert_eq!(run(&site, &["INCR key"]).body, ":2\r\n");
+    assert!(tried(&site, "POST", "/incr/key").ends_with(r#"{"result":3}"#));
+}
+
+#[test]
+fn it_stays_the_user_who_logged_in() {
+    let (server, site) = server(&[WRITES]);
+    let mut client = server.connect();
+    client.expect_ok("ACL SETUSER app on >word ~own +@read +@write +auth +reset +hello");
+    let app = site.as_user("app", "word");
+    for line in ["AUTH default any", "HELLO 3 AUTH default any", "RESET"] {
+        run(&app, &[line, "SET other 1"]);
+    }
+    assert!(tried(&app, "POST", "/set/other/1?_token=default:any").contains("NOPERM"));
+    assert_eq!(on_nodes(&app, "CLIENT LIST").status, 403);
+    assert_eq!(app.get("/api/graphs?span=day").status, 403);
+    for (name, value) in [("db", json!(1)), ("isAtomic", json!(true))] {
+        let mut body = commands(&["SET own 1"]);
+        body[name] = value;
+        assert_eq!(app.post("/api/commands", &body).status, 403, "{name}");
+    }
+    assert_eq!(client.run("DBSIZE").integer(), Some(0));
+    assert_eq!(run(&app, &["SET own 1"]).body, "+OK\r\n");
+    assert_eq!(run(&site.as_user("app", "wrong"), &["PING"]).status, 401);
+    assert_eq!(run(&site.named("foreign.test"), &["PING"]).status, 403);
+}
+
+#[test]
+fn other_sites_can_only_link_to_it() {
+    let (_server, site) = server(&[WRITES]);
+    let body = commands(&["INCR key"]).to_string();
+    let send = |headers: &[&str]| site.send("POST", "/api/commands", headers, &body);
+    let (json, link) = ("Content-Type: application/json", "Sec-Fetch-Dest: document");
+    for header in [
+        "Sec-Fetch-Site: cross-site",
+        "Sec-Fetch-Site: same-site",
+        "Origin: http://127.0.0.1:1",
+        "Origin: null",
+    ] {
+        assert_eq!(send(&[json, link, header]).status, 403, "{header}");
+    }
+    assert_eq!(send(&["Content-Type: text/plain"]).status, 415);
+    let own = format!("Origin: http://127.0.0.1:{}", site.port);
+    assert_eq!(send(&[json, &own]).body, ":1\r\n");
+    let open = |kind| {
+        site.send("GET", "/", &["Sec-Fetch-Site: cross-site", kind], "")
+            .status
+    };
+    assert_eq!([open(link), open("Sec-Fetch-Dest: iframe")], [200, 403]);
+}
+
+#[test]
+fn malformed_and_oversized_requests_are_refused() {
+    let (_server, site) = server(&[WRITES]);
+    for list in [json!([]), json!([[]]), json!([["?"]])] {
+        let answer = site.post("/api/commands", &json!({ "commands": list }));
+        assert_eq!(answer.status, 400, "{list}");
+    }
+    assert_eq!(run(&site, &["PING"; 2001]).status, 400);
+    assert!(
+        run(&site, &["SETRANGE key 17000000 x", "GET key"])
+            .body
+            .contains("16 MiB")
+    );
+    for (name, value) in [
+        ("method", json!("GET /")),
+        ("target", json!("/ping HTTP/1.1\r\n")),
+        ("target", json!("http://localhost/ping")),
+        ("headers", json!({ "Accept": "a\r\nb: c" })),
+        ("headers", json!({ "content-LENGTH": "0" })),
+    ] {
+        let mut body = json!({ "method": "GET", "target": "/ping" });
+        body[name] = value;
+        assert_eq!(site.post("/api/try", &body).status, 400, "{body}");
+    }
+}
+
+#[test]
+fn a_blocked_command_ends_with_its_request() {
+    let (server, site) = server(&[WRITES]);
+    assert_eq!(run(&site, &["BLPOP list 0"]).status, 504);
+    let mut client = server.connect();
+    wait_until("nobody waits", || client.info("blocked_clients") == 0);
+    client.run("RPUSH list kept");
+    assert_eq!(client.run("LPOP list").text(), "kept");
+}
+
+#[test]
+fn one_node_reports_the_clients_and_graphs_of_all() {
+    let (cluster, sites) = cluster("auto", 4);
+    let (mut client, id) = (cluster.client(2), cluster.node_id(2));
+    client.expect_ok("CLIENT SETNAME distant");
+    let answers = parsed(on_nodes(&sites[0], "CLIENT LIST"));
+    assert_eq!(answers.as_array().unwrap().len(), 3);
+    for answer in answers.as_array().unwrap() {
+        assert_eq!(
+            decoded(&answer["reply"]).contains("distant"),
+            answer["id"] == id
+        );
+    }
+    for query in ["span=day".to_owned(), format!("span=hour&node={id}")] {
+        wait_until("the errors are in the graph", || {
+            client.run("UNKNOWN");
+            let graphs =
+                serde_json::from_str::<Value>(&sites[0].get(&format!("/api/graphs?{query}")).body);
+            let graphs = graphs.unwrap_or_default();
+            let errors = graphs["columns"]["errorsPerSecond"].as_array();
+            errors.is_some_and(|all| all.iter().any(|it| it.as_f64() > Some(0.0)))
+        });
+    }
+}
