@@ -1,4 +1,4 @@
-# Three nodes on this machine: Redis clients on the ports 7001 to 7003, HTTP and gRPC on 8080 to 8082, and the cluster page
+# Three nodes on this machine: Redis clients on the ports 7001 to 7003, HTTP and gRPC on 8080 to 8082, and the console
 # on 9121 to 9123. Set PASSWORD and CLUSTER_SECRET.
 name: coterie
 
