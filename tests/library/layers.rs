@@ -193,8 +193,13 @@ fn nothing_is_decided_by_the_name_of_a_command() {
         "contains(&spec.name)",
         "spec.name.starts_with(\"",
     ];
-    // Permissions are about names: those of Redis' own commands, and one that client libraries always send.
-    let may_ask = ["tests.rs", "acl/known.rs", "admission/access.rs"];
+    // Permissions are about names: those of Redis' own commands, one that client libraries always send, and the console's.
+    let may_ask = [
+        "tests.rs",
+        "acl/known.rs",
+        "admission/access.rs",
+        "api/console.rs",
+    ];
     for (path, text) in sources().iter().flat_map(|source| texts(source)) {
         let text: String = text.split_whitespace().collect();
         let asked = asks.iter().find(|asked| text.contains(*asked));
