@@ -96,7 +96,8 @@ fn visit(script: &str, layout: &str) {
     let _turn = TURN.lock();
     let (mut cluster, sites) = cluster(layout, 256);
     let leader = match layout {
-        "sharded" => 0,
+        // All nodes lead, and new ones join through the first.
+        "sharded" => 2,
         _ => {
             cluster.wait_for_layout("single");
             cluster.only_leader()
