@@ -281,7 +281,11 @@ impl Transaction<'_> {
             for change in undo.into_iter().rev() {
                 self.undo(change);
             }
-            (self.guards.iter_mut()).for_each(|guard| guard.take_back_told());
+            for guard in self.guards.iter_mut() {
+                let id = guard.id();
+                guard.take_back_told();
+                guard.forget_told_copies(&|key| self.engine.store.partition_of(key) == id);
+            }
             for guard in self.guards.iter_mut().filter(|it| it.has_unlogged()) {
                 let id = guard.id();
                 guard.recheck_unlogged(&|key| self.engine.store.partition_of(key) == id);

@@ -118,6 +118,10 @@ impl Commands {
         self.marked.clear();
     }
 
+    pub fn retain_restated(&mut self, keeps: &dyn Fn(&[u8]) -> bool) {
+        self.restated.retain(|(_, key)| keeps(key));
+    }
+
     /// Adds the commands that were left for the end.
     pub fn finish(&mut self, partition: &Partition, dump: fn(&Entry) -> Payload) {
         for (database, key) in std::mem::take(&mut self.marked).into_keys() {

@@ -154,6 +154,12 @@ impl Partition {
         self.with_tap(|tap, _| tap.commands.take_back());
     }
 
+    /// Forgets the copies that a distributed transaction has had here. Their absence would be sent as a deletion.
+    #[doc(hidden)]
+    pub fn forget_told_copies(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+        self.with_tap(|tap, _| tap.commands.retain_restated(is_own));
+    }
+
     /// Completes the commands that depend on the state after all changes.
     fn finish_told(&mut self) {
         self.with_tap(|tap, partition| {
