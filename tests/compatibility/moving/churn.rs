@@ -186,6 +186,8 @@ fn contents(client: &mut Connection, has_field_expiry: bool) -> BTreeMap<String,
                     "zset" => client.run(&format!("ZRANGE {key} 0 -1 WITHSCORES")).items(),
                     "hash" => hash(client, key, has_field_expiry),
                     "stream" => stream(client, key),
+                    "array" => client.run(&format!("ARSCAN {key} 0 1000")).items(),
+                    "vectorset" => client.run(&format!("VRANGE {key} - + -1")).items(),
                     _ => vec![facts[2].clone()],
                 };
                 value.extend_from_slice(&facts[..2]);

@@ -4,6 +4,7 @@ mod arrays;
 mod churn;
 mod cold_feeds;
 mod compare;
+mod distributed;
 mod export;
 mod file_reader;
 mod first_start;

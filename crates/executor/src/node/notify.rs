@@ -123,7 +123,7 @@ impl Node {
                     key,
                     what,
                     told_here: true,
-                } => (events_of(*what), *database, key),
+                } => (what.events(), *database, key),
                 Notice::Published {
                     shard,
                     channel,
@@ -338,16 +338,4 @@ fn changed_keys(report: &Report) -> impl Iterator<Item = &[u8]> {
         | Notice::Cleared
         | Notice::Published { .. } => None,
     })
-}
-
-/// Returns the events to publish for an expiry.
-fn events_of(what: Departure) -> &'static [(EventClasses, &'static str)] {
-    match what {
-        Departure::Key => &[(EventClasses::EXPIRED, "expired")],
-        Departure::Fields => &[(EventClasses::HASH, "hexpired")],
-        Departure::LastField => &[
-            (EventClasses::HASH, "hexpired"),
-            (EventClasses::GENERIC, "del"),
-        ],
-    }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::Half;
-use super::events::Subkeys;
+use super::events::{EventClasses, Subkeys};
 use crate::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 
@@ -54,6 +54,21 @@ pub enum Departure {
     Fields,
     /// The last fields of a hash, which removes the key.
     LastField,
+}
+
+impl Departure {
+    /// Returns the classes and names of its keyspace events.
+    #[doc(hidden)]
+    pub fn events(self) -> &'static [(EventClasses, &'static str)] {
+        match self {
+            Departure::Key => &[(EventClasses::EXPIRED, "expired")],
+            Departure::Fields => &[(EventClasses::HASH, "hexpired")],
+            Departure::LastField => &[
+                (EventClasses::HASH, "hexpired"),
+                (EventClasses::GENERIC, "del"),
+            ],
+        }
+    }
 }
 
 /// Queue of expired keys. Partitions add to it only while notifications are wanted.

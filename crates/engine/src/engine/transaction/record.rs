@@ -283,12 +283,14 @@ impl Transaction<'_> {
             }
             for guard in self.guards.iter_mut() {
                 let id = guard.id();
+                let is_own = |key: &[u8]| self.engine.store.partition_of(key) == id;
                 guard.take_back_told();
-                guard.forget_told_copies(&|key| self.engine.store.partition_of(key) == id);
-            }
-            for guard in self.guards.iter_mut().filter(|it| it.has_unlogged()) {
-                let id = guard.id();
-                guard.recheck_unlogged(&|key| self.engine.store.partition_of(key) == id);
+                if self.is_tentative {
+                    guard.forget_tentative(&is_own);
+                }
+                if guard.has_unlogged() {
+                    guard.recheck_unlogged(&is_own);
+                }
             }
             self.give_payload_back();
             self.version = Version::ZERO;

@@ -9,9 +9,9 @@ use super::record::Undo;
 use crate::engine::{Engine, Moment, Notice, Scope};
 use crate::lock::Mutex;
 use crate::store::effect::{Effect, Effects, MalformedEffect};
-use crate::store::events::EventClasses;
+use crate::store::events::{EventClasses, Subkeys};
 use crate::store::intents::{Changes, Event, Intent, Phase, Staged};
-use crate::store::{Entry, Half};
+use crate::store::{Departure, Entry, Half};
 
 /// A point in a transaction's effects and notices.
 pub struct Mark {
@@ -37,6 +37,42 @@ impl Transaction<'_> {
         self.undo_all();
         (self.undo, self.version) = (Some(Vec::new()), Version::ZERO);
         (self.mixed, self.is_tentative) = (false, false);
+    }
+
+    /// Drops the notices of the expiries that [`Transaction::roll_back`] has undone, and those of other partitions' keys. Returns
+    /// the events that have to wait for the commit instead, which deletes such keys.
+    #[doc(hidden)]
+    pub fn take_undone_expiries(&mut self) -> Vec<Event> {
+        self.note_departed();
+        let mut details = std::mem::take(&mut self.expiries).into_iter();
+        let mut events = Vec::new();
+        for notice in std::mem::take(&mut self.notices) {
+            if let Notice::Expired {
+                database,
+                ref key,
+                what,
+                ..
+            } = notice
+            {
+                let detail = details.next().unwrap_or_default();
+                if !self.covers(key) {
+                    continue;
+                }
+                let is_absent =
+                    |field: Option<&[u8]>| self.guards[0].is_absent(database, key, field);
+                let stands = match what {
+                    Departure::Fields => detail.fields.names().all(|it| is_absent(Some(it))),
+                    Departure::Key | Departure::LastField => is_absent(None),
+                };
+                if !stands {
+                    events.extend(expiry_events(database, key, what, detail.fields));
+                    continue;
+                }
+                self.expiries.push(detail);
+            }
+            self.notices.push(notice);
+        }
+        events
     }
 
     /// Lets a working copy stand in for a key that is still unchanged, until the rollback. Returns whether it could.
@@ -233,6 +269,25 @@ impl Engine {
     }
 }
 
+fn expiry_events(
+    database: DatabaseId,
+    key: &[u8],
+    what: Departure,
+    mut fields: Subkeys,
+) -> Vec<Event> {
+    if what == Departure::Fields {
+        // They expire again after the commit.
+        return Vec::new();
+    }
+    Vec::from_iter(what.events().iter().map(|&(class, name)| Event {
+        class,
+        name: name.to_owned(),
+        database,
+        key: key.to_vec(),
+        fields: std::mem::take(&mut fields),
+    }))
+}
+
 /// Appends an effect without its expiry, and drops the earlier ones that it overwrites.
 fn stage(staged: &mut Staged, mut effect: Effect<'_>) {
     match &mut effect {
@@ -258,4 +313,65 @@ fn interned(name: &str) -> Option<&'static str> {
         names.insert(name.to_owned().leak());
     }
     names.get(name).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::engine::recovery_tests::{moment, open, wait_for_room};
+    use crate::engine::watch::Wanted;
+    use crate::store::tap::Outlet;
+    use crate::store::{Kind, element_effect};
+
+    const DATABASE: DatabaseId = DatabaseId::DEFAULT;
+
+    /// The value is too long for a packed hash.
+    fn field(key: &[u8], expire_at: Option<u64>) -> Effect<'_> {
+        element_effect(Kind::Hash, key, (b"f", &[0; 5000], expire_at))
+    }
+
+    #[test]
+    fn nobody_hears_of_expiries_that_only_a_step_has_seen() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (engine, own, mut payload) = (open(directory.path()), &b"own"[..], Vec::new());
+        let id = engine.store.partition_of(own);
+        let foreign = (0..=u8::MAX)
+            .map(|it| [it])
+            .find(|it| engine.store.partition_of(it) != id)
+            .unwrap();
+        wait_for_room(&engine, 6000);
+        let mut creation = engine.begin(Scope::Key(own), moment(1000), &mut payload);
+        creation.apply(DATABASE, &field(own, None));
+        creation.commit();
+
+        let outlet = Arc::new(Outlet::new(1 << 20, |_| unreachable!()));
+        engine.store.lock(id).attach(&outlet);
+        engine.store.lock(id).begin_walk();
+        engine.set_wanted(Wanted::new(EventClasses::EXPIRED, true));
+        for key in [own, &foreign[..]] {
+            for (expiry, event) in [
+                (Effect::ExpireAt { key, at: Some(1) }, "expired"),
+                (field(key, Some(1)), "hexpired"),
+            ] {
+                let mut step = engine
+                    .begin(Scope::Key(own), moment(2000), &mut payload)
+                    .of_several();
+                step.begin_tentatively();
+                step.apply(DATABASE, &field(key, None));
+                step.apply(DATABASE, &expiry);
+                assert!(step.get(DATABASE, key).is_none());
+                step.roll_back();
+                let staged = step.take_undone_expiries();
+                assert_eq!(
+                    staged.first().map(|it| &it.name[..]),
+                    (key == own).then_some(event)
+                );
+                assert!(step.notices().is_empty() && step.find(DATABASE, own).is_some());
+            }
+        }
+        assert!(outlet.cut().unwrap().commands.is_empty());
+        assert!(engine.store.lock(id).take_gone().is_empty());
+    }
 }

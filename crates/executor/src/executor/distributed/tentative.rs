@@ -87,6 +87,9 @@ impl Tentative {
             step.staged(database, &key).working_copy.0 = call.transaction.detach(database, &key);
         }
         call.transaction.roll_back();
+        // Time stands still during a step, so these keys had expired before its commands.
+        step.events
+            .splice(..0, call.transaction.take_undone_expiries());
         done.map(|()| step)
     }
 

@@ -189,8 +189,11 @@ impl Partition {
         self.require_shelves(database, effect);
         let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
-        // After an expiry in the past, the next lookup removes the key.
-        let ends = matches!(*effect, Effect::ExpireAt { at: Some(at), .. } if at < now_ms);
+        // After an expiry in the past, the next lookup removes the key, or a field that may be its last.
+        let ends = match *effect {
+            Effect::ExpireAt { at: Some(at), .. } | Effect::FieldUntil { at, .. } => at < now_ms,
+            _ => false,
+        };
         let found_unexpired =
             found.filter(|entry| !ends && !entry.is_expired(now_ms) && !entry.has_lapsed(now_ms));
         // A stub is cheap to copy.
@@ -232,6 +235,8 @@ impl Partition {
         key: &[u8],
         entry: Option<Entry>,
     ) -> Option<Aside> {
+        // At the next change, a snapshot would take the substitute for the key.
+        self.preserve(database, key);
         let (hash, live) = (self.hash(key), self.detach(database, key));
         if let Some(entry) = entry {
             self.change(database, |keyspace, _| {
@@ -308,6 +313,24 @@ impl Partition {
                 debug_assert!(found.flatten().is_some());
             }
         }
+    }
+
+    /// Has Redis replicas, checkpoints and backups forget a step of a distributed transaction that was just undone. They would
+    /// delete the keys of other partitions that it had copies of, and the keys that expired only by its staged changes.
+    #[doc(hidden)]
+    pub fn forget_tentative(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+        self.forget_told_tentatively(is_own);
+        self.recheck_gone(is_own);
+    }
+
+    /// Returns whether a key, or else a field of it, is not even there as an expired one.
+    #[doc(hidden)]
+    pub fn is_absent(&self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) -> bool {
+        self.entry(database, key).is_none_or(|entry| {
+            field.is_some_and(|field| {
+                !entry.is_stub() && entry.hash().is_some_and(|it| it.value(field).is_none())
+            })
+        })
     }
 
     /// Discards saved state that is no longer needed.

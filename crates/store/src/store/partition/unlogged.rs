@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
-use crate::store::Entry;
 use crate::store::effect::{Effect, Effects, Kind};
 
 /// A key or hash field that has expired.
@@ -137,13 +136,9 @@ impl Partition {
     /// Forgets the expiries of other partitions' keys, and of anything that exists again, which logging them would delete.
     #[cold]
     pub fn recheck_unlogged(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        let lacks = |entry: &Entry, field: &[u8]| {
-            !entry.is_stub() && entry.hash().is_some_and(|it| it.value(field).is_none())
-        };
         let mut all = std::mem::take(&mut self.unlogged.all);
-        all.retain(|it| match self.find(it.database, &it.key, 0) {
-            Some(entry) => it.field.as_ref().is_some_and(|field| lacks(entry, field)),
-            None => is_own(&it.key),
+        all.retain(|it| {
+            is_own(&it.key) && self.is_absent(it.database, &it.key, it.field.as_deref())
         });
         self.unlogged.all = all;
     }

@@ -151,6 +151,19 @@ impl Partition {
         gone.map(std::mem::take).unwrap_or_default()
     }
 
+    /// Forgets the expiries of other partitions' keys, and of keys that a rollback has brought back.
+    pub(super) fn recheck_gone(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+        let mut all = std::mem::take(&mut self.walks.gone);
+        for gone in all.iter_mut().flatten() {
+            gone.retain(|it| {
+                // A key that was created anew has a later version.
+                let present = self.version_of(it.database, &it.key);
+                is_own(&it.key) && present.is_none_or(|version| version > it.version)
+            });
+        }
+        self.walks.gone = all;
+    }
+
     /// Appends effects that recreate the next slice of a key. All slices together recreate it as it was at the
     /// first slice; in a replicated partition they may include later changes.
     pub fn read_slice(

@@ -26,10 +26,15 @@ struct Command {
     database: DatabaseId,
     count: u32,
     arguments: Vec<u8>,
-    /// Whether it tells of expiry, which a rollback does not take back.
-    is_final: bool,
+    /// The expiry that it tells of, which a rollback does not take back.
+    expired: Option<Box<Expired>>,
     /// A cold key, whose commands take the place of this one once it is read.
     pinned: Option<Pinned>,
+}
+
+struct Expired {
+    key: Vec<u8>,
+    field: Option<Vec<u8>>,
 }
 
 type Name = (DatabaseId, Vec<u8>);
@@ -61,7 +66,7 @@ impl Command {
             database,
             count: 0,
             arguments: Vec::new(),
-            is_final: false,
+            expired: None,
             pinned: None,
         };
         command.extend(words);
@@ -109,17 +114,28 @@ impl Commands {
             Some(field) => Command::new(database, &[b"HDEL", key, field]),
             None => Command::new(database, &[b"DEL", key]),
         };
-        command.is_final = true;
+        command.expired = Some(Box::new(Expired {
+            key: key.to_vec(),
+            field: field.map(<[u8]>::to_vec),
+        }));
         self.list.push(command);
     }
 
     pub fn take_back(&mut self) {
-        self.list.retain(|command| command.is_final);
+        self.list.retain(|command| command.expired.is_some());
         self.marked.clear();
     }
 
-    pub fn retain_restated(&mut self, keeps: &dyn Fn(&[u8]) -> bool) {
-        self.restated.retain(|(_, key)| keeps(key));
+    pub fn forget_tentative(&mut self, partition: &Partition, is_own: &dyn Fn(&[u8]) -> bool) {
+        self.restated.retain(|(_, key)| is_own(key));
+        self.list.retain(|command| {
+            command
+                .expired
+                .as_deref()
+                .is_none_or(|Expired { key, field }| {
+                    is_own(key) && partition.is_absent(command.database, key, field.as_deref())
+                })
+        });
     }
 
     /// Adds the commands that were left for the end.
@@ -187,7 +203,8 @@ impl About<'_> {
     pub fn join(&mut self, name: &str, element: &[&[u8]]) {
         let mut next = self.command(name, &[]);
         let is_like = |last: &&mut Command| {
-            (last.database, last.is_final) == (next.database, false)
+            last.database == next.database
+                && last.expired.is_none()
                 && last.count < JOINED_MAX
                 && last.arguments.starts_with(&next.arguments)
         };
@@ -277,6 +294,7 @@ impl About<'_> {
 }
 
 /// A command as it was read from an outlet.
+#[derive(Clone, Copy)]
 pub struct Told<'a> {
     /// Its database.
     pub database: DatabaseId,

@@ -51,11 +51,16 @@ impl Partition {
         }
     }
 
-    /// Adds a key to the snapshots that lack it. They keep only a stub if this comes before its value is promoted.
+    /// Adds a key to the snapshots that lack it.
+    pub(super) fn preserve(&mut self, database: DatabaseId, key: &[u8]) {
+        self.with_tap(|tap, partition| tap.preserve(partition, database, key));
+    }
+
+    /// The same for a cold key. They keep only a stub if this comes before its value is promoted.
     #[cold]
     pub(super) fn preserve_stub(&mut self, database: DatabaseId, key: &[u8]) {
         if self.find_stub(database, key).is_some() {
-            self.with_tap(|tap, partition| tap.preserve(partition, database, key));
+            self.preserve(database, key);
         }
     }
 
@@ -154,10 +159,9 @@ impl Partition {
         self.with_tap(|tap, _| tap.commands.take_back());
     }
 
-    /// Forgets the copies that a distributed transaction has had here. Their absence would be sent as a deletion.
-    #[doc(hidden)]
-    pub fn forget_told_copies(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        self.with_tap(|tap, _| tap.commands.retain_restated(is_own));
+    /// The tap's part of [`Partition::forget_tentative`].
+    pub(super) fn forget_told_tentatively(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+        self.with_tap(|tap, partition| tap.commands.forget_tentative(partition, is_own));
     }
 
     /// Completes the commands that depend on the state after all changes.

@@ -1,4 +1,4 @@
-//! A tap reads no shelf that was not named beforehand.
+//! Tests of the entries and shelves that a tap reads.
 
 use coterie_protocol::{PartitionId, Partitions};
 
@@ -75,4 +75,41 @@ fn the_shelves_for_the_attributes_of_a_stream_can_be_preloaded() {
         apply(&mut partition, &effect);
         assert_eq!(disk.reads(), reads);
     }
+}
+
+/// Writes the number of elements in place of a key.
+struct Counts;
+
+impl KeyEncoder for Counts {
+    fn put_database(&self, _: DatabaseId, _: &mut Vec<u8>) {}
+
+    fn put_key(&self, entry: &Entry, _: &mut Tally, out: &mut Vec<u8>) -> bool {
+        out.push(entry.element_count() as u8);
+        true
+    }
+}
+
+#[test]
+fn a_snapshot_has_the_key_and_not_its_working_copy() {
+    let store = Store::new(Partitions::new(1).unwrap(), 1, 0);
+    let (mut partition, key) = (store.lock(PartitionId(0)), &b"s"[..]);
+    let adding = |element: &'static [u8]| Effect::ElementSet {
+        kind: Kind::Set,
+        key,
+        element,
+        value: &[],
+    };
+    apply(&mut partition, &adding(b"committed"));
+    apply(&mut partition, &adding(b"staged"));
+    let copy = partition.detach(DATABASE, key);
+    apply(&mut partition, &adding(b"committed"));
+
+    let snapshot = Arc::new(Snapshot::new(Arc::new(Counts), 1 << 20));
+    partition.attach(&Arc::new(Outlet::new(1 << 20, |_| unreachable!())));
+    partition.begin_snapshot(&snapshot);
+    let original = partition.substitute(DATABASE, key, copy).unwrap();
+    apply(&mut partition, &adding(b"next"));
+    partition.undo(DATABASE, key, original);
+    while partition.advance_snapshot(&snapshot) {}
+    assert_eq!(snapshot.take().unwrap().0, [1]);
 }
