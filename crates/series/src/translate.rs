@@ -77,8 +77,9 @@ pub fn commands(old: &Series, edit: &[u8]) -> Option<Vec<Command>> {
             Step::Replace(_) | Step::Reopen(_) | Step::Trim(_) | Step::Bucket(..) => {}
             // The replica gets a renamed key as a new one, and no command links that without losing the open bucket.
             Step::RenameRule { .. } => return None,
-            Step::Source(Some(_)) if old.source.is_some() => return None,
-            Step::Source(_) | Step::PruneRule(_) => {}
+            // No `TS.CREATERULE` links it if the source comes with its rule, in a snapshot or a `RESTORE`.
+            Step::Source(Some(_)) => return None,
+            Step::Source(None) | Step::PruneRule(_) => {}
         }
     }
     Some(commands)

@@ -76,6 +76,29 @@ fn rules_move_out_of_a_sharded_cluster() {
 }
 
 #[test]
+fn a_rule_reaches_a_replica_whichever_key_its_transaction_creates() {
+    let Some(redis) = redis() else { return };
+    let master = Server::subject();
+    let (from, to) = (&mut master.connect(), &mut redis.connect());
+    follow(to, master.port());
+    for (source, old, new) in [("a", "a", "a:sum"), ("b", "b:sum", "b")] {
+        run_all(from, &format!(
+            "TS.CREATE {old}\nMULTI\nTS.CREATE {new}\nTS.CREATERULE {source} {source}:sum AGGREGATION sum 8
+             TS.ADD {source} 1 1\nEXEC\nTS.ADD {source} 9 2"
+        ));
+    }
+    settle(from, to);
+    switch(to);
+    for source in ["a", "b"] {
+        run_all(to, &format!("TS.ADD {source} 17 3"));
+        assert_eq!(
+            to.run(&format!("TS.RANGE {source}:sum - +")).items().len(),
+            2
+        );
+    }
+}
+
+#[test]
 fn increments_without_a_timestamp_keep_their_total_and_are_reported() {
     let Some(redis) = redis() else { return };
     let target = Server::subject();

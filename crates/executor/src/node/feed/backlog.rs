@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
 
-use super::{Module, Replica};
+use super::{Deferred, Module, Replica};
 use crate::rdb::export::Format;
 use crate::rdb::module_type;
 use crate::store::tap::{Told, put_argument};
@@ -113,7 +113,7 @@ impl Writer {
             commands.clear();
             encoded = Told::split(encoded, &mut commands)?;
             commands.first()?;
-            self.transaction(&commands);
+            Deferred::write_whole(&commands, self);
         }
         Some(())
     }

@@ -31,7 +31,7 @@ struct Command {
 #[derive(Default)]
 pub struct Deferred {
     commands: BTreeMap<Name, Vec<Command>>,
-    /// The series that were recently sent whole and not edited since, in a younger and an older generation.
+    /// The series that were recently sent whole or given a rule, and not edited since, in a younger and an older generation.
     restored: [BTreeSet<Name>; 2],
     /// The keys that were deleted while commands waited, each with the number of the deletion.
     deleted: BTreeMap<Name, u64>,
@@ -64,14 +64,27 @@ impl Deferred {
 
     pub fn flush(&mut self, writer: &mut Writer) {
         let commands = self.take();
-        writer.transaction(&Vec::from_iter(commands.iter().map(|(database, it)| {
-            Told {
-                database: *database,
-                is_field_expiry: it.is_field_expiry,
-                count: it.count,
-                arguments: &it.arguments,
-            }
-        })));
+        writer.transaction(&Vec::from_iter(commands.iter().map(told)));
+    }
+
+    /// Writes a transaction of the only leader. Its new rules go to its end, behind the destinations that it sends whole.
+    pub(super) fn write_whole(commands: &[Told<'_>], writer: &mut Writer) {
+        if !commands.iter().any(|it| verb_of(it) == b"TS.CREATERULE") {
+            return writer.transaction(commands);
+        }
+        // Nothing may wait beyond a change of a whole database.
+        let runs = commands.chunk_by(|_, next| !matches!(verb_of(next), b"FLUSHDB" | b"SWAPDB"));
+        let runs = Vec::from_iter(runs.map(|run| {
+            let mut deferred = Deferred::default();
+            let first = Vec::from_iter(run.iter().copied().filter(|it| !deferred.defers(it)));
+            (first, deferred.take())
+        }));
+        let mut ordered = Vec::new();
+        for (first, last) in &runs {
+            ordered.extend_from_slice(first);
+            ordered.extend(last.iter().map(told));
+        }
+        writer.transaction(&ordered);
     }
 
     /// Returns the waiting commands in their order, without rules whose destination has since been deleted.
@@ -113,6 +126,10 @@ impl Deferred {
             }
             [b'T', b'S', b'.', rest @ ..] => {
                 let was_restored = self.restored.each_mut().map(|it| it.remove(&name));
+                if rest == b"CREATERULE" {
+                    // A snapshot may bring the rule in place of this command.
+                    self.restored[0].insert(name.clone());
+                }
                 was_restored.contains(&true) || rest == b"CREATERULE"
             }
             _ => false,
@@ -130,6 +147,20 @@ impl Deferred {
         }
         waits
     }
+}
+
+fn told((database, command): &(DatabaseId, Command)) -> Told<'_> {
+    Told {
+        database: *database,
+        is_field_expiry: command.is_field_expiry,
+        count: command.count,
+        arguments: &command.arguments,
+    }
+}
+
+fn verb_of<'a>(command: &Told<'a>) -> &'a [u8] {
+    let mut arguments = command.arguments;
+    take_argument(&mut arguments).unwrap_or_default()
 }
 
 #[cfg(test)]

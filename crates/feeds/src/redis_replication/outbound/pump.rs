@@ -18,6 +18,8 @@ use crate::node::indexes::Catalog;
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 const IDLE_PAUSE: Duration = Duration::from_millis(10);
+/// Number of cuts at which a copy tries to begin.
+const CUTS_MAX: usize = 16;
 
 struct Pump {
     node: Arc<Node>,
@@ -94,13 +96,12 @@ impl Pump {
                 taken.push(wish);
                 next = copy.is_none().then(|| wishes.try_recv().ok()).flatten();
             }
-            let is_copy_refused = self.fetch(copy).await?;
+            let is_copy_refused = match copy {
+                Some(copy) if copy.is_followed => self.fetch_for_replica(copy).await?,
+                _ => self.fetch(copy).await?,
+            };
             // A wish is about all changes so far.
-            if copy.is_some() && !is_copy_refused {
-                self.deferred
-                    .iter_mut()
-                    .for_each(|it| it.flush(&mut self.writer));
-            } else if !taken.is_empty() && !self.deferred.iter().all(Deferred::is_empty) {
+            if !taken.is_empty() && !self.deferred.iter().all(Deferred::is_empty) {
                 self.fetch(None).await?;
             }
             if let Some(copy) = copy.filter(|_| is_copy_refused) {
@@ -126,6 +127,30 @@ impl Pump {
             seconds => (self.node.now_ms()).saturating_sub(seconds.saturating_mul(1000)),
         };
         self.feed.end_if_unused(since_ms)
+    }
+
+    /// Like [`Pump::fetch`], but leaves no command deferred, since the copy has its effect. Other replicas would lose a rule
+    /// that overtakes its destination, so this looks for a cut at which none can.
+    async fn fetch_for_replica(&mut self, copy: CopyPlan) -> Result<bool, FeedError> {
+        let mut may_overtake = true;
+        for _ in 0..CUTS_MAX {
+            if self.fetch(Some(copy)).await? {
+                return Ok(true);
+            }
+            // All other leaders were polled after the first.
+            may_overtake = !self.deferred.iter().skip(1).all(Deferred::is_empty);
+            if !may_overtake {
+                break;
+            }
+        }
+        if may_overtake && self.feed.replicas().iter().any(|it| it.offset().is_some()) {
+            tracing::warn!(
+                "refused a further replica's full sync while time series are being created without a pause"
+            );
+            return Ok(true);
+        }
+        (self.deferred.iter_mut()).for_each(|it| it.flush(&mut self.writer));
+        Ok(false)
     }
 
     /// Writes all changes so far, and begins a copy where they end. Returns whether a leader has refused the copy.
