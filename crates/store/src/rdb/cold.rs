@@ -46,10 +46,10 @@ impl ColdKeys {
         self.long.as_ref().is_some_and(|it| it.is_begun)
     }
 
-    /// Reads one value or one shelf. Redis' encoding of a module value needs all its chunks, which may have `cold_bytes_max`. Blocks.
+    /// Reads one value or one shelf. Redis' encoding of a module value needs all its chunks in memory. Blocks.
     pub fn advance(
         &mut self,
-        (store, cold_bytes_max): (&Store, usize),
+        (store, machine_bytes): (&Store, usize),
         encoder: &FileEncoder,
         out: &mut Output,
     ) -> Result<(), UnreadableKey> {
@@ -71,7 +71,9 @@ impl ColdKeys {
                 });
                 return Ok(());
             }
-            let loaded = match entry.cold_shelf_bytes() <= cold_bytes_max {
+            store.check_encoding(database, &entry, machine_bytes)?;
+            // A value is in memory several times while it is encoded.
+            let loaded = match entry.cold_shelf_bytes() <= machine_bytes / 8 {
                 true => entry.load_shelves(),
                 false => Err(ColdError::Unavailable("it is too large for memory".into())),
             };

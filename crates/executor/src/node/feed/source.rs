@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::walk::Walk;
 use crate::aside::try_aside;
 use crate::lock::{Mutex, place};
-use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
+use crate::node::{Node, usable_memory};
 use crate::order::Term;
 use crate::rdb::export::{Format, Style, Tally};
 use crate::rdb::tap::{AmbiguousStreams, FileEncoder, payload};
@@ -297,7 +297,8 @@ impl Source {
             return Ok(cut.commands);
         }
         let (outlet, node) = (self.outlet.clone(), node.clone());
-        let load = move || outlet.load(cut, node.engine.store(), whole_bytes_max(&node));
+        let (bytes_max, machine_bytes) = (whole_bytes_max(&node), usable_memory() as usize);
+        let load = move || outlet.load(cut, node.engine.store(), bytes_max, machine_bytes);
         Ok(try_aside(load).await??)
     }
 

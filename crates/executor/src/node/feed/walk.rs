@@ -99,12 +99,11 @@ impl Walk {
         may_split: bool,
     ) -> Result<Output, SourceError> {
         let (store, began, mut out) = (node.engine.store(), Instant::now(), Output::default());
-        // A value is in memory several times while it is encoded.
-        let cold_bytes_max = (usable_memory() / 8) as usize;
+        let machine_bytes = usable_memory() as usize;
         while rest.has_keys() && out.bytes.len() < PIECE_BYTES && began.elapsed() < PIECE_WITHIN {
             if !rest.cold.is_empty() {
                 rest.cold
-                    .advance((store, cold_bytes_max), &self.encoder, &mut out)?;
+                    .advance((store, machine_bytes), &self.encoder, &mut out)?;
             } else if let Some(&id) = rest.partitions.front() {
                 if !store.lock(id).advance_snapshot(&self.snapshot) {
                     rest.partitions.pop_front();
@@ -127,7 +126,7 @@ impl Walk {
                 return Err(LoadError::TooLarge(bytes_max).into());
             }
             rest.cold
-                .advance((store, cold_bytes_max), &self.encoder, &mut out)?;
+                .advance((store, machine_bytes), &self.encoder, &mut out)?;
         }
         for key in &out.emptied {
             store.lock(store.partition_of(key)).restate_streams(key);

@@ -6,6 +6,7 @@ use std::io;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::{ColdError, Wait};
+use crate::seams::Limit;
 use crate::store::{Entry, Partition, PartitionGuard, Store, View};
 use crate::tier::{FilePin, Loaded};
 
@@ -14,30 +15,44 @@ const BATCH_KEYS: usize = 64;
 const BATCH_BYTES: usize = 1 << 20;
 /// Time for which a value may be encoded under its lock, in nanoseconds.
 const LOCKED_WORK: usize = 1_000_000;
+/// Size up to which buffers are taken for granted, in bytes.
+const UNCHECKED_BYTES: Limit = Limit::new(256 << 10).in_unit_tests(1);
 /// Length to which a key is cut in a message.
 const SHOWN_BYTES: usize = 128;
 
 /// A key whose value can't be read.
 #[derive(Debug, thiserror::Error)]
-#[error("key \"{key}\" of database {database}: {error}")]
+#[error("key \"{key}\" of database {database}: {reason}")]
 pub struct UnreadableKey {
     key: String,
     database: u16,
-    error: ColdError,
+    reason: Reason,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Reason {
+    #[error(transparent)]
+    Cold(ColdError),
+    #[error("encoding it needs {0} bytes of free memory")]
+    Memory(usize),
 }
 
 impl UnreadableKey {
     /// Returns whether another read would fail too.
     pub fn is_damaged(&self) -> bool {
-        self.error == ColdError::Damaged
+        matches!(self.reason, Reason::Cold(ColdError::Damaged))
     }
 
     pub fn new(database: DatabaseId, key: &[u8], error: ColdError) -> Self {
+        Self::because(database, key, Reason::Cold(error))
+    }
+
+    fn because(database: DatabaseId, key: &[u8], reason: Reason) -> Self {
         let key = key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string();
         UnreadableKey {
             key,
             database: database.0,
-            error,
+            reason,
         }
     }
 }
@@ -51,6 +66,29 @@ impl Entry {
             || self
                 .own_module()
                 .is_some_and(|it| it.rdb_work() > LOCKED_WORK)
+    }
+}
+
+impl Store {
+    /// Checks that a machine with this much memory has room to encode a module value for Redis. Its fields, their compressed
+    /// form and the output exist at once.
+    pub(crate) fn check_encoding(
+        &self,
+        database: DatabaseId,
+        entry: &Entry,
+        machine_bytes: usize,
+    ) -> Result<(), UnreadableKey> {
+        let needed = entry
+            .own_module()
+            .map_or(0, |it| 3 * it.encoded_bytes_max());
+        if needed <= UNCHECKED_BYTES.get() || needed + self.allocated_bytes() <= machine_bytes {
+            return Ok(());
+        }
+        Err(UnreadableKey::because(
+            database,
+            entry.key(),
+            Reason::Memory(needed),
+        ))
     }
 }
 

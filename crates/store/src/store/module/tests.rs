@@ -320,7 +320,9 @@ fn a_tap_sends_a_value_once_for_successive_edits_and_never_a_part() {
     (0..5).for_each(|_| push(&store));
     apply(&store, Effect::ExpireAt { key: KEY, at: None });
     push(&store);
-    let sent = outlet.load(outlet.cut().unwrap(), &store, 0).unwrap();
+    let sent = outlet
+        .load(outlet.cut().unwrap(), &store, 0, usize::MAX)
+        .unwrap();
     let (mut rest, mut commands) = (&sent[..], Vec::new());
     while !rest.is_empty() {
         rest = Told::split(rest, &mut commands).unwrap();
@@ -335,6 +337,17 @@ fn a_tap_sends_a_value_once_for_successive_edits_and_never_a_part() {
             "{word}"
         );
     }
+}
+
+#[test]
+fn a_tap_encodes_no_value_that_the_machine_has_no_room_for() {
+    let store = store();
+    create(&store, KEY, 25);
+    let outlet = Arc::new(Outlet::new(1 << 20, |_| unreachable!()));
+    store.lock(PARTITION).attach(&outlet);
+    push(&store);
+    let sent = outlet.load(outlet.cut().unwrap(), &store, 0, store.allocated_bytes());
+    assert!(sent.unwrap_err().to_string().contains("free memory"));
 }
 
 #[test]

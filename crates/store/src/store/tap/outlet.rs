@@ -157,6 +157,7 @@ impl Outlet {
         mut cut: Cut,
         store: &Store,
         value_bytes_max: usize,
+        machine_bytes: usize,
     ) -> Result<Vec<u8>, LoadError> {
         let (mut unit, mut copied, mut offsets) = (Unit::default(), 0, cut.offsets.into_iter());
         while let Some(((database, entry), offset)) = cut.pinned.read(store)?.zip(offsets.next()) {
@@ -166,6 +167,7 @@ impl Outlet {
             if unit.commands.len() > self.limit_bytes {
                 return Err(LoadError::TooLarge(self.limit_bytes));
             }
+            store.check_encoding(database, &entry, machine_bytes)?;
             let loaded = entry.load_shelves();
             loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
             unit.commands
