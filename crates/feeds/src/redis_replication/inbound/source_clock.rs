@@ -13,8 +13,10 @@ use crate::config::Address;
 use crate::lock::Mutex;
 use crate::node::Node;
 
-/// Pause between readings, and so about the precision of a timestamp.
+/// Longest time between readings, and so about the precision of a timestamp.
 const READ_EVERY: Duration = Duration::from_millis(10);
+/// Shortest time between readings, which is the resolution of timestamps.
+const READ_APART: Duration = Duration::from_millis(1);
 /// Pause after the master has refused a reading, or not answered.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Number of readings at which every other one is dropped.
@@ -52,7 +54,8 @@ impl SourceClock {
         (state.address, state.id) = (address.clone(), id.to_owned());
     }
 
-    /// Lets [`SourceClock::poll`] begin. Most sources never need it.
+    /// Lets [`SourceClock::poll`] begin, which most sources never need. Later calls have it read at once, so that the next
+    /// increment gets a later time than the last and stays a sample of its own.
     pub(super) fn start(&self) {
         self.needed.notify_one();
     }
@@ -63,12 +66,15 @@ impl SourceClock {
         loop {
             let address = self.state.lock().address.clone();
             let mut lookout = Lookout::new(node, address.clone());
+            let mut pace = tokio::time::interval(READ_APART);
+            pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
             while let Ok(Some(sample)) = lookout.sample().await
                 && sample.time_ms.is_some()
                 && self.is_at(&address)
             {
                 self.note(&sample);
-                tokio::time::sleep(READ_EVERY).await;
+                let _ = tokio::time::timeout(READ_EVERY, self.needed.notified()).await;
+                pace.tick().await;
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }
