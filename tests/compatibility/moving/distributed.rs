@@ -83,8 +83,10 @@ fn keys_that_expire_in_an_aborted_attempt_stay() {
     let client = &mut cluster.client(0);
     let mut replica = Replica::of(Program::Redis8, cluster.address(0).port());
     replica.wait_until_up();
-    let unpacked = format!("HSET c f {}", "x".repeat(5000));
-    run(client, &["HSET a f v", &unpacked, "SET b 1 PX 500"]);
+    // A rollback saves only single fields of a hash that has been large.
+    let others = String::from_iter((0..2000).map(|it| format!(" {it}")));
+    let (grow, shrink) = (format!("HSET c f v{others}"), format!("HDEL c{others}"));
+    run(client, &["HSET a f v", &grow, &shrink, "SET b 1 PX 500"]);
     let reply = client.call(&["EVAL", ABORTED, "3", "a", "b", "c"]);
     assert!(!reply.is_error(""), "{reply:?}");
     assert_eq!(client.run("EXISTS a c").integer(), Some(2));
