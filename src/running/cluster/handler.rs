@@ -75,6 +75,7 @@ impl Handler for Dispatch {
         }
         match (service, call, cluster) {
             (Service::PubSub, None, _) => self.node.hear(from.node(), &body),
+            (Service::Execute, None, _) => self.node.hear_of_monitors(from, &body),
             (Service::Membership, Some(call), _) if body == restore::QUESTION => {
                 let own = own_id(self.node.engine.log().id());
                 let (directory, from) = (
@@ -171,7 +172,9 @@ impl Handler for Dispatch {
     }
 
     fn pushed(&self, from: NodeId, service: Service, body: Bytes) {
-        if let Some(cluster) = self.cluster.get() {
+        if service == Service::Execute && !body.is_empty() {
+            self.node.hear_monitored(&body);
+        } else if let Some(cluster) = self.cluster.get() {
             cluster.replication.pushed(from, service, &body);
         }
     }
@@ -196,6 +199,9 @@ impl Handler for Dispatch {
             self.node.remote.reconnected(peer);
             self.node.refresh_watch();
             self.node.share_subscribers(Some(peer));
+            if self.node.monitors.any() {
+                self.node.announce_monitors();
+            }
             // It may have restarted with invalidations unsent, too quickly to count as failed.
             self.node.tracking.note_emptied();
             commands::tell_of_libraries(&self.node, peer);

@@ -255,6 +255,50 @@ fn transactions_are_shown_and_counted_at_the_node_of_their_client() {
     }
 }
 
+/// Returns the commands that a monitor shows before the next `ECHO`. Those of scripts begin with `lua`.
+fn shown_before_echo(monitor: &mut Connection) -> Vec<String> {
+    let names = std::iter::repeat_with(|| {
+        let line = monitor.read().text();
+        let name = line.split('"').nth(1).unwrap();
+        match line.contains(" [0 lua] ") {
+            true => format!("lua {name}"),
+            false => name.to_owned(),
+        }
+    });
+    names.take_while(|it| it != "ECHO").collect()
+}
+
+#[test]
+fn the_commands_of_a_script_are_shown_at_the_node_of_its_client() {
+    let cluster = Cluster::start(setup(3));
+    let (_, followers) = roles(&cluster);
+    let [mut client, mut monitor] = [followers[0]; 2].map(|it| cluster.client(it));
+    let [mut other, mut other_monitor] = [followers[1]; 2].map(|it| cluster.client(it));
+    monitor.expect_ok("MONITOR");
+    other_monitor.expect_ok("MONITOR");
+    let script = "return redis.call('SET', KEYS[1], ARGV[1])";
+    let eval = |value| vec!["EVAL", script, "1", "k", value];
+    let (unbatched, too_long_to_show) = ("x".repeat(600 << 10), "\0".repeat(1 << 20));
+    for (requests, expected) in [
+        (vec![eval("v")], "EVAL, lua SET"),
+        (vec![eval(&too_long_to_show)], "EVAL"),
+        (vec![eval(&unbatched)], "EVAL, lua SET"),
+        (
+            vec![vec!["MULTI"], eval("v"), vec!["EXEC"]],
+            "MULTI, EVAL, EXEC, lua SET",
+        ),
+    ] {
+        client.pipeline(&requests);
+        client.run("ECHO end");
+        let mut shown = shown_before_echo(&mut monitor);
+        // A slow script starts over on another thread.
+        shown.dedup();
+        assert_eq!(shown.join(", "), expected);
+    }
+    other.run("ECHO end");
+    assert_eq!(shown_before_echo(&mut other_monitor).join(", "), "");
+}
+
 #[test]
 fn a_pause_of_writes_lets_reading_transactions_and_scripts_pass() {
     let cluster = Cluster::start(setup(3));

@@ -301,6 +301,7 @@ fn execute_elsewhere(
         {
             return Outcome::Later(delay);
         }
+        statistics::show_script(node, session, spec, request);
     } else if forward::is_backlogged(node, session, spec, (partition, &peer)) {
         // Sent later, it would come after the next request.
         return Outcome::Later(Delay::Leader);
@@ -308,12 +309,11 @@ fn execute_elsewhere(
         let reply = blocking::park_elsewhere(node, session, request, peer, batch.epoch());
         return Outcome::Deferred(defer(node, session, command, request, batch, reply));
     } else {
+        // Once it is sent, the lines of its commands may arrive.
+        statistics::show_script(node, session, spec, request);
         let target = (partition, peer, batch.epoch());
         let forward = forward::begin(node, session, (spec, request), target, at);
         session.outstanding.forwards.push(forward);
-    }
-    if let Handler::Script(_) = spec.handler {
-        statistics::show_script(node, session, spec, request);
     }
     statistics::finish_forwarded(node, session, command, request, batch);
     Outcome::Replied

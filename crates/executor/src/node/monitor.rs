@@ -1,5 +1,7 @@
 //! `MONITOR`: streams every command to the clients that asked for it.
 
+mod remote;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,6 +15,7 @@ const QUEUE_LINES: usize = 4096;
 pub struct Monitors {
     watching: AtomicUsize,
     lines: broadcast::Sender<Arc<str>>,
+    pub(crate) remote: remote::RemoteMonitors,
 }
 
 /// One monitoring client; stops on drop.
@@ -26,6 +29,7 @@ impl Default for Monitors {
         Monitors {
             watching: AtomicUsize::new(0),
             lines: broadcast::Sender::new(QUEUE_LINES),
+            remote: Default::default(),
         }
     }
 }
@@ -45,41 +49,56 @@ impl Monitors {
         address: &str,
         arguments: impl Iterator<Item = &'a [u8]>,
     ) {
-        // Port 0 stands for a Unix socket, which Redis marks here and only here.
-        let (unix, address) = match address.strip_suffix(":0") {
-            Some(path) => ("unix:", path),
-            None => ("", address),
-        };
-        let mut line = format!(
-            "{}.{:06} [{database} {unix}{address}]",
-            now_micros / 1_000_000,
-            now_micros % 1_000_000
-        );
-        for argument in arguments {
-            line.push_str(" \"");
-            for &byte in argument {
-                match byte {
-                    b'\\' | b'"' => line.extend(['\\', byte as char]),
-                    b'\n' => line.push_str("\\n"),
-                    b'\r' => line.push_str("\\r"),
-                    b'\t' => line.push_str("\\t"),
-                    0x07 => line.push_str("\\a"),
-                    0x08 => line.push_str("\\b"),
-                    0x20..=0x7e => line.push(byte as char),
-                    _ => line.push_str(&format!("\\x{byte:02x}")),
-                }
-            }
-            line.push('"');
-        }
+        self.show_line(&line(now_micros, database, address, arguments));
+    }
+
+    fn show_line(&self, line: &str) {
         // Fails if no monitor is left, which is fine.
         let _ = self.lines.send(line.into());
     }
+}
+
+/// Formats a command as Redis does.
+pub(crate) fn line<'a>(
+    now_micros: u64,
+    database: DatabaseId,
+    address: &str,
+    arguments: impl Iterator<Item = &'a [u8]>,
+) -> String {
+    // Port 0 stands for a Unix socket, which Redis marks here and only here.
+    let (unix, address) = match address.strip_suffix(":0") {
+        Some(path) => ("unix:", path),
+        None => ("", address),
+    };
+    let mut line = format!(
+        "{}.{:06} [{database} {unix}{address}]",
+        now_micros / 1_000_000,
+        now_micros % 1_000_000
+    );
+    for argument in arguments {
+        line.push_str(" \"");
+        for &byte in argument {
+            match byte {
+                b'\\' | b'"' => line.extend(['\\', byte as char]),
+                b'\n' => line.push_str("\\n"),
+                b'\r' => line.push_str("\\r"),
+                b'\t' => line.push_str("\\t"),
+                0x07 => line.push_str("\\a"),
+                0x08 => line.push_str("\\b"),
+                0x20..=0x7e => line.push(byte as char),
+                _ => line.push_str(&format!("\\x{byte:02x}")),
+            }
+        }
+        line.push('"');
+    }
+    line
 }
 
 impl Monitor {
     /// Starts monitoring.
     pub fn start(node: &Arc<crate::node::Node>) -> Self {
         node.monitors.watching.fetch_add(1, Ordering::Relaxed);
+        node.announce_monitors();
         Monitor {
             lines: node.monitors.lines.subscribe(),
             monitors: node.clone(),
@@ -104,5 +123,6 @@ impl Drop for Monitor {
             .monitors
             .watching
             .fetch_sub(1, Ordering::Relaxed);
+        self.monitors.announce_monitors();
     }
 }

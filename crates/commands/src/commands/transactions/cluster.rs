@@ -29,7 +29,9 @@ use crate::executor::routing::router::{
 use crate::executor::session::multi::{Queue, Queued, Seen, UNIT, WATCHED, Watched, watched_state};
 use crate::executor::session::{Session, track_read};
 use crate::executor::spec::CommandSpec;
-use crate::executor::statistics::{Pending, count_errors_within, finish, finish_forwarded};
+use crate::executor::statistics::{
+    Pending, count_errors_within, finish, finish_forwarded, show_script,
+};
 use crate::executor::{Call, CommandError, CommandResult, Deferred, execute_one, table};
 use crate::node::Node;
 
@@ -214,6 +216,7 @@ pub fn exec(
                 parts.extend(has_selected.then_some(Part::Selected));
                 parts.push(Part::There);
                 if is_led_elsewhere(node, database) {
+                    show_script(node, session, spec, request);
                     finish_forwarded(node, session, queued.command, request, batch);
                 }
             } else if has_change && (is_about_agreed(spec) || indexes::may_use(spec)) {

@@ -13,13 +13,13 @@ use super::batch::Batch;
 use super::reply::error_line;
 use super::session::multi::is_unit_request;
 use super::session::{Origin, Session};
-use super::spec::{CommandSpec, Flags};
+use super::spec::{CommandSpec, Flags, Handler};
 use super::table::{self, Command};
 use super::{Deferred, reply_limit};
 use crate::config::Config;
 use crate::node::clients::Client;
 use crate::node::slowlog::{PackedArguments, shorten};
-use crate::node::{Node, latency};
+use crate::node::{Node, latency, monitor};
 pub use redaction::redacted;
 
 /// Address that `MONITOR` shows for commands called by scripts.
@@ -102,6 +102,17 @@ pub(crate) fn finish_in_script(
 ) {
     keep(node, session, command, request, batch);
     show_to_monitors(node, session, SCRIPT, command.spec, request);
+    if is_monitored(command.spec) {
+        node.monitors.remote.show(&session.origin, || {
+            let arguments = redacted(command.spec, request);
+            monitor::line(
+                node.now_micros(),
+                session.origin.database,
+                SCRIPT,
+                arguments,
+            )
+        });
+    }
 }
 
 /// Returns the duration of the command in nanoseconds.
@@ -181,6 +192,11 @@ fn note_slow(
     }
 }
 
+#[inline]
+fn is_monitored(spec: &CommandSpec) -> bool {
+    !spec.flags.intersects(Flags::SKIP_MONITOR | Flags::ADMIN)
+}
+
 /// Shows a command to monitoring clients, after its execution as in Redis.
 #[inline]
 fn show_to_monitors(
@@ -190,19 +206,16 @@ fn show_to_monitors(
     spec: &CommandSpec,
     request: Request<'_>,
 ) {
-    if node.monitors.any() && !spec.flags.intersects(Flags::SKIP_MONITOR | Flags::ADMIN) {
+    if node.monitors.any() && is_monitored(spec) {
         show(node, session, address, spec, request);
     }
 }
 
-/// Shows a script to monitoring clients, before the commands that it calls.
-pub(crate) fn show_script(
-    node: &Node,
-    session: &Session,
-    spec: &CommandSpec,
-    request: Request<'_>,
-) {
-    if node.monitors.any() {
+/// Shows a script to monitoring clients, before the commands that it calls. Does nothing for other commands.
+#[doc(hidden)]
+#[inline]
+pub fn show_script(node: &Node, session: &Session, spec: &CommandSpec, request: Request<'_>) {
+    if matches!(spec.handler, Handler::Script(_)) && node.monitors.any() {
         show(node, session, &session.origin.client.address, spec, request);
     }
 }

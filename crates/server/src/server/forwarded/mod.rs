@@ -11,6 +11,7 @@ mod threads;
 use crate::seams::has_threads;
 use std::collections::HashMap;
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -140,14 +141,21 @@ struct Dispatcher<'e> {
 
 impl Dispatcher<'_> {
     async fn run(mut self, mut requests: mpsc::Receiver<Received>) {
-        let (node, mut client) = (self.node, None);
+        let (node, mut client) = (self.node, None::<(SocketAddr, Arc<Client>)>);
         while let Some(Received { from, call, body }) = requests.recv().await {
             // Small requests may have large replies, so pausing the reader alone does not bound them.
             if !from.room_for_replies().await || !from.is_open() {
                 continue;
             }
-            let client = client
-                .get_or_insert_with(|| Origin::of_caller(node, &from.address().to_string()).client);
+            // The node may have restarted at another address.
+            let address = from.address();
+            client.take_if(|(known, _)| *known != address);
+            let (_, client) = client.get_or_insert_with(|| {
+                (
+                    address,
+                    Origin::of_caller(node, &address.to_string()).client,
+                )
+            });
             if queue_of(&body).is_some() {
                 self.execute_batch(client, body, (from, call)).await;
                 continue;
