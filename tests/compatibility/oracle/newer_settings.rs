@@ -11,7 +11,7 @@ const NEWER: [Program; 2] = [Program::Redis8, Program::Valkey];
 const REFUSED: [(&str, &str); 3] = [
     ("import-mode", "REPLICAOF"),
     ("log-format", "immutable"),
-    ("tls-auth-clients-user", "AUTH"),
+    ("tls-auth-clients-user", "CN, off"),
 ];
 
 fn texts(client: &mut Connection, line: &str) -> Vec<String> {

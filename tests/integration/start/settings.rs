@@ -131,7 +131,7 @@ fn settings_of_redis_8_and_valkey_start_it() {
 #[test]
 fn what_is_unsafe_to_ignore_is_refused_with_the_reason() {
     for (line, reason) in [
-        ("tls-auth-clients-user CN", "default user's permissions"),
+        ("tls-auth-clients-user URI", "CN, off"),
         ("unixsocketgroup web", "a different group"),
         ("cluster-announce-client-ipv6 ::1", "a different address"),
         ("user app on db=0,1 +@all", "limited to databases"),

@@ -31,6 +31,39 @@ fn tls_auth_clients_decides_who_is_served() {
 }
 
 #[test]
+fn a_trusted_certificate_logs_in_the_user_that_it_names() {
+    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
+    let (server, port) = ours
+        .issue("server")
+        .serve(&[("tls-auth-clients", "optional")]);
+    let (app, foreign) = (ours.issue("app"), theirs.issue("app"));
+    let open = |identity: Option<&Identity>| Client::open(port, &app.authority, identity);
+    let is_anonymous =
+        |identity: Option<&Identity>| open(identity).run("ACL WHOAMI").is_error("NOAUTH");
+    let mut admin = server.connect();
+    admin.expect_ok("ACL SETUSER app on +acl|whoami");
+    admin.expect_ok("ACL SETUSER disabled off +@all");
+    admin.expect_ok("CONFIG SET requirepass secret");
+    admin.expect_ok("AUTH secret");
+    assert!(is_anonymous(Some(&app)));
+
+    admin.expect_ok("CONFIG SET tls-auth-clients-user CN");
+    let mut client = open(Some(&app));
+    assert_eq!(client.run("ACL WHOAMI").text(), "app");
+    assert!(client.run("GET key").is_error("NOPERM"));
+    client.run("RESET");
+    assert!(client.run("ACL WHOAMI").is_error("NOAUTH"));
+    for name in ["disabled", "unknown"] {
+        assert!(is_anonymous(Some(&ours.issue(name))), "{name}");
+    }
+    assert!(is_anonymous(None));
+    assert!(open(Some(&foreign)).try_run("ACL WHOAMI").is_err());
+
+    admin.expect_ok("CONFIG SET tls-auth-clients no");
+    assert!(is_anonymous(Some(&foreign)));
+}
+
+#[test]
 fn plain_bytes_are_not_executed_and_not_logged() {
     let authority = Authority::new("ours");
     let (server, port) = authority.issue("server").serve(&[("loglevel", "debug")]);

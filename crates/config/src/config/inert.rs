@@ -373,8 +373,6 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
         "keys would still expire and be evicted during the import: migrate with REPLICAOF or 'coterie-ctl import'";
     "rdma-port" = &["0"], Live =>
         "RDMA is not supported, so its clients could not connect: use 'port' or 'tls-port'";
-    "tls-auth-clients-user" = &["off"], Live =>
-        "a certificate does not select a user, so clients would get the default user's permissions: have them send AUTH";
     "unixsocketgroup" = &[""], AtStart =>
         "'unixsocketperm' would apply to a different group: put the socket into a setgid directory of the group you want";
     "loadmodule" = &[], AtStart =>

@@ -175,6 +175,15 @@ keywords! {
         Optional = "optional",
     }
 
+    /// The field of a client's certificate that names its user.
+    #[non_exhaustive]
+    pub enum CertificateUser {
+        /// The common name of the subject.
+        CommonName = "CN",
+        /// None: a certificate logs nobody in.
+        Off = "off",
+    }
+
     /// How nodes are named to clients.
     #[non_exhaustive]
     pub enum EndpointType {

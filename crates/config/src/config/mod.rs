@@ -68,8 +68,8 @@ use std::path::{Path, PathBuf};
 pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
 pub use keywords::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
-    LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
+    CertificateUser, ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType,
+    Layout, LogFormat, LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
 };
 pub use table::Config;
 #[doc(hidden)]

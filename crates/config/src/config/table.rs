@@ -3,8 +3,8 @@
 use super::Sources;
 use super::inert::Inert;
 use super::keywords::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
-    LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
+    CertificateUser, ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType,
+    Layout, LogFormat, LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
 };
 use super::kind::{Kind, integer, memory, natural};
 use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
@@ -178,6 +178,8 @@ parameters! {
         tls_client_key_file: Option<std::path::PathBuf> = "", Kind::File, Live;
         /// Whether a client certificate is required (yes), verified if present (optional), or not requested (no).
         tls_auth_clients: ClientCertificates = "yes", Kind::Keyword(ClientCertificates::WORDS), Live;
+        /// With CN, a client of the tls-port is logged in as the user that its certificate names.
+        tls_auth_clients_user: CertificateUser = "off", Kind::Keyword(CertificateUser::WORDS), Live;
         /// Versions of TLS that clients may use: "TLSv1.2", "TLSv1.3", or both if it is empty.
         tls_protocols: String = "", Kind::Text, Live;
         /// Use mutual TLS between nodes. All nodes must have the same value.

@@ -6,6 +6,7 @@ mod failure;
 mod files;
 mod pem;
 mod sides;
+mod subject;
 mod tool;
 
 use std::io;
@@ -24,6 +25,8 @@ pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
 use files::{Contents, Settings};
 use sides::{Mutual, Sides};
+#[doc(hidden)]
+pub use subject::common_name;
 pub use tool::{named_side, tool_side};
 
 /// The certificates in force. A connection keeps those that it was opened with.

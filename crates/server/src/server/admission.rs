@@ -11,6 +11,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::connection::{Connection, Dormant, Stream};
 use super::socket::Socket;
+use crate::acl::Account;
 use crate::executor::session::Session;
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -87,9 +88,13 @@ impl Registered {
         Some(Registered { node, client })
     }
 
-    /// Returns the client's connection.
-    pub fn connection<S: Stream>(&self, stream: S) -> Connection<S> {
-        Connection::new(stream, self.node.clone(), self.session())
+    /// Returns the client's connection, logged in as `user` if there is one.
+    pub fn connection<S: Stream>(&self, stream: S, user: Option<Arc<Account>>) -> Connection<S> {
+        let mut session = self.session();
+        if let Some(user) = user {
+            session.log_in(&user);
+        }
+        Connection::new(stream, self.node.clone(), session)
     }
 
     /// Returns a session of the default user.

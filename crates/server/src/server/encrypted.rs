@@ -14,10 +14,12 @@ use tokio_rustls::server::TlsStream;
 
 use super::admission::{Arrival, PROTECTED, Registered, is_denied};
 use super::connection::Stream;
+use crate::acl::Account;
+use crate::config::CertificateUser;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::clients::Client;
-use crate::tls::{Certificates, Failure};
+use crate::tls::{Certificates, Failure, common_name};
 
 /// Time limit of a handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
@@ -35,6 +37,15 @@ pub struct Encryption {
 }
 
 impl Stream for Box<TlsStream<TcpStream>> {}
+
+/// Returns the user that a client's certificate logs in. The handshake has verified the certificate.
+fn certified_user(node: &Node, stream: &TlsStream<TcpStream>) -> Option<Arc<Account>> {
+    if node.config.load().tls_auth_clients_user != CertificateUser::CommonName {
+        return None;
+    }
+    let name = common_name(stream.get_ref().1.peer_certificates()?.first()?)?;
+    node.acl.get(&name).filter(|it| it.user().is_on)
+}
 
 impl Encryption {
     /// Serves clients with these certificates.
@@ -59,7 +70,7 @@ impl Encryption {
         node.statistics.connections.fetch_add(1, Relaxed);
         let is_denied = is_denied(&node, arrival.is_local);
         // One client too many is not told why: that would cost the handshake that the limit is to spare.
-        let Some(registered) = Registered::new(node, arrival) else {
+        let Some(registered) = Registered::new(node.clone(), arrival) else {
             return;
         };
         let Some(mut stream) = Box::pin(self.shake(stream, &registered.client)).await else {
@@ -68,7 +79,8 @@ impl Encryption {
         if is_denied {
             let _ = timeout(FAREWELL_WITHIN, stream.write_all(PROTECTED.as_bytes())).await;
         } else {
-            let mut connection = registered.connection(stream);
+            let user = certified_user(&node, &stream);
+            let mut connection = registered.connection(stream, user);
             connection.serve().await;
             stream = connection.into_stream();
         }
