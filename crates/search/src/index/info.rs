@@ -179,11 +179,14 @@ impl Index {
         ]
     }
 
-    /// Counts the documents in a scope.
+    /// Counts the documents in a scope. It visits only those that have expired and are not removed yet.
     pub fn count(&self, scope: &Scope<'_>) -> usize {
-        self.docs()
-            .filter(|doc| scope.includes(self, doc.slot))
-            .count()
+        let is_answered = |partition| scope.partitions.is_none_or(|it| it(partition));
+        let sizes = (0..=u16::MAX).zip(&self.partition_sizes);
+        let all: usize = sizes.filter(|it| is_answered(it.0)).map(|it| it.1).sum();
+        let expired = self.expiries.range(..=(scope.now, u32::MAX));
+        let expired = expired.filter(|it| is_answered(self.summaries[it.1 as usize].partition));
+        all - expired.count()
     }
 
     /// Returns the distinct tags of a field, in ascending order.

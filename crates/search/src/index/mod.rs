@@ -108,6 +108,8 @@ pub struct Index {
     pub(crate) total_length: f64,
     /// The expiry times of the documents that have one, with their slots.
     expiries: BTreeSet<(u64, u32)>,
+    /// The number of documents in each partition, including those that have expired.
+    partition_sizes: Vec<usize>,
     record_bytes: usize,
     failures: Failures,
 }
@@ -148,6 +150,7 @@ impl Index {
             weights,
             total_length: 0.0,
             expiries: BTreeSet::new(),
+            partition_sizes: Vec::new(),
             record_bytes: 0,
             failures: Failures::default(),
         }
@@ -264,6 +267,7 @@ impl Index {
             return false;
         };
         let before = std::mem::replace(&mut record.stamp, stamp);
+        self.partition_sizes[usize::from(before.partition)] -= 1;
         self.summarize(slot, before.expires_at, stamp);
         true
     }
@@ -291,6 +295,11 @@ impl Index {
         let summary = &mut self.summaries[slot as usize];
         (summary.partition, summary.expires) = (stamp.partition, stamp.expires_at.is_some());
         summary.is_confirmed = true;
+        let partition = usize::from(stamp.partition);
+        if self.partition_sizes.len() <= partition {
+            self.partition_sizes.resize(partition + 1, 0);
+        }
+        self.partition_sizes[partition] += 1;
     }
 
     fn move_expiry(&mut self, slot: u32, from: Option<u64>, to: Option<u64>) {
@@ -417,6 +426,7 @@ impl Index {
         self.summaries[slot as usize].number = VACANT;
         self.total_length -= f64::from(self.lengths[slot as usize]);
         self.move_expiry(slot, record.stamp.expires_at, None);
+        self.partition_sizes[usize::from(record.stamp.partition)] -= 1;
         self.record_bytes -= record.memory();
         record
     }

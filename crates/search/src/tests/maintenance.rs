@@ -24,6 +24,32 @@ fn only_a_change_of_an_indexed_field_moves_a_document() {
 }
 
 #[test]
+fn documents_are_counted_without_visiting_each() {
+    let mut store = Store::with("SCHEMA t TAG", &[]);
+    for write in 0..3000 {
+        let (key, tag) = (format!("k{}", write % 1000), (write / 2000).to_string());
+        let expires_at = (write % 97 == 0).then_some(50 + write % 2);
+        store.put(key.as_bytes(), Stored::hash(&["t", &tag]), expires_at);
+        if write % 7 == 0 {
+            store.remove(key.as_bytes());
+        }
+    }
+    let visits = std::cell::Cell::new(0);
+    let is_answered = |partition| {
+        visits.set(visits.get() + 1);
+        partition != 1
+    };
+    let scope = Scope {
+        partitions: Some(&is_answered),
+        ..Scope::all(50)
+    };
+    let stamps = store.index.keys().map(|it| it.1);
+    let live = stamps.filter(|it| it.partition != 1 && it.expires_at != Some(50));
+    assert_eq!(store.index.count(&scope), live.count());
+    assert!(visits.get() < 50, "{visits:?}");
+}
+
+#[test]
 fn memory_stays_bounded_under_churn_and_returns_afterwards() {
     let mut store = Store::with("SCHEMA t TEXT id TAG n NUMERIC", &[]);
     let empty = store.index.memory();
