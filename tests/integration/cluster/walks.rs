@@ -198,3 +198,24 @@ fn count_after_a_freeze(layout: &str) {
         assert!(keys.is_error("CLUSTERDOWN") || keys.items().len() as i64 == round * 50);
     }
 }
+
+#[test]
+fn randomkey_weights_leaders_by_their_keys() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).sharded());
+    cluster.wait_until_all_lead();
+    let mut client = cluster.client(0);
+    let crowd = String::from_iter((0..900).map(|n| format!(" {{crowd}}:{n} v")));
+    client.expect_ok(&format!("MSET{crowd}"));
+    for n in 0..100 {
+        client.expect_ok(&format!("SET spread:{n} v"));
+    }
+    client.expect_ok("ACL SETUSER sampler on >word ~* +randomkey");
+    // Through each node, so that the crowd is counted both locally and elsewhere.
+    for mut client in clients(&cluster) {
+        client.expect_ok("AUTH sampler word");
+        let keys = (0..200).map(|_| client.run("RANDOMKEY").text());
+        let crowded = keys.filter(|it| it.starts_with("{crowd}")).count();
+        // About 180, and 65 if the leaders had equal weights.
+        assert!((140..200).contains(&crowded), "{crowded}");
+    }
+}

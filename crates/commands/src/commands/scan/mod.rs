@@ -9,14 +9,16 @@ mod table;
 mod walk;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
+use futures_util::future::join_all;
 
 use super::value::kind_name;
 use crate::executor::Walked;
 use crate::executor::call::at_once;
-use crate::executor::forward::scatter;
+use crate::executor::forward::scatter::{self, Share, replies_of};
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::error;
 use crate::executor::reply_limit::{self, TOO_LARGE};
@@ -70,11 +72,11 @@ impl Filter {
 
 fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let limit = limit_of(control);
-    if let Some(replies) = spread(control)? {
+    if let Some(shares) = spread(control)? {
         let resp = control.session.origin.resp;
-        return Ok(Box::pin(
-            async move { concatenate(replies.await, resp, limit) },
-        ));
+        return Ok(Box::pin(async move {
+            concatenate(replies_of(shares.await), resp, limit)
+        }));
     }
     let filter = Filter::new(control.request.arg(1));
     let walk = Walk::new(
@@ -262,9 +264,13 @@ impl Slice {
 }
 
 fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    if let Some(replies) = spread(control)? {
-        let resp = control.session.origin.resp;
-        return Ok(Box::pin(async move { any_of(replies.await, resp) }));
+    if let Some(shares) = spread(control)? {
+        // The user needs no permission to count keys.
+        let (node, mut origin) = (control.node.clone(), control.session.origin.internal());
+        origin.forwarded = false;
+        return Ok(Box::pin(async move {
+            any_of(&node, &origin, shares.await).await
+        }));
     }
     let choice = Choice {
         database: control.session.origin.database,
@@ -356,30 +362,31 @@ impl Choice {
     fn sample(&self, data: &impl View) -> Sample {
         let size = |id: &PartitionId| keys_in(data, *id, self.database);
         let sizes: Vec<usize> = self.partitions.iter().map(size).collect();
-        let total: usize = sizes.iter().sum();
-        if total == 0 {
+        let Some(chosen) = weighted_index(&sizes) else {
             return Sample::Empty;
-        }
-        let mut rank = rand::random_range(0..total);
-        let chosen = self.partitions.iter().zip(sizes).find(|(_, size)| {
-            let is_here = rank < *size;
-            rank = rank.saturating_sub(*size);
-            is_here
-        });
+        };
         let mut sample = Sample::Expired;
-        if let Some((id, _)) = chosen {
-            data.look(*id, self.database, &mut |partition| {
-                if let Some(keyspace) = partition.keyspace(self.database) {
-                    keyspace.sample(rand::random(), 1, false, |entry| {
-                        if !entry.is_expired(self.now_ms) && !entry.is_lapsed(self.now_ms) {
-                            sample = Sample::Live(entry.key().to_vec());
-                        }
-                    });
-                }
-            });
-        }
+        data.look(self.partitions[chosen], self.database, &mut |partition| {
+            if let Some(keyspace) = partition.keyspace(self.database) {
+                keyspace.sample(rand::random(), 1, false, |entry| {
+                    if !entry.is_expired(self.now_ms) && !entry.is_lapsed(self.now_ms) {
+                        sample = Sample::Live(entry.key().to_vec());
+                    }
+                });
+            }
+        });
         sample
     }
+}
+
+/// Returns a random index, each in proportion to its size. `None` if all are 0.
+fn weighted_index(sizes: &[usize]) -> Option<usize> {
+    let total: usize = sizes.iter().sum();
+    let (rank, mut passed) = (rand::random_range(0..total.max(1)), 0);
+    sizes.iter().position(|size| {
+        passed += size;
+        rank < passed
+    })
 }
 
 /// Result of choosing a random key.
@@ -406,9 +413,11 @@ fn keys_in(data: &impl View, id: PartitionId, database: DatabaseId) -> usize {
 /// `DBSIZE`: expired keys count until they are removed, as in Redis.
 fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = control.session.origin.resp;
-    if let Some(replies) = spread(control)? {
+    if let Some(shares) = spread(control)? {
         return Ok(Box::pin(async move {
-            scatter::combine(&replies.await, resp, |reply, sum| reply.integer(sum))
+            scatter::combine(&replies_of(shares.await), resp, |reply, sum| {
+                reply.integer(sum)
+            })
         }));
     }
     let (database, partitions) = (control.session.origin.database, asked(control));
@@ -440,7 +449,7 @@ async fn size<V: View>(
 /// The request came from another node, and this one no longer leads all partitions that it names.
 fn spread(
     control: &Control<'_, '_>,
-) -> Result<Option<impl Future<Output = Vec<Vec<u8>>> + Send + use<>>, CommandError> {
+) -> Result<Option<impl Future<Output = Vec<Share>> + Send + use<>>, CommandError> {
     if !control
         .node
         .replication()
@@ -466,7 +475,7 @@ fn spread(
     let asked = scatter::asked_for(&node, control.session);
     let request = OwnedRequest::from(control.request);
     Ok(Some(async move {
-        scatter::everywhere(&node, &origin, asked, request, None).await
+        scatter::gather(&node, &origin, asked, request, None, Duration::ZERO).await
     }))
 }
 
@@ -489,18 +498,26 @@ fn concatenate(replies: Vec<Vec<u8>>, resp: RespVersion, limit: usize) -> Vec<u8
     })
 }
 
-/// Returns one of several replies at random. It is null only if all of them are.
-fn any_of(mut replies: Vec<Vec<u8>>, resp: RespVersion) -> Vec<u8> {
-    let is_null = |reply: &Vec<u8>| reply.starts_with(b"$-1") || reply.starts_with(b"_");
-    let keys = replies.iter().filter(|reply| !is_null(reply)).count();
-    if keys > 0 {
-        replies.retain(|reply| !is_null(reply));
+/// Returns the random key of one share, weighted by their numbers of keys, or the first error.
+async fn any_of(node: &Arc<Node>, origin: &Origin, mut shares: Vec<Share>) -> Vec<u8> {
+    if let Some((_, error)) = shares.iter().find(|it| it.1.starts_with(b"-")) {
+        return error.clone();
     }
-    if replies.is_empty() {
-        let mut out = Vec::new();
-        ReplyWriter::new(&mut out, resp).null();
-        return out;
+    let mut null = Vec::new();
+    ReplyWriter::new(&mut null, origin.resp).null();
+    shares.retain(|it| it.1 != null);
+    if shares.len() < 2 {
+        return shares.pop().map_or(null, |it| it.1);
     }
-    let chosen = rand::random_range(0..replies.len());
-    replies.swap_remove(chosen)
+    let counts = Vec::from_iter(shares.iter().map(|it| keys_of(node, origin, &it.0)));
+    let chosen = weighted_index(&join_all(counts).await);
+    shares.swap_remove(chosen.unwrap_or(0)).1
+}
+
+/// Returns the number of keys in some partitions of the cluster, without those for which no node answers.
+async fn keys_of(node: &Arc<Node>, origin: &Origin, partitions: &[PartitionId]) -> usize {
+    let request = OwnedRequest::new(&["DBSIZE"]);
+    let replies = scatter::everywhere(node, origin, Some(partitions.into()), request, None).await;
+    let count = |reply: &Vec<u8>| parse_i64(reply.strip_prefix(b":")?.trim_ascii_end());
+    replies.iter().filter_map(count).sum::<i64>() as usize
 }

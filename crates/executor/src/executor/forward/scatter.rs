@@ -234,7 +234,7 @@ pub async fn everywhere(
     request: OwnedRequest,
     pass: Option<Arc<Pass>>,
 ) -> Vec<Vec<u8>> {
-    gather(node, origin, asked, request, pass, Duration::ZERO).await
+    replies_of(gather(node, origin, asked, request, pass, Duration::ZERO).await)
 }
 
 /// The same for a read that may take this much longer at each node. A node that has failed is not waited for.
@@ -245,17 +245,25 @@ pub async fn everywhere_within(
     request: OwnedRequest,
     patience: Duration,
 ) -> Vec<Vec<u8>> {
-    gather(node, origin, asked, request, None, patience).await
+    replies_of(gather(node, origin, asked, request, None, patience).await)
 }
 
-async fn gather(
+/// Some partitions, and the reply for them.
+pub type Share = (Vec<PartitionId>, Vec<u8>);
+
+pub fn replies_of(shares: Vec<Share>) -> Vec<Vec<u8>> {
+    shares.into_iter().map(|it| it.1).collect()
+}
+
+/// The same as [`everywhere`], with the partitions that each reply covers.
+pub async fn gather(
     node: &Arc<Node>,
     origin: &Origin,
     asked: Option<Arc<[PartitionId]>>,
     request: OwnedRequest,
     pass: Option<Arc<Pass>>,
     patience: Duration,
-) -> Vec<Vec<u8>> {
+) -> Vec<Share> {
     let Some(replication) = node.replication() else {
         return Vec::new();
     };
@@ -282,9 +290,11 @@ async fn gather(
         for (partitions, reply) in tasks.join_all().await {
             match reply {
                 Some(reply) if reply.status != Status::Refused(Refusal::WrongNode) => {
-                    replies.push(reply.bytes)
+                    replies.push((partitions, reply.bytes))
                 }
-                None if pass.is_some() => replies.push(error(origin.resp, WRITE_UNKNOWN)),
+                None if pass.is_some() => {
+                    replies.push((partitions, error(origin.resp, WRITE_UNKNOWN)))
+                }
                 _ => left.extend(partitions),
             }
         }
@@ -294,7 +304,7 @@ async fn gather(
         left.sort_unstable();
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    replies.push(error(origin.resp, NOT_ANSWERED));
+    replies.push((left, error(origin.resp, NOT_ANSWERED)));
     replies
 }
 
