@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use coterie_protocol::{DatabaseId, NodeId, PartitionId, Quorum};
+use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::commands::replicaof::report::Summary;
@@ -51,13 +51,9 @@ pub async fn cluster(
 /// Returns on how few nodes a write of some database may be when it is acknowledged.
 fn fewest_copies(view: &ClusterView) -> usize {
     let topology = &view.topology;
-    let copies = |it: &Policy| {
-        let replicas = topology.members.len().min(it.replicas.into());
-        match (it.merges(), it.sloppy_quorum) {
-            (true, true) => 1,
-            (true, false) => it.write_quorum.of(replicas),
-            (false, _) => (it.write_quorum.of(replicas)).max(Quorum::Majority.of(replicas)),
-        }
+    let copies = |it: &Policy| match it.sloppy_quorum {
+        true => 1,
+        false => it.acknowledgements(topology.members.len().min(it.replicas.into())),
     };
     let others = topology.policies.values().map(copies);
     others.fold(copies(&topology.default_policy), usize::min)

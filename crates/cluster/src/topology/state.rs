@@ -132,6 +132,16 @@ impl Policy {
         self.sloppy_quorum || is_minority && !self.quorums_intersect()
     }
 
+    /// Returns how many of this many replicas must acknowledge a write. Unless they merge, that is at least a majority.
+    #[doc(hidden)]
+    pub fn acknowledgements(&self, replicas: usize) -> usize {
+        let configured = self.write_quorum.of(replicas);
+        match self.merges() {
+            true => configured.max(1),
+            false => configured.max(Quorum::Majority.of(replicas)),
+        }
+    }
+
     /// Returns whether every read asks a replica that has acknowledged every write.
     pub fn quorums_intersect(&self) -> bool {
         let replicas = usize::from(self.replicas);

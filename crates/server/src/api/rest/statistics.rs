@@ -14,7 +14,7 @@ use crate::node::cluster_view::{ClusterView, Liveness};
 use crate::node::key_count::count_keys;
 use crate::node::leads::leads;
 use crate::node::{Node, Phase};
-use crate::topology::{Policy, Quorum};
+use crate::topology::Policy;
 
 pub fn health(connection: &Connection) -> Response {
     let view = ClusterView::of(&connection.node);
@@ -93,15 +93,11 @@ fn partitions(node: &Node, view: &ClusterView) -> Value {
 
 fn quorums(policy: Policy, nodes: usize) -> Value {
     let replicas = usize::from(policy.replicas).min(nodes);
-    let (consistency, writes_min) = match policy.merges() {
-        true => ("available", 1),
-        false => ("strict", Quorum::Majority.of(replicas)),
-    };
     json!({
-        "consistency": consistency,
+        "consistency": if policy.merges() { "available" } else { "strict" },
         "replicas": replicas,
         "read_quorum": policy.read_quorum.of(replicas),
-        "write_quorum": policy.write_quorum.of(replicas).max(writes_min),
+        "write_quorum": policy.acknowledgements(replicas),
     })
 }
 
