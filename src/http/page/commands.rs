@@ -51,6 +51,7 @@ pub async fn session(State(site): State<Arc<Site>>, visitor: Visitor) -> Json<Va
     Json(json!({
         "user": text(visitor.account().name(), SHOWN_BYTES),
         "mayWrite": config.console_writes,
+        "isStandby": site.node.region.is_standby(),
         "databases": site.node.engine.store().databases(),
         "partitions": site.node.engine.store().layout().count(),
         "apiHasTls": PortKind::api(&config).is_tls,

@@ -14,6 +14,7 @@ use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, Liveness};
 use crate::node::leads::leads;
+use crate::node::region::Role;
 use crate::topology::MemberState;
 
 /// A change, and when it was noticed.
@@ -22,7 +23,7 @@ use crate::topology::MemberState;
 pub struct Event {
     pub at_ms: u64,
     pub text: String,
-    /// Whether partitions got a new leader.
+    /// Whether partitions got a new leader, or the region another role.
     pub is_failover: bool,
 }
 
@@ -34,6 +35,8 @@ pub struct Observer {
     leaders: Vec<Option<NodeId>>,
     /// Also of members that don't answer at the moment.
     statuses: Statuses,
+    /// `None` until the cluster is linked to another region.
+    role: Option<Role>,
 }
 
 impl Observer {
@@ -56,6 +59,13 @@ impl Observer {
         }
         let all = self.leaders.len();
         (changed > 0).then(|| format!("{changed} of {all} partitions got a new leader."))
+    }
+
+    /// Describes the change of this region's role, if there was one.
+    pub fn of_region(&mut self, node: &Node) -> Option<String> {
+        let role = node.region.state()?.role;
+        (self.role.replace(role)? != role)
+            .then(|| format!("This region's role is now {}.", role.name()))
     }
 
     /// Returns the changes that the members report.

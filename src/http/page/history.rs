@@ -112,11 +112,12 @@ pub async fn sample(site: Arc<Site>) {
             .filter_map(|(id, it)| Some((*id, it?.ok()?)))
             .collect();
         events.extend(observer.of_nodes(&view, &statuses));
+        let failovers = failover.into_iter().chain(observer.of_region(node));
         {
             let mut history = site.history.lock();
             history.add_load(&view, statuses, at_ms);
             let others = events.into_iter().map(|it| (it, false));
-            for (text, is_failover) in others.chain(failover.map(|it| (it, true))) {
+            for (text, is_failover) in others.chain(failovers.map(|it| (it, true))) {
                 let event = Event {
                     at_ms,
                     text,

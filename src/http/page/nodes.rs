@@ -85,6 +85,8 @@ impl Figures {
 #[serde(default, rename_all = "camelCase")]
 struct Region {
     role: String,
+    /// The address of a node of the other region.
+    peer: String,
     is_up: bool,
     lag_ms: Option<u64>,
 }
@@ -92,7 +94,8 @@ struct Region {
 impl Region {
     fn of(node: &Node) -> Option<Self> {
         let summary = Summary::of(node);
-        summary.peer.is_some().then(|| Region {
+        Some(Region {
+            peer: summary.peer?,
             role: summary.role.to_owned(),
             is_up: summary.is_up,
             lag_ms: summary.lag_ms,

@@ -19,6 +19,7 @@ async function healthy(page) {
   await page.locator("#moves").waitFor({ state: "hidden" });
   await sees(page, "figcaption", /Commands [1-9]/);
   await sees(page, "figcaption", /Execution timep99 \d/);
+  await sees(page, "figcaption", /Replication lag.*\d/);
   assert.equal(await page.locator(".chart:visible").count(), 6);
   await checkLook(page, name);
 }
@@ -41,6 +42,9 @@ async function survival(page) {
   const three = ["up", "up", "up"];
   for (const [liveness, changes, figures, expected] of [
     [["up"], {}, {}, /no replicas/],
+    [["up"], {}, { region: { role: "primary", lagMs: null } }, /lost with its disk/],
+    [["up"], {}, { region: { role: "primary", lagMs: 0 } }, /if you promote its standby/],
+    [["up"], {}, { region: { role: "standby", lagMs: 0 } }, /needs a new copy/],
     [three, { fewestCopies: 1 }, {}, /can lose acknowledged writes/],
     [three, {}, { awaitsData: true }, /1 still copying data: the next failure/],
     [three, {}, null, /any 1 node, unless/],
@@ -55,21 +59,31 @@ async function survival(page) {
   }
 }
 
-/** Adds a standby and markup to the node's answers. */
+/** Adds a standby and markup to the node's answers. `http::console` checks that those of a real pair have this shape. */
 async function standby(page) {
   const answer = (route) => page.evaluate(async (it) => (await fetch(`/api/${it}`)).json(), route);
+  async function mock(answers) {
+    for (const [route, json] of Object.entries(answers)) await page.route(`**/api/${route}*`, (it) => it.fulfill({ json }));
+    await page.reload();
+  }
   const [cluster, nodes, graphs] = await Promise.all(["cluster", "nodes", "graphs?span=minutes"].map(answer));
   cluster.nodes[0].zone = MARKUP;
-  for (const it of Object.values(nodes)) it.region = { role: "primary", isUp: true, lagMs: 120 };
+  for (const it of Object.values(nodes)) it.region = { role: "primary", peer: "west:6379", isUp: true, lagMs: 120 };
   graphs.columns.standbyLagMs.fill(120);
-  for (const [route, json] of Object.entries({ cluster, nodes, graphs })) {
-    await page.route(`**/api/${route}*`, (it) => it.fulfill({ json }));
-  }
-  await page.reload();
-  await sees(page, "#nodes li", /Standby regionlink up.*Standby lag120 ms/);
+  await mock({ cluster, nodes, graphs });
+  await sees(page, "#nodes li", /Standby regionlink upat west:6379.*Standby lag120 ms/);
   await sees(page, "#nodes li", MARKUP);
   await sees(page, "figcaption", "Standby lag");
   await checkLook(page, "overview-standby");
+
+  for (const it of Object.values(nodes)) Object.assign(it.region, { role: "standby", isUp: false });
+  const session = { ...(await answer("session")), mayWrite: true, isStandby: true };
+  await mock({ session, findings: [] });
+  await sees(page, "#verdict", /Degraded.*The link to the other region is down/);
+  await sees(page, "#nodes li", "Primary regionlink down");
+  await page.getByRole("link", { name: "Data", exact: true }).click();
+  await sees(page, "main", "open the console of its primary");
+  assert.equal(await page.getByRole("button", { name: "New key" }).count(), 0);
   await page.close();
 }
 

@@ -2,8 +2,10 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_harness::site::{Answer, Site, cluster, server};
-use coterie_harness::wait_until;
+use coterie_harness::{Cluster, free_port, wait_until};
 use serde_json::{Value, json};
+
+use crate::regions::{follow, setup};
 
 const WRITES: (&str, &str) = ("console-writes", "yes");
 
@@ -170,6 +172,49 @@ fn one_node_reports_the_clients_and_graphs_of_all() {
             let graphs = graphs.unwrap_or_default();
             let errors = graphs["columns"]["errorsPerSecond"].as_array();
             errors.is_some_and(|all| all.iter().any(|it| it.as_f64() > Some(0.0)))
+        });
+    }
+}
+
+#[test]
+fn two_regions_show_each_other_and_mark_their_switchover() {
+    let sites = [(); 2].map(|()| Site::at(free_port()));
+    let start = |site: &Site| Cluster::start(setup(1).flag("http-port", &site.port.to_string()));
+    let sides = sites.each_ref().map(start);
+    let shows = |own: usize, role: &str| {
+        let (site, peer) = (&sites[own], sides[1 - own].address(0).to_string());
+        sides[own].eventually(|| {
+            let nodes = site.json("/api/nodes");
+            let region = &nodes
+                .as_object()
+                .unwrap()
+                .values()
+                .next()
+                .ok_or("no sample")?["region"];
+            let lag_ms = region["lagMs"].as_u64().ok_or("no lag")?;
+            let expected = json!({ "role": role, "peer": peer, "isUp": true, "lagMs": lag_ms });
+            (*region == expected)
+                .then_some(())
+                .ok_or(region.to_string())
+        });
+        assert_eq!(site.json("/api/session")["isStandby"], role == "standby");
+        wait_until("the lag is in the graph", || {
+            let graphs = site.json("/api/graphs?span=minutes");
+            let lags = graphs["columns"]["standbyLagMs"].as_array();
+            lags.is_some_and(|all| all.iter().any(Value::is_number))
+        });
+    };
+    follow(&sides[1], &sides[0]);
+    shows(0, "primary");
+    shows(1, "standby");
+    sides[1].operate(0, &["region", "switchover"]);
+    for (own, role) in [(0, "standby"), (1, "primary")] {
+        shows(own, role);
+        let text = format!("This region's role is now {role}.");
+        wait_until("the switchover is marked", || {
+            let events = sites[own].json("/api/events");
+            let mut events = events.as_array().unwrap().iter();
+            events.any(|it| it["text"] == text && it["isFailover"] == true)
         });
     }
 }

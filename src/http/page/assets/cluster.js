@@ -18,7 +18,7 @@ import { duration, percent, size } from "./units.js";
  *   changeLogBytes: number, changeLogLimitBytes: number, region: Region | null, lagBytes: number | null,
  *   awaitsData: boolean, processId: number | null, httpPort: number | null}} Figures
  * @typedef {Record<string, Figures | undefined>} FiguresById
- * @typedef {{role: string, isUp: boolean, lagMs: number | null}} Region
+ * @typedef {{role: string, peer: string, isUp: boolean, lagMs: number | null}} Region
  * @typedef {{keys: number, diskBytes: number, compressionRatio: number, hitRate: number,
  *   readP99Microseconds: number}} DiskTier
  */
@@ -56,8 +56,19 @@ export function square(index) {
  */
 export function nodeCards(cluster, figures) {
   const cards = cluster.nodes.map((node, index) => nodeCard(cluster, index, figures[node.id]));
-  const regions = Object.values(figures).flatMap((it) => it?.region ?? []);
-  return regions.length > 0 ? [...cards, regionCard(regions)] : cards;
+  const region = regionOf(figures);
+  return region ? [...cards, regionCard(region)] : cards;
+}
+
+/**
+ * Combines the nodes' reports of the link to the other region.
+ * @param {FiguresById} figures
+ * @returns {Region | undefined}
+ */
+export function regionOf(figures) {
+  const all = Object.values(figures).flatMap((it) => it?.region ?? []);
+  const [best, lags] = [all.find((it) => it.isUp) ?? all.at(0), all.flatMap((it) => it.lagMs ?? [])];
+  return best && { ...best, lagMs: lags.length > 0 ? Math.max(...lags) : null };
 }
 
 /**
@@ -112,16 +123,14 @@ function rowsOf(figures) {
   };
 }
 
-/** @param {Region[]} regions as each node sees the link */
-function regionCard(regions) {
-  const [{ role }] = regions;
-  const lags = regions.flatMap((it) => it.lagMs ?? []);
-  const state = regions.some((it) => it.isUp) ? element("span", "good", "link up") : element("span", "bad", "link down");
+/** @param {Region} region */
+function regionCard({ role, peer, isUp, lagMs }) {
+  const state = isUp ? element("span", "good", "link up") : element("span", "bad", "link down");
   return element(
     "li",
     "card",
     element("h2", "", { primary: "Standby region", standby: "Primary region" }[role] ?? "Other region", state),
-    note(`Role of this cluster: ${role}`),
-    facts([["Standby lag", lags.length > 0 ? duration(1e6 * Math.max(...lags)) : "no complete copy known"]]),
+    note(`at ${peer} · role of this cluster: ${role}`),
+    facts([["Standby lag", lagMs === null ? "no complete copy known" : duration(1e6 * lagMs)]]),
   );
 }

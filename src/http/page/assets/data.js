@@ -7,9 +7,7 @@ import { valuePane } from "./data-value.js";
 import { button, card, element, failure, fill, note } from "./elements.js";
 import { keySearch } from "./key-search.js";
 import { KeyTree } from "./keys.js";
-import { session } from "./requests.js";
-
-const READ_ONLY = "The console is read-only. To edit data, set 'console-writes yes' on this node.";
+import { mayEdit, whyReadOnly } from "./requests.js";
 
 /** @type {import("./elements.js").View} */
 export function openData(root, signal, parameters) {
@@ -28,11 +26,11 @@ export function openData(root, signal, parameters) {
     pane.firstElementChild?.scrollIntoView({ block: "nearest" });
   }
 
-  const create = session.mayWrite ? button("New key", () => createKey(choose)) : "";
+  const create = mayEdit() ? button("New key", () => createKey(choose)) : "";
   const keys = element("section", "card", element("div", "heading", element("h2", "", "Keys"), create));
   Object.assign(keys, { id: "keys", ariaLabel: "Keys" }).append(...keySearch(tree, prefix, signal), tree.element);
   const beside = element("div", "stack", pane, liveChanges(prefix, choose, signal));
-  root.append(session.mayWrite ? "" : note(READ_ONLY), element("div", "panes", keys, beside));
+  root.append(mayEdit() ? "" : note(whyReadOnly()), element("div", "panes", keys, beside));
   try {
     const linked = parameters.get("key");
     // In a link that was not escaped, each plus sign has become a space.

@@ -23,7 +23,7 @@ const GRAPHS = [
   { title: "Errors", format: (it) => `${rounded(it)}/s`, lines: { errorsPerSecond: "" }, isOfWorstNode: true },
   { title: "Memory", format: size, lines: { memoryBytes: "" }, isOfWorstNode: true },
   { title: "Disk (file system)", format: size, lines: { diskBytes: "" }, isOfWorstNode: true },
-  { title: "Replication lag", format: size, lines: { lagBytes: "" }, isOfWorstNode: true },
+  { title: "Replication lag", format: size, lines: { lagBytes: "" }, isOfWorstNode: true, isOptional: true },
   { title: "Standby lag", format: (it) => duration(1e6 * it), lines: { standbyLagMs: "" }, isOptional: true },
 ];
 
@@ -112,7 +112,7 @@ export class Graphs {
       chart.element.hidden = Boolean(graph.isOptional) && lines[0].values.every((it) => it === null);
       chart.show({ times: columns.atMs, lines, range: [fromMs, nowMs], gapMs: stepMs + SAMPLED_WITHIN_MS, marks: this.#marks });
     }
-    update(this.#remark, this.#marks.some((it) => it.atMs >= fromMs) ? note("Dashed lines mark changes of leader.") : "");
+    update(this.#remark, this.#marks.some((it) => it.atMs >= fromMs) ? note("Dashed lines mark a new leader or primary.") : "");
     this.#grid.hidden = false;
     this.#grid.classList.remove("stale");
   }

@@ -6,7 +6,7 @@ import { openData } from "./data.js";
 import { openDiagnosis } from "./diagnosis.js";
 import { byId, element, failure, field, fill, link } from "./elements.js";
 import { openOverview } from "./overview.js";
-import { ask, session } from "./requests.js";
+import { ask, mayEdit, session, whyReadOnly } from "./requests.js";
 import { openSearch } from "./search.js";
 import { startTour } from "./tour.js";
 
@@ -48,13 +48,13 @@ function databaseField() {
 }
 
 function readOnlyBadge() {
-  return Object.assign(element("span", "badge", "read-only"), { title: "To change data, set 'console-writes yes' on this node." });
+  return Object.assign(element("span", "badge", session.isStandby ? "standby" : "read-only"), { title: whyReadOnly() });
 }
 
 try {
   Object.assign(session, await ask("session"));
   fill(byId("views"), ...VIEWS.map((view) => link(view.title, view.name)));
-  fill(byId("session"), databaseField(), element("span", "", `User ${session.user}`), session.mayWrite ? "" : readOnlyBadge());
+  fill(byId("session"), databaseField(), element("span", "", `User ${session.user}`), mayEdit() ? "" : readOnlyBadge());
   addEventListener("hashchange", showView);
   showView();
   startTour(byId("tour"), showView);

@@ -12,12 +12,20 @@ const ANSWERED_WITHIN_MS = 15_000;
 export const session = {
   user: "",
   mayWrite: false,
+  isStandby: false,
   databases: 1,
   apiHasTls: false,
   partitions: 256,
   apiPort: /** @type {number | null} */ (null),
   database: 0,
 };
+
+export const mayEdit = () => session.mayWrite && !session.isStandby;
+
+export const whyReadOnly = () =>
+  session.isStandby
+    ? "This is a standby. To change data, open the console of its primary."
+    : "The console is read-only. To change data, set 'console-writes yes' on this node.";
 
 /** The node has refused a request, with its own sentence. */
 export class Refusal extends Error {

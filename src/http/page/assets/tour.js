@@ -3,7 +3,7 @@
 import { toBase64 } from "./bytes.js";
 import { button, byId, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
 import { CONTINUATION, failoverTrial } from "./failover.js";
-import { run, session } from "./requests.js";
+import { mayEdit, run, session, whyReadOnly } from "./requests.js";
 import { INDEX, PREFIX, addSample, hasSample, removeSample } from "./sample-data.js";
 
 /** @type {{view: string, title: string, text: string, example?: {text: string, parameters: Record<string, string>}}[]} */
@@ -98,13 +98,13 @@ class Tour {
   async offer() {
     const { signal, isLoaded } = await this.#begin();
     if (signal.aborted) return;
-    const mayLoad = session.mayWrite && !isLoaded;
+    const mayLoad = mayEdit() && !isLoaded;
     const text = `Take a tour of five steps, with a small shop as sample data in the keys ${PREFIX}*`;
-    const hint = session.mayWrite ? "" : note("To add or remove it, set 'console-writes yes' on this node.");
+    const hint = mayEdit() ? "" : note(whyReadOnly());
     this.#show("Welcome to Coterie", [element("p", "", text), hint], [
       mayLoad ? button("Add sample data and start", () => inOneDatabase(addSample).then(() => this.go(0)), "primary") : "",
       button(mayLoad ? "Start without" : "Start the tour", () => this.go(0), mayLoad ? "" : "primary"),
-      session.mayWrite && isLoaded ? button("Remove sample data", () => this.#remove()) : "",
+      mayEdit() && isLoaded ? button("Remove sample data", () => this.#remove()) : "",
       button("Not now", () => this.#close()),
     ]);
   }
@@ -121,7 +121,7 @@ class Tour {
     this.#show(`${index + 1} of ${STEPS.length}: ${step.title}`, [text, trial], [
       index > 0 ? button("Back", () => this.go(index - 1)) : "",
       isLast ? "" : button("Next", () => this.go(index + 1), "primary"),
-      isLast && isLoaded && session.mayWrite ? button("Remove sample data", () => this.#remove()) : "",
+      isLast && isLoaded && mayEdit() ? button("Remove sample data", () => this.#remove()) : "",
       button("End the tour", () => this.#close()),
     ]);
     if (opensView) this.#open(example ? `#${step.view}?${new URLSearchParams(example.parameters)}` : `#${step.view}`);
@@ -161,6 +161,6 @@ export async function startTour(aside, reloadView) {
   const tour = new Tour(aside, reloadView);
   const step = location.hash === CONTINUATION ? STEPS.length - 1 : STEPS.findIndex((it) => it.view === currentStep.get());
   if (step >= 0) await tour.go(step, location.hash === CONTINUATION);
-  else if (!dismissal.get() && (await isEmpty())) await tour.offer();
+  else if (!dismissal.get() && !session.isStandby && (await isEmpty())) await tour.offer();
   byId("session").append(tour.opener);
 }

@@ -1,5 +1,6 @@
 // Says whether the cluster is well, and how many failures its data would survive.
 
+import { regionOf } from "./cluster.js";
 import { element } from "./elements.js";
 import { counted } from "./units.js";
 
@@ -11,12 +12,21 @@ import { counted } from "./units.js";
 
 const TONES = { note: "", warning: "warn", failure: "bad" };
 
+/** @param {import("./cluster.js").Region | undefined} region */
+function survivalAlone(region) {
+  if (region?.role === "standby") return "This standby has no replicas: after the loss of its disk, it needs a new copy.";
+  if (region?.role === "primary" && region.lagMs !== null) {
+    return "The data survives the loss of this server if you promote its standby, except for the writes within its lag.";
+  }
+  return "This server has no replicas: its data is unavailable while it is down, and lost with its disk.";
+}
+
 /**
  * @param {Cluster} cluster
  * @param {FiguresById} figures
  */
 export function survival({ nodes, partitions, toleratedFailures, fewestCopies }, figures) {
-  if (nodes.length === 1) return "This server has no replicas: its data is unavailable while it is down, and lost with its disk.";
+  if (nodes.length === 1) return survivalAlone(regionOf(figures));
   const up = nodes.filter((node) => node.liveness === "up");
   const count = `${up.length} of ${nodes.length} nodes ${up.length === 1 ? "is" : "are"} up`;
   if (partitions.some((it) => it.state === "unavailable")) return `${count}, and some data is unavailable now.`;
@@ -43,8 +53,9 @@ export function verdict(cluster, figures, findings) {
   const warnings = nodes.filter((node) => node.liveness !== "up").map((node) => `Node ${node.address} is ${node.liveness}.`);
   const short = partitions.filter((partition) => partition.state === "under-replicated").length;
   if (short > 0) warnings.push(`Under-replicated: ${counted(short, "partition")}.`);
-  if (!hasQuorum) warnings.push("The topology can't change: too few nodes answer.");
+  if (!hasQuorum) warnings.push("The topology can't change until a majority of the nodes agrees on its leader.");
   if (following && !following.isUp) warnings.push(following.text);
+  if (regionOf(figures)?.isUp === false) warnings.push("The link to the other region is down.");
   const worst = findings.at(0)?.severity ?? "note";
   let title = element("strong", "good", "Healthy");
   if (warnings.length > 0 || worst !== "note") title = element("strong", "warn", "Degraded, but all data is available");
