@@ -133,6 +133,7 @@ async function setsAndArrays(page) {
   await show(page, "set", "1 member");
   await save(page, "Edit a", { Member: "b" });
   await sees(page, "#value", /1 member.*expires in.*bEdit/);
+  await save(page, "Edit b", { Member: "c" }, { meanwhile: "SADD set c", refusal: EXISTS });
   await show(page, "scores", "2 members");
   await save(page, "Add member", { Member: "a" }, { refusal: EXISTS });
   await save(page, "Edit a", { Score: "1" }, { meanwhile: "ZINCRBY scores 0.2 a", refusal: CHANGED });
@@ -178,11 +179,33 @@ async function documents(page) {
   await save(page, 'Add $["lines"]', { JSON: "null" });
   await holds("JSON.GET cart lines", /\[\{"item":"pot"\},null\]/);
   await checkLook(page, "data-json");
-  await server(["JSON.SET", "texts", "$", JSON.stringify(["a", "b", "c"].map((it) => it.repeat(5000)))]);
+}
+
+/** The arrays keep their lengths while their elements move. */
+async function largeElements(page) {
+  const texts = ["a", "b", "c"].map((it) => it.repeat(5000));
+  await server(["JSON.SET", "texts", "$", JSON.stringify(texts)]);
   await show(page, "texts", "3 elements");
-  await server("JSON.ARRPOP texts $ 0");
+  await server("JSON.ARRPOP texts $ 0", "JSON.ARRAPPEND texts $ 1");
   await confirm(page, "Delete $[1]");
+  await holds("JSON.ARRLEN texts", /:3/);
   await sees(page, "#value [role=alert]", CHANGED);
+  await press(page, "Refresh");
+  await confirm(page, "Delete $[1]");
+  await holds("JSON.GET texts", /\["b+",1\]/);
+
+  const posts = [...texts, "d".repeat(1_100_000)].map((text) => ({ likes: 0, text }));
+  await server(["JSON.SET", "posts", "$", JSON.stringify(posts)]);
+  await show(page, "posts", "4 elements");
+  await press(page, "$[0]");
+  const shift = ["EVAL", "redis.call('JSON.ARRAPPEND', KEYS[1], '.', redis.call('JSON.ARRPOP', KEYS[1], '.', 0))", "1", "posts"];
+  await save(page, 'Edit $[0]["likes"]', { JSON: "1" }, { meanwhile: shift, refusal: CHANGED });
+  await save(page, "Add $[0]", { Name: "new", JSON: "1" }, { meanwhile: shift, refusal: CHANGED });
+  await save(page, 'Edit $[0]["likes"]', { JSON: "2" });
+  await press(page, "$[1]");
+  await confirm(page, 'Delete $[1]["likes"]');
+  await sees(page, "#value [role=alert]", "too large to check");
+  await holds("JSON.GET posts $[*].likes", /\[2,0,0,0\]/);
 }
 
 async function seriesAndVectors(page) {
@@ -312,16 +335,30 @@ async function liveChanges(page) {
   await sees(page, "#changes tr", `live:${MARKUP}${MARKUP}`);
   assert.doesNotMatch(await page.innerText("#changes"), /other/);
   await checkLook(page, "data-changes");
+}
 
+/** Only the new leader can tell the view of the old one's last writes. */
+async function failover(page) {
+  const keys = Array.from({ length: 7 }, (_, index) => `live:${index}`);
+  const writes = keys.map((key) => `SET ${key} failover NX`);
+  await page.route("**/api/commands", (it) => it.abort());
+  await sees(page, "#changes", "does not answer");
+  await server(...writes.slice(0, 5));
   await have("kill the leader");
-  // Writes are refused until there is a new leader, and the view may skip ahead meanwhile.
-  await whileRunning(["SET live:after failover"], () => sees(page, "#changes tr", "live:after"));
-  await press(page, "live:after");
+  await page.unroute("**/api/commands");
+  // Writes are refused until there is a new leader. With NX, each takes effect once.
+  for (const index of [5, 6]) await whileRunning([writes[index]], () => sees(page, "#changes tr", keys[index]));
+  const rows = await page.locator("#changes tbody tr").allTextContents();
+  const latest = rows.slice(0, rows.findIndex((it) => it.includes(MARKUP))).reverse();
+  assert.deepEqual(latest.map((it) => it.match(/live:\d/)?.[0] ?? it), keys);
+  await press(page, keys[6]);
   await sees(page, "#value pre", "failover");
+  await server("SWAPDB 0 1");
+  await sees(page, "#changes", "Skipped ahead, since the change log has a gap.");
 }
 
 await visit(async (open) => {
   const page = await open("data");
-  const types = [keysAndStrings, hashesAndLists, setsAndArrays, streams, documents, seriesAndVectors, sketches];
-  for (const step of [...types, restrictions, largeData, liveChanges]) await step(page, open);
+  const types = [keysAndStrings, hashesAndLists, setsAndArrays, streams, documents, largeElements, seriesAndVectors, sketches];
+  for (const step of [...types, restrictions, largeData, liveChanges, failover]) await step(page, open);
 });

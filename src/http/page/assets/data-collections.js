@@ -161,9 +161,9 @@ export const ARRAY = collection({
  */
 async function replaceMember(key, old, member) {
   if (toBinary(old) === toBinary(member)) return;
-  if ((await run("SISMEMBER", key, member)).number) throw new Error(EXISTS);
+  const isNew = { read: ["SISMEMBER", key, member], expected: 0, otherwise: EXISTS };
   // In this order, a set of one member keeps its expiry.
-  await writeIf({ read: ["SISMEMBER", key, old], expected: 1 }, ["SADD", key, member], ["SREM", key, old]);
+  await writeIf([{ read: ["SISMEMBER", key, old], expected: 1 }, isNew], ["SADD", key, member], ["SREM", key, old]);
 }
 
 export const SET = collection({

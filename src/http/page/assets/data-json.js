@@ -1,10 +1,9 @@
 // JSON documents as trees, of which only the open pages are read. Values stay text, since parsing would round large integers.
 
 import { bytesOf, decoded, shown } from "./bytes.js";
-import { checkEditable, edit, plainInput } from "./data-editor.js";
+import { actions, child, jsonInput, withDigests } from "./data-json-writes.js";
 import { pager, part, ROWS, toolbar } from "./data-pages.js";
 import { cell, showButton } from "./data-strings.js";
-import { changeButton, CHANGED, checkDone, deleteButton, EXISTS, writeIf } from "./data-writes.js";
 import { button, element, failure, field, form, note, textInput } from "./elements.js";
 import { pipeline, run } from "./requests.js";
 import { counted } from "./units.js";
@@ -14,7 +13,8 @@ import { counted } from "./units.js";
  * @property {string} path
  * @property {string | number} name
  * @property {Value} [parent]
- * @typedef {Place & {type: string, memory: number, length: number, text?: string}} Value
+ * @typedef {Place & {type: string, memory: number, length: number, text?: string, digest?: Reply}} Value
+ * @typedef {import("./resp.js").Reply} Reply
  * @typedef {import("./elements.js").Content} Content
  */
 
@@ -24,25 +24,6 @@ const FETCHED_BYTES_MAX = 4096;
 const NAMES_MAX = 5000;
 /** @type {Record<string, {measure: string, noun: string} | undefined>} */
 const CONTAINERS = { object: { measure: "JSON.OBJLEN", noun: "member" }, array: { measure: "JSON.ARRLEN", noun: "element" } };
-
-/** @param {string} json without white space */
-function indented(json) {
-  let depth = 0;
-  const line = (/** @type {number} */ step) => `\n${"  ".repeat((depth += step))}`;
-  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\}|\[\]|[{}[\],:]/g, (token) => {
-    if (token.length > 1) return token;
-    if ("}]".includes(token)) return line(-1) + token;
-    return token === ":" ? ": " : token + line(token === "," ? 0 : 1);
-  });
-}
-
-/**
- * @param {Value} parent
- * @param {string | number} name
- */
-const child = (parent, name) => ({ parent, name, path: `${parent.path}[${JSON.stringify(name)}]` });
-
-const jsonInput = (text = "") => plainInput("JSON", text, 12);
 
 /**
  * Returns the values that exist at some places.
@@ -61,95 +42,12 @@ async function inspect(key, places) {
     pipeline(small.map(({ path }) => ["JSON.GET", key, path])),
     pipeline(containers.map(({ type, path }) => [CONTAINERS[type]?.measure ?? "", key, path])),
   ]);
-  return found.map((it) => ({
+  const values = found.map((it) => ({
     ...it,
     text: texts[small.indexOf(it)]?.checked().text.slice(1, -1),
     length: lengths[containers.indexOf(it)]?.checked().items[0]?.number ?? 0,
   }));
-}
-
-/**
- * Returns the condition that the outermost array element around a value, among those read whole, is still at its index.
- * @param {Uint8Array} key
- * @param {Value} value
- * @returns {import("./data-writes.js").Condition | undefined}
- */
-function unshifted(key, { parent, name, path, text }) {
-  const own = typeof name === "number" && text ? { read: ["JSON.GET", key, path], expected: `[${text}]` } : undefined;
-  return (parent && unshifted(key, parent)) ?? own;
-}
-
-/**
- * Elements around a value that are too large to compare count as shifted if their array has another length.
- * @param {Uint8Array} key
- * @param {Value} value
- */
-async function checkLengths(key, { parent, text }) {
-  if (!parent) return;
-  const isLarge = parent.type === "array" && text === undefined;
-  if (isLarge && (await run("JSON.ARRLEN", key, parent.path)).items[0]?.number !== parent.length) throw new Error(CHANGED);
-  await checkLengths(key, parent);
-}
-
-/**
- * @param {Value} value
- * @param {import("./data-writes.js").Condition | undefined} condition
- * @param {[command: string, key: Uint8Array, ...rest: import("./bytes.js").Argument[]]} command
- */
-async function writeAt(value, condition, command, otherwise = CHANGED) {
-  await checkLengths(command[1], value);
-  checkDone(await (condition ? writeIf(condition, command) : run(...command)), otherwise);
-}
-
-/**
- * Returns the whole text of a value, and the condition that it is unchanged.
- * @param {Uint8Array} key
- * @param {Value} value
- */
-async function whole(key, value) {
-  checkEditable(value.memory);
-  const read = ["JSON.GET", key, value.path];
-  const text = value.text ?? (await run(...read)).text.slice(1, -1);
-  checkEditable(bytesOf(text).length);
-  return { text, unchanged: unshifted(key, value) ?? { read, expected: `[${text}]` } };
-}
-
-/**
- * @param {Uint8Array} key
- * @param {Value} container
- */
-function add(key, container) {
-  const { type, path } = container;
-  const [condition, title] = [unshifted(key, container), `Add to ${shown(path, 60)}`];
-  if (type === "array") {
-    return edit(title, [jsonInput()], (json) => writeAt(container, condition, ["JSON.ARRAPPEND", key, path, json]));
-  }
-  return edit(title, [plainInput("Name"), jsonInput()], (name, json) =>
-    writeAt(container, condition, ["JSON.SET", key, child(container, decoded(name) ?? "").path, json, "NX"], EXISTS),
-  );
-}
-
-/**
- * @param {import("./data-pages.js").Subject} subject
- * @param {Value} value
- */
-function actions(subject, value) {
-  const [{ key }, { path, parent }] = [subject, value];
-  async function change() {
-    const { text, unchanged } = await whole(key, value);
-    await edit(`Edit ${shown(path, 60)}`, [jsonInput(indented(text))], (json) =>
-      writeAt(value, unchanged, ["JSON.SET", key, path, json, "XX"]),
-    );
-  }
-  const remove = async () => writeAt(value, (await whole(key, value)).unchanged, ["JSON.DEL", key, path]);
-  const what = parent?.path === "$" && parent.length === 1 ? "last value, and with it the key" : "value";
-  return element(
-    "div",
-    "actions",
-    CONTAINERS[value.type] ? changeButton(subject, "Add", () => add(key, value), path) : "",
-    changeButton(subject, "Edit", change, path),
-    parent ? deleteButton(subject, what, path, remove) : "",
-  );
+  return withDigests(key, values);
 }
 
 class DocumentTree {
@@ -225,7 +123,7 @@ class DocumentTree {
     const end = Math.min(first + ROWS, length);
     const names = member ? [member] : await this.#names(value, first, end);
     const values = await this.#once(JSON.stringify([path, names]), () => inspect(key, names.map((it) => child(value, it))));
-    const items = await Promise.all(values.map((it) => this.#item({ ...it, parent: value })));
+    const items = await Promise.all(values.map((it) => this.#item(it)));
     const back = first > 0 && turning({ first: Math.max(first - ROWS, 0) });
     const on = !member && end < length && turning({ first: end });
     const pages = pager(`Page ${Math.ceil(first / ROWS) + 1}`, back, on, ` of ${shown(path)}`);

@@ -2,7 +2,7 @@
 
 import { shown } from "./bytes.js";
 import { button, confirmed, inOneDatabase } from "./elements.js";
-import { pipeline, run, session } from "./requests.js";
+import { mayEdit, pipeline, run } from "./requests.js";
 
 /**
  * @typedef {import("./requests.js").Command} Command
@@ -10,6 +10,7 @@ import { pipeline, run, session } from "./requests.js";
  * @typedef {object} Condition
  * @property {Command} read a command whose first argument is the key
  * @property {Argument | null} expected its reply, or the last value within that
+ * @property {boolean} [isDigest] whether `expected` is the reply to `digestOf(read)` instead
  * @property {string} [otherwise] the error
  */
 
@@ -18,20 +19,30 @@ export const EXISTS = "This exists already. Nothing was written.";
 
 /** `WATCH` would need a connection that outlasts a request. The permissions come first, so that no write is half done. */
 const COMPARE_AND_WRITE = `
-local expected, commands, at = ARGV[1] == 'equal' and ARGV[2], {}, 3
+local conditions, commands, at = tonumber(ARGV[1]), {}, 2 * ARGV[1] + 2
 while ARGV[at] do
   local command = {unpack(ARGV, at + 1, at + ARGV[at])}
   if not redis.acl_check_cmd(unpack(command)) then return redis.call(unpack(command)) end
   commands[#commands + 1], at = command, at + #command + 1
 end
 redis.setresp(3)
-local found = redis.call(unpack(commands[1]))
-while type(found) == 'table' do found = found.double or found[#found] end
-if found ~= found then found = 'nan' elseif type(found) == 'number' then expected = tonumber(expected) end
-if (found or false) ~= expected then return 0 end
+for index = 1, conditions do
+  local test, found = ARGV[2 * index], redis.call(unpack(commands[index]))
+  local expected = test ~= 'missing' and ARGV[2 * index + 1]
+  while type(found) == 'table' do found = found.double or found[#found] end
+  if found ~= found then found = 'nan' elseif type(found) == 'number' then expected = tonumber(expected) end
+  if found and test == 'digest' then found = redis.sha1hex(found) end
+  if (found or false) ~= expected then return index end
+end
 local reply
-for index = 2, #commands do reply = redis.call(unpack(commands[index])) end
+for index = conditions + 1, #commands do reply = redis.call(unpack(commands[index])) end
 return {reply or false}`;
+
+/**
+ * Returns a command that replies with the digest of another's reply.
+ * @param {Command} read
+ */
+export const digestOf = (read) => ["EVAL", "return redis.sha1hex(redis.call(unpack(ARGV)) or '')", 1, read[1], ...read];
 
 /**
  * Throws if a reply says that its command has done nothing.
@@ -50,18 +61,19 @@ export function checkDone(reply, otherwise = CHANGED) {
 export const write = async (command, otherwise = CHANGED) => checkDone(await run(...command), otherwise);
 
 /**
- * Checks a condition and runs some commands in one atomic step. Returns the reply of the last.
- * @param {Condition} condition
+ * Checks conditions on one key and runs some commands in one atomic step. Returns the reply of the last.
+ * @param {Condition | Condition[]} conditions
  * @param {Command[]} commands
  */
-export async function writeIf({ read, expected, otherwise = CHANGED }, ...commands) {
-  const words = [read, ...commands].flatMap((it) => [it.length, ...it]);
-  const test = expected === null ? ["missing", ""] : ["equal", expected];
-  const [reply] = await pipeline([["EVAL", COMPARE_AND_WRITE, 1, read[1], ...test, ...words]]);
+export async function writeIf(conditions, ...commands) {
+  const all = [conditions].flat();
+  const tests = all.flatMap((it) => (it.expected === null ? ["missing", ""] : [it.isDigest ? "digest" : "equal", it.expected]));
+  const words = [...all.map((it) => it.read), ...commands].flatMap((it) => [it.length, ...it]);
+  const [reply] = await pipeline([["EVAL", COMPARE_AND_WRITE, 1, all[0].read[1], all.length, ...tests, ...words]]);
   if (reply.isError && /^NOPERM.*'eval'/.test(reply.text)) {
     throw new Error(`${reply.text}. The console needs it to protect the changes of other clients.`);
   }
-  if (reply.checked().kind !== "*") throw new Error(otherwise);
+  if (reply.checked().kind !== "*") throw new Error(all[reply.number - 1].otherwise ?? CHANGED);
   return reply.items[0];
 }
 
@@ -73,7 +85,7 @@ export async function writeIf({ read, expected, otherwise = CHANGED }, ...comman
  * @param {Argument} [row] the name of the row that it is in
  */
 export function changeButton({ refresh }, text, action, row) {
-  if (!session.mayWrite) return "";
+  if (!mayEdit()) return "";
   const made = button(text, () => inOneDatabase(action).then(refresh), row === undefined ? "" : "plain");
   made.classList.toggle("bad", text === "Delete");
   if (row !== undefined) made.ariaLabel = `${text} ${shown(row, 200)}`;
