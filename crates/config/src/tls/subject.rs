@@ -1,11 +1,8 @@
 //! Reads the common name of a certificate's subject, which the TLS library leaves in DER.
 
+use der::{AnyRef, Decode, Tag, Tagged};
 use rustls::pki_types::CertificateDer;
 
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const UTF8_STRING: u8 = 0x0c;
-const PRINTABLE_STRING: u8 = 0x13;
 /// The object identifier 2.5.4.3, with its tag and length.
 const COMMON_NAME: &[u8] = b"\x06\x03\x55\x04\x03";
 
@@ -18,33 +15,32 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
 fn common_name_in(mut subject: &[u8]) -> Option<&[u8]> {
     let mut names = Vec::new();
     while !subject.is_empty() {
-        let mut attributes = take(&mut subject, &[SET])?;
+        let mut attributes = take(&mut subject, &[Tag::Set])?;
         while !attributes.is_empty() {
-            names.extend(take(&mut attributes, &[SEQUENCE])?.strip_prefix(COMMON_NAME));
+            names.extend(take(&mut attributes, &[Tag::Sequence])?.strip_prefix(COMMON_NAME));
         }
     }
     let [mut name] = names[..] else {
         return None;
     };
-    take(&mut name, &[UTF8_STRING, PRINTABLE_STRING])
+    take(&mut name, &[Tag::Utf8String, Tag::PrintableString])
 }
 
 /// Removes the first element, which must have one of the tags, and returns its contents.
-fn take<'a>(input: &mut &'a [u8], tags: &[u8]) -> Option<&'a [u8]> {
-    let (tag, rest) = input.split_first()?;
-    let (length, rest) = match rest {
-        [length @ 0..=0x7f, rest @ ..] | [0x81, length, rest @ ..] => (u16::from(*length), rest),
-        [0x82, high, low, rest @ ..] => (u16::from_be_bytes([*high, *low]), rest),
-        _ => return None,
-    };
-    let (contents, rest) = rest.split_at_checked(usize::from(length))?;
+fn take<'a>(input: &mut &'a [u8], tags: &[Tag]) -> Option<&'a [u8]> {
+    let (element, rest) = AnyRef::from_der_partial(input).ok()?;
     *input = rest;
-    tags.contains(tag).then_some(contents)
+    tags.contains(&element.tag()).then(|| element.value())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SEQUENCE: u8 = 0x30;
+    const SET: u8 = 0x31;
+    const UTF8_STRING: u8 = 0x0c;
+    const PRINTABLE_STRING: u8 = 0x13;
 
     fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
         let head = match u16::try_from(contents.len()).unwrap().to_be_bytes() {
