@@ -21,6 +21,12 @@ fn info(connection: &mut Connection, name: &str) -> String {
     text.lines().find_map(value).expect(name)
 }
 
+fn logged_bytes(connection: &mut Connection) -> u64 {
+    info(connection, "log_bytes_since_checkpoint")
+        .parse()
+        .unwrap()
+}
+
 /// Checks that both servers show the same.
 fn on_both<T: PartialEq + std::fmt::Debug>(observe: impl Fn(&Server) -> T) {
     assert_eq!(observe(&Server::subject()), observe(&Server::redis_8()));
@@ -64,13 +70,51 @@ fn neighbours_take_less_of_the_log() {
     let server = Server::subject();
     let mut client = server.connect();
     let mut logged = |lines: &str| {
-        let bytes = |client: &mut _| info(client, "log_bytes_since_checkpoint").parse::<u64>();
-        let before = bytes(&mut client).unwrap();
+        let before = logged_bytes(&mut client);
         pipeline(&mut client, &[lines; 100].join(";"));
-        bytes(&mut client).unwrap() - before
+        logged_bytes(&mut client) - before
     };
     let (apart, together) = (logged("INCR a; INCR b"), logged("INCR a; INCR a"));
     assert!(together < apart / 2, "{together} against {apart} bytes");
+}
+
+/// The Bloom filter scales, the t-digest compresses, samples expire, and a rule ends each shared record.
+#[test]
+fn additions_to_sketches_and_series_share_records_and_survive_a_kill() {
+    let [mut server, reference] = [(); 2].map(|()| Server::subject());
+    for (creation, addition, shares) in [
+        ("BF.RESERVE b 0.01 10", "BF.ADD b #", true),
+        ("CF.RESERVE c 4096", "CF.ADD c #", true),
+        ("CMS.INITBYDIM m 10 2", "CMS.INCRBY m # 1", true),
+        ("TOPK.RESERVE k 3 8 2 1", "TOPK.ADD k #", true),
+        ("TDIGEST.CREATE d COMPRESSION 10", "TDIGEST.ADD d #", true),
+        ("TS.CREATE s RETENTION 50", "TS.ADD s # 1", true),
+        (
+            "TS.CREATE r; TS.CREATE sums; TS.CREATERULE r sums AGGREGATION sum 10",
+            "TS.ADD {r}plain # 1; TS.ADD r # 1",
+            false,
+        ),
+    ] {
+        let lines = Vec::from_iter((1..200).map(|it| addition.replace('#', &it.to_string())));
+        let lines = lines.join(";");
+        let sides = [
+            (&server, vec![&*lines]),
+            (&reference, lines.split(';').collect()),
+        ];
+        let [together, apart] = sides.map(|(server, pipelines)| {
+            let client = &mut server.connect();
+            assert!(pipeline(client, creation).iter().all(Reply::is_ok));
+            let before = logged_bytes(client);
+            let replies = Vec::from_iter(pipelines.iter().flat_map(|it| pipeline(client, it)));
+            (replies, logged_bytes(client) - before)
+        });
+        assert_eq!(together.0, apart.0, "{addition}");
+        assert!(!shares || together.1 < apart.1 * 9 / 10, "{addition}");
+    }
+    server.kill();
+    server.restart();
+    let [ours, expected] = [server, reference].map(|it| it.connect().run("DEBUG DIGEST"));
+    assert_eq!(ours, expected);
 }
 
 #[test]

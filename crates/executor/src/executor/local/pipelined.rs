@@ -21,7 +21,7 @@ use crate::executor::offload::Haste;
 use crate::executor::prefetch::Prepared;
 use crate::executor::reply::write_failure;
 use crate::executor::session::{ReplyMode, Session};
-use crate::executor::spec::{Flags, Handler, Locks};
+use crate::executor::spec::{Categories, Flags, Handler, Locks};
 use crate::executor::statistics::finish;
 use crate::executor::table::Command;
 use crate::executor::{Call, CommandResult};
@@ -58,6 +58,18 @@ impl<'r> Keyed<'r> {
             handler,
             partition,
         })
+    }
+
+    /// Returns whether it adds little to the time for which a lock is held. Redis lists additions to sketches and time series
+    /// as slow, but they announce their work, and end the series if that is long.
+    #[inline(always)]
+    fn is_brief(&self) -> bool {
+        let spec = self.command.spec;
+        let filters = Categories::BLOOM | Categories::CUCKOO;
+        let sketches = filters | Categories::CMS | Categories::TOPK | Categories::TDIGEST;
+        spec.flags.contains(Flags::FAST)
+            || spec.flags.contains(Flags::DENYOOM)
+                && (spec.categories).intersects(sketches | Categories::TIMESERIES)
     }
 }
 
@@ -253,7 +265,7 @@ impl<R: Role> Series<'_, R> {
     #[inline(always)]
     fn shares(&self, [done, next]: [&Keyed<'_>; 2], transaction: &Transaction<'_>) -> bool {
         next.partition == done.partition
-            && next.command.spec.flags.contains(Flags::FAST)
+            && next.is_brief()
             && transaction.changed_bytes() < SHARED_BYTES_MAX
             // Memory is counted at the unlock, which is early enough for spilling.
             && (self.batch.config.maxmemory == 0 || self.node.engine.tiering().keeps_limit())
