@@ -18,7 +18,8 @@ use crate::{
 };
 
 const METHOD: &str = "\
-Sixteen connections send pipelines of 30. A round writes 160,000 items to 32 new keys, or to 128 t-digests. Filters get only new
+Sixteen connections send pipelines of 30. A round writes 160,000 items to 32 new keys, or to 128 t-digests, and each connection
+alternates between its keys. With one key per pipeline there are 16, and requests share a WAL record. Filters get only new
 items, up to a tenth of their capacity. Count-min and top-k sketches get items with skewed frequencies, and series get random values
 with two decimals, a second apart. A vector set holds the 10,000 embeddings of [search](#json-and-search), and each side uses the
 least `EF` that reaches the recall against the exact ten nearest.
@@ -35,7 +36,7 @@ type Figure = (String, &'static str, Metric);
 pub fn write(root: &Path, run: &Run, options: &Options) -> Result<()> {
     let (mut times, mut sizes) = (Vec::new(), Vec::new());
     for it in WRITES {
-        times.push((format!("`{}`", it.command()), it.case, WRITE));
+        times.push((it.title(), it.case, WRITE));
         sizes.push((it.value.to_owned(), it.case, BYTES));
     }
     for it in QUANTIZATIONS {

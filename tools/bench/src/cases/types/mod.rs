@@ -42,7 +42,7 @@ pub struct Options {
 
 pub fn entries() -> Vec<Entry> {
     let writes = WRITES.iter().map(|it| {
-        let description = format!("pipelined {}; a node's memory per key", it.command());
+        let description = format!("pipelined {}; a node's memory per key", it.title());
         Entry::new(it.case, description, move |_| {
             Comparison::new(&[WRITE, BYTES], move |settings| it.prepare(settings))
         })

@@ -1,6 +1,6 @@
 //! Pipelined writes of sketches, time series and arrays. Every round fills new keys with the same requests.
 
-use std::{rc::Rc, slice};
+use std::slice;
 
 use super::{KEPT, contenders, side};
 use crate::{
@@ -43,6 +43,13 @@ const BLOOM: Write = Write {
 
 pub const WRITES: &[Write] = &[
     BLOOM,
+    Write {
+        case: "types-bloom-one-key",
+        value: "Bloom filter for 100,000 items at 1%",
+        keys: CONNECTIONS,
+        create: Some("BF.RESERVE ? 0.01 100000"),
+        ..BLOOM
+    },
     Write {
         case: "types-cuckoo",
         value: "Cuckoo filter for 50,000 items",
@@ -107,42 +114,38 @@ fn measurement(rng: &mut Rng) -> f64 {
 }
 
 impl Write {
-    pub fn command(&self) -> String {
-        (self.line)(0, &mut Rng::new(1))
-            .split(' ')
-            .take(1)
-            .collect()
+    pub fn title(&self) -> String {
+        let line = (self.line)(0, &mut Rng::new(1));
+        let command = String::from_iter(line.split(' ').take(1));
+        match self.keys {
+            CONNECTIONS => format!("`{command}`, one key per pipeline"),
+            _ => format!("`{command}`"),
+        }
     }
 
     pub(super) fn prepare(&'static self, settings: &Settings) -> Result<Vec<Side>> {
-        let (mut queues, mut rng) = (vec![Vec::new(); CONNECTIONS], Rng::new(1));
-        for number in 0..(WRITES_PER_ROUND * settings.search.search_scale) as usize {
-            let (key, line) = (
-                number % self.keys,
-                (self.line)(number / self.keys, &mut rng),
-            );
-            queues[key % CONNECTIONS].push(on_key(&line, key));
-        }
-        let queues = Rc::new(queues);
-        let sides = contenders(settings)?
-            .into_iter()
-            .zip(0..)
-            .map(|(target, number)| {
-                let (queues, mut round) = (queues.clone(), 0);
-                side(target, 1, move |target| {
-                    round += 1;
-                    Ok(vec![self.measure(
-                        target,
-                        &queues,
-                        &format!("{KEPT}{number}:{round}"),
-                    )?])
-                })
-            });
+        let writes = (WRITES_PER_ROUND * settings.search.search_scale) as usize;
+        let numbered = contenders(settings)?.into_iter().enumerate();
+        let sides = numbered.map(|(number, target)| {
+            let mut round = 0;
+            side(target, 1, move |target| {
+                round += 1;
+                let prefix = format!("{KEPT}{number}{round}:");
+                Ok(vec![self.measure(target, writes, &prefix)?])
+            })
+        });
         Ok(sides.collect())
     }
 
-    /// Fills the keys, and then moves them to names with a prefix.
-    fn measure(&self, target: &Target, queues: &[Vec<Request>], prefix: &str) -> Result<f64> {
+    /// Fills new keys with a prefix. Renaming them instead would leave a copy of each value among a replica's recent changes.
+    fn measure(&self, target: &Target, writes: usize, prefix: &str) -> Result<f64> {
+        let on_key = |line: &str, key: usize| request(line, &[format!("{prefix}{key}").as_bytes()]);
+        let (mut queues, mut rng) = (vec![Vec::new(); CONNECTIONS], Rng::new(1));
+        for number in 0..writes {
+            let line = (self.line)(number / self.keys, &mut rng);
+            let key = number % self.keys;
+            queues[key % CONNECTIONS].push(on_key(&line, key));
+        }
         let creations = (0..self.keys).filter_map(|key| Some(on_key(self.create?, key)));
         target.replies(&Vec::from_iter(creations))?;
         target.group.wait_until_idle()?;
@@ -155,14 +158,8 @@ impl Write {
         for rest in workload.queues {
             target.replies(rest.as_slice())?;
         }
-        let renames = (0..self.keys).map(|key| on_key(&format!("RENAME ? {prefix}:{key}"), key));
-        target.replies(&Vec::from_iter(renames))?;
         Ok(cost)
     }
-}
-
-fn on_key(line: &str, key: usize) -> Request {
-    request(line, &[format!("filled:{key}").as_bytes()])
 }
 
 /// Gives each connection its own requests, so that the samples of a series arrive in order.
