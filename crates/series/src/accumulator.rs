@@ -89,7 +89,7 @@ impl Accumulator {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, sample: Sample) {
         let counts = match self.aggregator {
             Aggregator::CountAll => true,
@@ -121,6 +121,13 @@ impl Accumulator {
             }
             State::Area(area) => area.add(sample, before == 0),
         }
+    }
+
+    pub fn add_all(&mut self, samples: impl Iterator<Item = Sample>) {
+        // A copy can stay in registers.
+        let mut copy = *self;
+        samples.for_each(|it| copy.add(it));
+        *self = copy;
     }
 
     /// Returns the aggregate; `None` if no sample has counted.

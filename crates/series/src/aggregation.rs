@@ -116,9 +116,11 @@ impl Pass<'_> {
                 false => accumulator.successor(edge),
             };
         }
-        while let Some(sample) = self.scan.next_if(|it| bucket.contains(it.time))? {
-            self.accumulators.iter_mut().for_each(|it| it.add(sample));
-            if sample.is_number() {
+        while let Some(mut run) = self.scan.next_run(bucket)? {
+            for accumulator in &mut self.accumulators {
+                accumulator.add_all(run.as_slice().iter().rev().copied());
+            }
+            if let Some(sample) = run.find(Sample::is_number) {
                 (self.behind, self.ahead) = (Some(sample), Ahead::Unknown);
             }
         }

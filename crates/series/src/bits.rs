@@ -65,6 +65,9 @@ pub struct BitReader<'a> {
 }
 
 impl<'a> BitReader<'a> {
+    /// The bits that eight bytes have behind any position in the first.
+    const PEEKED: u32 = 57;
+
     pub fn new(bytes: &'a [u8]) -> Self {
         BitReader { bytes, position: 0 }
     }
@@ -73,31 +76,66 @@ impl<'a> BitReader<'a> {
         self.position > self.bytes.len() * 8
     }
 
-    #[inline]
-    fn peek(&self) -> u64 {
-        let rest = self.bytes.get(self.position / 8..).unwrap_or_default();
-        let window = match rest.first_chunk() {
-            Some(bytes) => u128::from_le_bytes(*bytes),
-            None => rest
-                .iter()
-                .rfold(0, |window, it| window << 8 | u128::from(*it)),
+    #[inline(always)]
+    fn peek(&self, position: usize) -> u64 {
+        let start = position / 8;
+        let word = match self
+            .bytes
+            .get(start..start + 8)
+            .and_then(<[u8]>::first_chunk)
+        {
+            Some(bytes) => u64::from_le_bytes(*bytes),
+            None => last_word(self.bytes.get(start..).unwrap_or_default()),
         };
-        (window >> (self.position % 8)) as u64
+        word >> (position % 8)
     }
 
     /// Reads from 1 to 64 bits.
-    #[inline]
+    #[inline(always)]
     pub fn take(&mut self, width: u32) -> u64 {
-        let number = self.peek() & u64::MAX >> (64 - width);
+        let mut number = self.peek(self.position);
+        if width > Self::PEEKED {
+            number |= self.peek(self.position + 8) << 8;
+        }
         self.position += width as usize;
-        number
+        number & u64::MAX >> (64 - width)
     }
 
     /// Counts ones up to a zero, which is left out after `limit` of them.
-    #[inline]
+    #[inline(always)]
     pub fn unary(&mut self, limit: u32) -> u32 {
-        let ones = self.peek().trailing_ones().min(limit);
+        let word = self.peek(self.position);
+        // Regular samples predict this branch, so the next read need not wait for the count.
+        if word & 1 == 0 {
+            self.position += 1;
+            return 0;
+        }
+        let ones = word.trailing_ones().min(limit);
         self.position += (ones + 1).min(limit) as usize;
         ones
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn last_word(bytes: &[u8]) -> u64 {
+    bytes.iter().rfold(0, |word, it| word << 8 | u64::from(*it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_width_is_read_back_at_every_offset() {
+        const PATTERN: u64 = 0xfe5a_c396_7b1d_e4af;
+        for (offset, width) in (1..=8).flat_map(|offset| (1..=64).map(move |it| (offset, it))) {
+            let mut writer = BitWriter::default();
+            writer.put(Bits::new(0, offset).and(PATTERN, width).and(1, 1));
+            let mut reader = BitReader::new(writer.bytes());
+            let read = [offset, width, 64].map(|it| reader.take(it));
+            assert_eq!(read, [0, PATTERN << (64 - width) >> (64 - width), 1]);
+            assert!(reader.has_overrun());
+        }
     }
 }

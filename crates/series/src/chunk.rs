@@ -89,7 +89,7 @@ impl Context {
         prefix.and(change >> self.trailing, self.window())
     }
 
-    #[inline]
+    #[inline(always)]
     fn decode(&mut self, bits: &mut BitReader<'_>) -> Option<Sample> {
         if let Some(class) = bits.unary(WIDTHS.len() as u32).checked_sub(1) {
             let width = WIDTHS[class as usize];
@@ -235,7 +235,7 @@ impl<'a> Samples<'a> {
 impl Iterator for Samples<'_> {
     type Item = Sample;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Sample> {
         self.left = self.left.checked_sub(1)?;
         let sample = self.context.sample;

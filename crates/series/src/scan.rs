@@ -1,5 +1,7 @@
 //! Reads the samples of an interval, and loads sealed chunks only as it comes near them.
 
+use std::vec::Drain;
+
 use coterie_types::chunks::Chunk;
 use coterie_types::command::{Outcome, Resources};
 
@@ -97,7 +99,7 @@ pub struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn peek(&mut self) -> Outcome<Option<Sample>> {
         while self.decoded.is_empty() && self.decode_next_part()? {}
         Ok(self.decoded.last().copied())
@@ -116,7 +118,17 @@ impl<'a> Scan<'a> {
         self.next_if(|_| true)
     }
 
+    /// Takes the next samples in reverse, as far as they lie in an interval and in one chunk; `None` if there are none.
+    #[inline]
+    pub fn next_run(&mut self, interval: Interval) -> Outcome<Option<Drain<'_, Sample>>> {
+        self.peek()?;
+        let outside = (self.decoded.iter()).rposition(|it| !interval.contains(it.time));
+        let run = self.decoded.drain(outside.map_or(0, |it| it + 1)..);
+        Ok((run.len() > 0).then_some(run))
+    }
+
     /// Returns whether there was one, as do the functions for each kind of part.
+    #[inline(never)]
     fn decode_next_part(&mut self) -> Outcome<bool> {
         let (last, latest) = (self.view.series.last, self.view.latest);
         Ok(match self.order {
@@ -195,9 +207,14 @@ impl<'a> Scan<'a> {
 
     fn decode(&mut self, part: Interval, samples: impl Iterator<Item = Sample>) {
         let (rest, filter) = (self.rest, self.view.filter);
-        let samples = samples.take_while(|it| it.time <= rest.to);
-        self.decoded
-            .extend(samples.filter(|it| it.time >= rest.from && filter.accepts(it)));
+        for sample in samples {
+            if sample.time > rest.to {
+                break;
+            }
+            if sample.time >= rest.from && filter.accepts(&sample) {
+                self.decoded.push(sample);
+            }
+        }
         if self.order == Order::Ascending {
             self.decoded.reverse();
         }
