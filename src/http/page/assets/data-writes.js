@@ -42,7 +42,8 @@ return {reply or false}`;
  * Returns a command that replies with the digest of another's reply.
  * @param {Command} read
  */
-export const digestOf = (read) => ["EVAL", "return redis.sha1hex(redis.call(unpack(ARGV)) or '')", 1, read[1], ...read];
+export const digestOf = (read) =>
+  ["EVAL", "#!lua flags=no-writes\nreturn redis.sha1hex(redis.call(unpack(ARGV)) or '')", 1, read[1], ...read];
 
 /**
  * Throws if a reply says that its command has done nothing.
