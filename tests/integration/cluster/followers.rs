@@ -292,7 +292,7 @@ fn the_commands_of_a_script_are_shown_at_the_node_of_its_client() {
         client.run("ECHO end");
         let mut shown = shown_before_echo(&mut monitor);
         // A slow script starts over on another thread.
-        shown.dedup();
+        shown.dedup_by(|next, last| next == last && last.starts_with("lua"));
         assert_eq!(shown.join(", "), expected);
     }
     other.run("ECHO end");
