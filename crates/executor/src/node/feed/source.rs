@@ -297,8 +297,10 @@ impl Source {
             return Ok(cut.commands);
         }
         let (outlet, node) = (self.outlet.clone(), node.clone());
-        let (bytes_max, machine_bytes) = (whole_bytes_max(&node), usable_memory() as usize);
-        let load = move || outlet.load(cut, node.engine.store(), bytes_max, machine_bytes);
+        let load = move || {
+            let (bytes_max, machine_bytes) = (whole_bytes_max(&node), usable_memory() as usize);
+            outlet.load(cut, node.engine.store(), bytes_max, machine_bytes)
+        };
         Ok(try_aside(load).await??)
     }
 
