@@ -1,5 +1,7 @@
 //! Time series move between Redis and a sharded cluster, with their rules and open buckets.
 
+use std::sync::mpsc::{TryRecvError, channel};
+
 use coterie_harness::scripts::Script;
 use coterie_harness::{Cluster, Connection, Link, Program, Server, Setup};
 
@@ -76,6 +78,40 @@ fn rules_move_out_of_a_sharded_cluster() {
 }
 
 #[test]
+fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas_once() {
+    let Some(replicas) = Option::<Vec<_>>::from_iter((0..6).map(|_| redis())) else {
+        return;
+    };
+    let cluster = Cluster::start(sharded());
+    std::thread::scope(|scope| {
+        let _writers = [0, 1, 2].map(|node| {
+            let (mut client, (running, stop)) = (cluster.client(node), channel::<()>());
+            scope.spawn(move || {
+                for number in (0..).take_while(|_| stop.try_recv() == Err(TryRecvError::Empty)) {
+                    let lines = "TS.CREATE s#\nTS.CREATE d#\nTS.CREATERULE s# d# AGGREGATION sum 8\nTS.ADD s# 1 1";
+                    run_all(&mut client, &lines.replace('#', &format!("{node}:{number}")));
+                }
+            });
+            running
+        });
+        for replica in &replicas {
+            let to = &mut replica.connect();
+            to.expect_ok("CONFIG SET propagation-error-behavior panic");
+            follow(to, cluster.address(0).port());
+        }
+    });
+    let from = &mut cluster.client(0);
+    assert_eq!(from.run("COTERIE.WAITREPLICAS 6 0").integer(), Some(6));
+    let destinations = from.run("KEYS d*");
+    for to in &mut Vec::from_iter(replicas.iter().map(Server::connect)) {
+        for key in destinations.items().iter().map(|it| it.text()) {
+            let open_bucket = to.run(&format!("TS.GET {key} LATEST"));
+            assert_eq!(open_bucket.items().len(), 2, "{key}");
+        }
+    }
+}
+
+#[test]
 fn a_rule_reaches_a_replica_whichever_key_its_transaction_creates() {
     let Some(redis) = redis() else { return };
     let master = Server::subject();
@@ -84,13 +120,14 @@ fn a_rule_reaches_a_replica_whichever_key_its_transaction_creates() {
     for (source, old, new) in [("a", "a", "a:sum"), ("b", "b:sum", "b")] {
         run_all(from, &format!(
             "TS.CREATE {old}\nMULTI\nTS.CREATE {new}\nTS.CREATERULE {source} {source}:sum AGGREGATION sum 8
-             TS.ADD {source} 1 1\nEXEC\nTS.ADD {source} 9 2"
+             TS.MADD {source} 1 1 {source} 9 1\nTS.DEL {source}:sum - +\nEXPIRE {source}:sum 9000\nEXEC\nTS.ADD {source} 17 2"
         ));
     }
     settle(from, to);
     switch(to);
     for source in ["a", "b"] {
-        run_all(to, &format!("TS.ADD {source} 17 3"));
+        run_all(to, &format!("TS.ADD {source} 25 3"));
+        assert!(to.run(&format!("TTL {source}:sum")).integer() > Some(0));
         assert_eq!(
             to.run(&format!("TS.RANGE {source}:sum - +")).items().len(),
             2

@@ -19,6 +19,8 @@ pub struct Chunk {
     plain: Option<Bytes>,
     /// The replicas that get it, if not all. The others get as many bytes that change nothing.
     audience: Option<Box<Audience>>,
+    /// The client id of a replica that likewise does not get it.
+    excepted: Option<u64>,
 }
 
 /// The replicas that meet all given conditions.
@@ -35,12 +37,21 @@ impl Chunk {
         Chunk { audience, ..self }
     }
 
+    /// Withholds a chunk that begins with a `SELECT` from one replica.
+    #[doc(hidden)]
+    pub fn except_for(self, replica: &Replica) -> Chunk {
+        let excepted = Some(replica.client.id);
+        Chunk { excepted, ..self }
+    }
+
     fn bytes_for(&self, replica: &Replica) -> Bytes {
         let excludes = |it: &Audience| {
             (it.address.as_ref()).is_some_and(|it| *it != replica.address())
                 || it.format.is_some_and(|it| it != replica.format)
         };
-        if self.audience.as_deref().is_some_and(excludes) {
+        if self.audience.as_deref().is_some_and(excludes)
+            || self.excepted == Some(replica.client.id)
+        {
             return padding(self.bytes.len());
         }
         let plain = (self.plain.as_ref()).filter(|_| replica.format == Format::Redis7);
@@ -169,6 +180,7 @@ impl Writer {
             bytes: bytes.into(),
             plain,
             audience: None,
+            excepted: None,
         }
     }
 }
@@ -192,6 +204,8 @@ pub(super) struct Backlog {
     /// Each with the offset before its first byte.
     chunks: VecDeque<(u64, Chunk)>,
     end: u64,
+    /// The end of the last chunk that is withheld from one connection. A new connection may or may not be of that replica.
+    resumable_from: u64,
 }
 
 impl Backlog {
@@ -200,9 +214,16 @@ impl Backlog {
         (first, self.end)
     }
 
+    pub fn can_resume(&self, offset: u64) -> bool {
+        (self.extent().0.max(self.resumable_from)..=self.end).contains(&offset)
+    }
+
     pub fn push(&mut self, chunk: Chunk) {
         let start = self.end;
         self.end += chunk.bytes.len() as u64;
+        if chunk.excepted.is_some() {
+            self.resumable_from = self.end;
+        }
         self.chunks.push_back((start, chunk));
     }
 
@@ -221,5 +242,23 @@ impl Backlog {
         let (start, chunk) = self.chunks.get(index.checked_sub(1)?)?;
         let skipped = (offset < self.end).then(|| (offset - start) as usize)?;
         Some(chunk.bytes_for(replica).slice(skipped..))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_replica_resumes_before_the_end_of_a_withheld_chunk() {
+        let mut backlog = Backlog::default();
+        for (excepted, offsets) in [(None, 0..=2), (Some(7), 4..=4), (None, 4..=6)] {
+            backlog.push(Chunk {
+                bytes: "..".into(),
+                excepted,
+                ..Chunk::default()
+            });
+            assert!((0..9).filter(|it| backlog.can_resume(*it)).eq(offsets));
+        }
     }
 }

@@ -83,6 +83,13 @@ impl Deferred {
         for (first, last) in &runs {
             ordered.extend_from_slice(first);
             ordered.extend(last.iter().map(told));
+            if last.iter().any(|it| it.1.destination.is_none()) {
+                // The replica's own rules have applied those edits to the final state of their destinations.
+                let names = BTreeSet::from_iter(last.iter().flat_map(|it| &it.1.destination));
+                let restores =
+                    |it: &&Told<'_>| restored_by(it).is_some_and(|it| names.contains(&it));
+                ordered.extend(first.iter().filter(restores));
+            }
         }
         writer.transaction(&ordered);
     }
@@ -156,6 +163,12 @@ fn told((database, command): &(DatabaseId, Command)) -> Told<'_> {
         count: command.count,
         arguments: &command.arguments,
     }
+}
+
+fn restored_by(command: &Told<'_>) -> Option<Name> {
+    let mut arguments = command.arguments;
+    take_argument(&mut arguments).filter(|it| *it == b"RESTORE")?;
+    Some((command.database, take_argument(&mut arguments)?.to_vec()))
 }
 
 fn verb_of<'a>(command: &Told<'a>) -> &'a [u8] {

@@ -341,8 +341,7 @@ impl Feeds {
             return None;
         }
         let mut state = feed.state.lock();
-        let (first, end) = state.backlog.extent();
-        if state.ended.is_some() || !(first..=end).contains(&offset) {
+        if state.ended.is_some() || !state.backlog.can_resume(offset) {
             return None;
         }
         replica.position.store(offset, Relaxed);

@@ -18,8 +18,6 @@ use crate::node::indexes::Catalog;
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 const IDLE_PAUSE: Duration = Duration::from_millis(10);
-/// Number of cuts at which a copy tries to begin.
-const CUTS_MAX: usize = 16;
 
 struct Pump {
     node: Arc<Node>,
@@ -96,20 +94,7 @@ impl Pump {
                 taken.push(wish);
                 next = copy.is_none().then(|| wishes.try_recv().ok()).flatten();
             }
-            let is_copy_refused = match copy {
-                Some(copy) if copy.is_followed => self.fetch_for_replica(copy).await?,
-                _ => self.fetch(copy).await?,
-            };
-            // A wish is about all changes so far.
-            if !taken.is_empty() && !self.deferred.iter().all(Deferred::is_empty) {
-                self.fetch(None).await?;
-            }
-            if let Some(copy) = copy.filter(|_| is_copy_refused) {
-                // Other leaders may have begun their parts.
-                let end = Ask::EndCopy(copy.number);
-                leaders::tell(&self.node, &self.leaders, self.feed.number, end).await;
-                taken.retain(|wish| !matches!(wish, Wish::Copy(..)));
-            }
+            self.fetch_for(taken, copy).await?;
             pause = if self.writer.is_empty() {
                 IDLE_PAUSE
             } else {
@@ -129,39 +114,62 @@ impl Pump {
         self.feed.end_if_unused(since_ms)
     }
 
-    /// Like [`Pump::fetch`], but leaves no command deferred, since the copy has its effect. Other replicas would lose a rule
-    /// that overtakes its destination, so this looks for a cut at which none can.
-    async fn fetch_for_replica(&mut self, copy: CopyPlan) -> Result<bool, FeedError> {
-        let mut may_overtake = true;
-        for _ in 0..CUTS_MAX {
-            if self.fetch(Some(copy)).await? {
-                return Ok(true);
-            }
-            // All other leaders were polled after the first.
-            may_overtake = !self.deferred.iter().skip(1).all(Deferred::is_empty);
-            if !may_overtake {
-                break;
+    /// Writes the changes that wishes are about, and answers the last of them if it is for a copy.
+    async fn fetch_for(
+        &mut self,
+        wishes: &mut Vec<Wish>,
+        copy: Option<CopyPlan>,
+    ) -> Result<(), FeedError> {
+        let is_copy_refused = self.fetch(copy, None).await?;
+        let is_incomplete = !wishes.is_empty() && !self.deferred.iter().all(Deferred::is_empty);
+        let mut copied_to = None;
+        if let Some(Wish::Copy(replica, copy, _)) = wishes.last() {
+            if is_copy_refused {
+                // Other leaders may have begun their parts.
+                let end = Ask::EndCopy(copy.number);
+                leaders::tell(&self.node, &self.leaders, self.feed.number, end).await;
+                wishes.pop();
+            } else {
+                copied_to = replica.follows.then(|| replica.clone());
+                self.append_round();
+                self.grant(Vec::from_iter(wishes.pop()));
             }
         }
-        if may_overtake && self.feed.replicas().iter().any(|it| it.offset().is_some()) {
-            tracing::warn!(
-                "refused a further replica's full sync while time series are being created without a pause"
-            );
-            return Ok(true);
+        if is_incomplete {
+            self.fetch(None, copied_to.as_deref()).await?;
         }
-        (self.deferred.iter_mut()).for_each(|it| it.flush(&mut self.writer));
-        Ok(false)
+        Ok(())
+    }
+
+    /// Sends a leader's deferred commands to all replicas but one, whose copy has their effect.
+    fn flush_except(&mut self, leader: usize, copied_to: &Replica) {
+        let mut writer = Writer::default();
+        self.deferred[leader].flush(&mut writer);
+        if !writer.is_empty() {
+            self.append_round();
+            self.append_chunk(writer.take().except_for(copied_to));
+            self.writer.forget_database();
+        }
     }
 
     /// Writes all changes so far, and begins a copy where they end. Returns whether a leader has refused the copy.
-    async fn fetch(&mut self, copy: Option<CopyPlan>) -> Result<bool, FeedError> {
-        let (node, number) = (&self.node, self.feed.number);
+    /// `copied_to` is the replica whose copy began with the previous call.
+    async fn fetch(
+        &mut self,
+        copy: Option<CopyPlan>,
+        copied_to: Option<&Replica>,
+    ) -> Result<bool, FeedError> {
+        let (node, number) = (&self.node.clone(), self.feed.number);
         let mut is_copy_refused = false;
         if self.catalog.has_any(None) {
             // Commands on indexes may get in front of these changes.
             self.writer.forget_database();
         }
-        for (leader, deferred) in self.leaders.iter().zip(&mut self.deferred) {
+        for index in 0..self.leaders.len() {
+            if let Some(replica) = copied_to {
+                self.flush_except(index, replica);
+            }
+            let (leader, deferred) = (&self.leaders[index], &mut self.deferred[index]);
             let cut = Ask::Cut(copy.filter(|_| !is_copy_refused));
             let mut answer = leaders::ask(node, leader, number, cut).await?;
             is_copy_refused |= answer.is_copy_refused;
