@@ -22,6 +22,7 @@ use crate::http::visitor::Visitor;
 use crate::lock::Mutex;
 use crate::node::clients::Client;
 use crate::node::ports::PortKind;
+use crate::node::region::Role;
 
 /// Highest number of commands in one request.
 const COMMANDS_MAX: usize = 2000;
@@ -52,6 +53,7 @@ pub async fn session(State(site): State<Arc<Site>>, visitor: Visitor) -> Json<Va
         "user": text(visitor.account().name(), SHOWN_BYTES),
         "mayWrite": config.console_writes,
         "isStandby": site.node.region.is_standby(),
+        "isFenced": site.node.region.state().is_some_and(|it| it.role == Role::Fenced),
         "databases": site.node.engine.store().databases(),
         "partitions": site.node.engine.store().layout().count(),
         "apiHasTls": PortKind::api(&config).is_tls,

@@ -64,7 +64,9 @@ impl Observer {
     /// Describes the change of this region's role, if there was one.
     pub fn of_region(&mut self, node: &Node) -> Option<String> {
         let role = node.region.state()?.role;
-        (self.role.replace(role)? != role)
+        // The other roles are steps of a switchover, which may yet be abandoned.
+        let is_settled = matches!(role, Role::Primary | Role::Standby | Role::Fenced);
+        (is_settled && self.role.replace(role)? != role)
             .then(|| format!("This region's role is now {}.", role.name()))
     }
 

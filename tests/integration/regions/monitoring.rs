@@ -99,6 +99,7 @@ fn assert_fenced_fails(primary: Setup) {
     assert_eq!(site.get("/health/ready").status, 200);
     standby.operate(0, &["region", "promote"]);
     wait_for_finding(&primary, 2, "its standby was promoted");
+    assert_eq!(site.json("/api/session")["isFenced"], true);
     let (ready, status) = (
         site.get("/health/ready"),
         primary.ctl(0, &["cluster", "status"]),

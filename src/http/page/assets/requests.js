@@ -13,6 +13,7 @@ export const session = {
   user: "",
   mayWrite: false,
   isStandby: false,
+  isFenced: false,
   databases: 1,
   apiHasTls: false,
   partitions: 256,
@@ -20,12 +21,13 @@ export const session = {
   database: 0,
 };
 
-export const mayEdit = () => session.mayWrite && !session.isStandby;
+export const mayEdit = () => session.mayWrite && !session.isStandby && !session.isFenced;
 
-export const whyReadOnly = () =>
-  session.isStandby
-    ? "This is a standby. To change data, open the console of its primary."
-    : "The console is read-only. To change data, set 'console-writes yes' on this node.";
+export function whyReadOnly() {
+  if (session.isStandby) return "This is a standby. To change data, open the console of its primary.";
+  if (session.isFenced) return "This region's standby was promoted. To change data, open the console of the new primary.";
+  return "The console is read-only. To change data, set 'console-writes yes' on this node.";
+}
 
 /** The node has refused a request, with its own sentence. */
 export class Refusal extends Error {

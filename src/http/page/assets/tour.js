@@ -161,6 +161,6 @@ export async function startTour(aside, reloadView) {
   const tour = new Tour(aside, reloadView);
   const step = location.hash === CONTINUATION ? STEPS.length - 1 : STEPS.findIndex((it) => it.view === currentStep.get());
   if (step >= 0) await tour.go(step, location.hash === CONTINUATION);
-  else if (!dismissal.get() && !session.isStandby && (await isEmpty())) await tour.offer();
+  else if (!dismissal.get() && !session.isStandby && !session.isFenced && (await isEmpty())) await tour.offer();
   byId("session").append(tour.opener);
 }
