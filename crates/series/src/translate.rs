@@ -65,20 +65,12 @@ pub fn commands(old: &Series, edit: &[u8]) -> Option<Vec<Command>> {
                 }
                 commands.push(alter);
             }
-            Step::CreateRule(rule) => {
-                let mut create = command("TS.CREATERULE", &rule_text(&rule));
-                create.arguments.insert(0, rule.destination.to_vec());
-                commands.push(create);
-            }
-            Step::DeleteRule(key) => commands.push(Command {
-                name: "TS.DELETERULE",
-                arguments: vec![key.to_vec()],
-            }),
             Step::Replace(_) | Step::Reopen(_) | Step::Trim(_) | Step::Bucket(..) => {}
-            // The replica gets a renamed key as a new one, and no command links that without losing the open bucket.
-            Step::RenameRule { .. } => return None,
-            // No `TS.CREATERULE` links it if the source comes with its rule, in a snapshot or a `RESTORE`.
-            Step::Source(Some(_)) => return None,
+            // Redis' commands for rules change two keys, whose other changes may arrive in any order.
+            Step::CreateRule(_)
+            | Step::DeleteRule(_)
+            | Step::RenameRule { .. }
+            | Step::Source(Some(_)) => return None,
             Step::Source(None) | Step::PruneRule(_) => {}
         }
     }

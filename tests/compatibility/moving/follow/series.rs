@@ -78,7 +78,7 @@ fn rules_move_out_of_a_sharded_cluster() {
 }
 
 #[test]
-fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas_once() {
+fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas() {
     let Some(replicas) = Option::<Vec<_>>::from_iter((0..6).map(|_| redis())) else {
         return;
     };
@@ -103,6 +103,7 @@ fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas_once() {
     let from = &mut cluster.client(0);
     assert_eq!(from.run("COTERIE.WAITREPLICAS 6 0").integer(), Some(6));
     let destinations = from.run("KEYS d*");
+    assert!(!destinations.items().is_empty());
     for to in &mut Vec::from_iter(replicas.iter().map(Server::connect)) {
         for key in destinations.items().iter().map(|it| it.text()) {
             let open_bucket = to.run(&format!("TS.GET {key} LATEST"));
@@ -112,26 +113,43 @@ fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas_once() {
 }
 
 #[test]
-fn a_rule_reaches_a_replica_whichever_key_its_transaction_creates() {
+fn rules_reach_a_replica_whatever_else_their_transaction_does() {
+    // In each history, `#s` ends with a rule for `#d`. `RULE` lacks only the duration.
+    const HISTORIES: [&str; 6] = [
+        "TS.CREATE #s; MULTI; TS.CREATE #d; RULE 8; TS.ADD #s 1 1; EXEC",
+        "TS.CREATE #d; MULTI; TS.CREATE #s; RULE 8; TS.ADD #s 1 1; EXEC",
+        "TS.CREATE #s; TS.CREATE #d; MULTI; RULE 8; TS.MADD #s 1 1 #s 9 1; TS.DEL #d - +; EXEC",
+        "TS.CREATE #s; TS.CREATE #d; RULE 4; TS.DELETERULE #s #d; RULE 8",
+        "TS.CREATE #s; TS.CREATE #d; RULE 4; MULTI; TS.DELETERULE #s #d; RULE 8; EXEC",
+        "TS.CREATE #s; TS.CREATE #d; TS.CREATE #e; RULE 8; MULTI; TS.CREATERULE #s #e AGGREGATION max 8
+         TS.MADD #s 1 1 #s 9 1; TS.DEL #d - +; EXEC; TS.DELETERULE #s #e",
+    ];
     let Some(redis) = redis() else { return };
-    let master = Server::subject();
-    let (from, to) = (&mut master.connect(), &mut redis.connect());
-    follow(to, master.port());
-    for (source, old, new) in [("a", "a", "a:sum"), ("b", "b:sum", "b")] {
-        run_all(from, &format!(
-            "TS.CREATE {old}\nMULTI\nTS.CREATE {new}\nTS.CREATERULE {source} {source}:sum AGGREGATION sum 8
-             TS.MADD {source} 1 1 {source} 9 1\nTS.DEL {source}:sum - +\nEXPIRE {source}:sum 9000\nEXEC\nTS.ADD {source} 17 2"
-        ));
-    }
-    settle(from, to);
-    switch(to);
-    for source in ["a", "b"] {
-        run_all(to, &format!("TS.ADD {source} 25 3"));
-        assert!(to.run(&format!("TTL {source}:sum")).integer() > Some(0));
-        assert_eq!(
-            to.run(&format!("TS.RANGE {source}:sum - +")).items().len(),
-            2
-        );
+    let (single, cluster) = (Server::subject(), Cluster::start(sharded()));
+    let masters = [
+        (single.connect(), single.port()),
+        (cluster.client(0), cluster.address(0).port()),
+    ];
+    for (mut from, port) in masters {
+        let (to, numbers) = (&mut redis.connect(), 0..4 * HISTORIES.len());
+        follow(to, port);
+        for (number, history) in numbers.clone().zip(HISTORIES.iter().cycle()) {
+            let lines = format!("{history}; TS.ADD #s 17 2")
+                .replace(" RULE", " TS.CREATERULE #s #d AGGREGATION sum");
+            run_all(
+                &mut from,
+                &lines.replace('#', &number.to_string()).replace(';', "\n"),
+            );
+        }
+        assert_eq!(from.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+        switch(to);
+        for number in numbers {
+            let [ours, theirs] = [&mut from, &mut *to].map(|client| {
+                run_all(client, &format!("TS.ADD {number}s 25 3"));
+                ["d", "e"].map(|key| client.run(&format!("TS.RANGE {number}{key} - +")))
+            });
+            assert_eq!(ours, theirs, "history {number}");
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
 
-use super::{Deferred, Module, Replica};
+use super::{Module, Replica};
 use crate::rdb::export::Format;
 use crate::rdb::module_type;
 use crate::store::tap::{Told, put_argument};
@@ -124,7 +124,7 @@ impl Writer {
             commands.clear();
             encoded = Told::split(encoded, &mut commands)?;
             commands.first()?;
-            Deferred::write_whole(&commands, self);
+            self.transaction(&commands);
         }
         Some(())
     }
