@@ -8,12 +8,12 @@
 //! are `#[non_exhaustive]`, and the methods of the server trait answer `UNIMPLEMENTED` by default. Build a message with
 //! [`message!`], or assign to the fields of its default.
 
-include!(concat!(env!("OUT_DIR"), "/coterie.v1.rs"));
+include!("generated/coterie.v1.rs");
 
 pub use coterie_client::CoterieClient;
 
 /// The encoded `FileDescriptorSet` of the service, for reflection.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// Builds a message whose other fields have their defaults, as in `message!(GetRequest { key: "city".into() })`.
 #[macro_export]
