@@ -11,12 +11,8 @@ const AGGREGATORS: [&str; 8] = [
     "sum", "avg", "min", "range", "first", "last", "count", "twa",
 ];
 
-fn redis() -> Option<Server> {
-    let options = Script::with_modules(source(Program::Redis8));
-    if options.is_none() {
-        println!("this test needs COTERIE_TEST_REDIS_MODULES");
-    }
-    options.map(Server::start)
+fn redis() -> Server {
+    Server::start(Script::with_modules(source(Program::Redis8)))
 }
 
 fn sharded() -> Setup {
@@ -51,8 +47,9 @@ fn assert_rules_agree(mut clients: [&mut Connection; 2]) {
 }
 
 #[test]
+#[ignore = "needs the modules of Redis: tests/run modules"]
 fn rules_move_into_a_sharded_cluster_even_if_it_redirects() {
-    let Some(redis) = redis() else { return };
+    let redis = redis();
     let cluster = Cluster::start(sharded().flag("redirect", "moved"));
     let (from, to) = (&mut redis.connect(), &mut cluster.client(0));
     fill(from, "copied");
@@ -65,8 +62,9 @@ fn rules_move_into_a_sharded_cluster_even_if_it_redirects() {
 }
 
 #[test]
+#[ignore = "needs the modules of Redis: tests/run modules"]
 fn rules_move_out_of_a_sharded_cluster() {
-    let Some(redis) = redis() else { return };
+    let redis = redis();
     let cluster = Cluster::start(sharded());
     let (from, to) = (&mut cluster.client(0), &mut redis.connect());
     fill(from, "copied");
@@ -78,10 +76,9 @@ fn rules_move_out_of_a_sharded_cluster() {
 }
 
 #[test]
+#[ignore = "needs the modules of Redis: tests/run modules"]
 fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas() {
-    let Some(replicas) = Option::<Vec<_>>::from_iter((0..6).map(|_| redis())) else {
-        return;
-    };
+    let replicas = [(); 6].map(|()| redis());
     let cluster = Cluster::start(sharded());
     std::thread::scope(|scope| {
         let _writers = [0, 1, 2].map(|node| {
@@ -113,6 +110,7 @@ fn rules_that_are_created_during_full_syncs_reach_old_and_new_replicas() {
 }
 
 #[test]
+#[ignore = "needs the modules of Redis: tests/run modules"]
 fn rules_reach_a_replica_whatever_else_their_transaction_does() {
     // In each history, `#s` ends with a rule for `#d`. `RULE` lacks only the duration.
     const HISTORIES: [&str; 6] = [
@@ -124,7 +122,7 @@ fn rules_reach_a_replica_whatever_else_their_transaction_does() {
         "TS.CREATE #s; TS.CREATE #d; TS.CREATE #e; RULE 8; MULTI; TS.CREATERULE #s #e AGGREGATION max 8
          TS.MADD #s 1 1 #s 9 1; TS.DEL #d - +; EXEC; TS.DELETERULE #s #e",
     ];
-    let Some(redis) = redis() else { return };
+    let redis = redis();
     let (single, cluster) = (Server::subject(), Cluster::start(sharded()));
     let masters = [
         (single.connect(), single.port()),
@@ -154,8 +152,9 @@ fn rules_reach_a_replica_whatever_else_their_transaction_does() {
 }
 
 #[test]
+#[ignore = "needs the modules of Redis: tests/run modules"]
 fn increments_without_a_timestamp_keep_their_total_and_are_reported() {
-    let Some(redis) = redis() else { return };
+    let redis = redis();
     let target = Server::subject();
     let (from, to) = (&mut redis.connect(), &mut target.connect());
     follow(to, redis.port());

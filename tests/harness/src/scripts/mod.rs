@@ -94,20 +94,26 @@ impl Script {
         }
     }
 
-    /// Returns the options of its reference server; `None` if that needs modules, and `COTERIE_TEST_REDIS_MODULES` is not set.
-    pub fn reference_options(&self) -> Option<Options> {
-        let options = Options::new(self.reference);
-        if !self.name.starts_with(MODULES) {
-            return Some(options);
-        }
-        Script::with_modules(options)
+    /// Returns whether its reference server needs modules.
+    pub fn needs_modules(&self) -> bool {
+        self.name.starts_with(MODULES)
     }
 
-    /// Has a Redis load the modules in `COTERIE_TEST_REDIS_MODULES`; `None` if that is not set.
-    pub fn with_modules(options: Options) -> Option<Options> {
-        let paths = std::env::var("COTERIE_TEST_REDIS_MODULES").ok()?;
+    /// Returns the options of its reference server.
+    pub fn reference_options(&self) -> Options {
+        let options = Options::new(self.reference);
+        match self.needs_modules() {
+            true => Script::with_modules(options),
+            false => options,
+        }
+    }
+
+    /// Has a Redis load the modules in `COTERIE_TEST_REDIS_MODULES`. Panics if that is not set.
+    pub fn with_modules(options: Options) -> Options {
+        let paths = std::env::var("COTERIE_TEST_REDIS_MODULES")
+            .expect("COTERIE_TEST_REDIS_MODULES names RedisBloom and RedisTimeSeries");
         let load = |options: Options, path| options.flag("loadmodule", path);
-        Some(paths.split(':').fold(options, load))
+        paths.split(':').fold(options, load)
     }
 
     /// Returns the lines on which a new server with these options differs from the recording.
@@ -175,7 +181,7 @@ impl Script {
     }
 
     fn play_on_reference(&self, protocol: Protocol) -> Vec<Observed> {
-        let server = Server::start(self.reference_options().expect("the paths of the modules"));
+        let server = Server::start(self.reference_options());
         self.play(server.port(), protocol, None, None)
     }
 
