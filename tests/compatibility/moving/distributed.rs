@@ -1,6 +1,8 @@
 //! A Redis replica of a sharded cluster gets the results of distributed transactions, and nothing of their steps.
 
-use coterie_harness::{Cluster, Connection, Link, Program, Setup};
+use coterie_harness::{
+    Cluster, Connection, Link, Program, Reply, Setup, encode_command, wait_until,
+};
 
 use super::churn::{info, run};
 use super::replicas::Replica;
@@ -76,9 +78,9 @@ fn copies_in_other_partitions_leave_no_trace() {
 #[test]
 fn keys_that_expire_in_an_aborted_attempt_stay() {
     // The expiry of `b` aborts the first attempt, and the next one changes nothing.
-    const ABORTED: &str = "if redis.call('exists', 'b') == 0 then return end \
+    const ABORTED: &str = "if redis.call('exists', 'b') == 0 then return 'second' end \
         redis.call('pexpire', 'a', 1) redis.call('hpexpire', 'c', 1, 'fields', 1, 'f') \
-        while redis.call('exists', 'b') == 1 do redis.call('hlen', 'a') redis.call('hlen', 'c') end";
+        while redis.call('hlen', 'a') + redis.call('hlen', 'c') > 0 do end return 'first'";
     let cluster = sharded();
     let client = &mut cluster.client(0);
     let mut replica = Replica::of(Program::Redis8, cluster.address(0).port());
@@ -86,9 +88,22 @@ fn keys_that_expire_in_an_aborted_attempt_stay() {
     // A rollback saves only single fields of a hash that has been large.
     let others = String::from_iter((0..2000).map(|it| format!(" {it}")));
     let (grow, shrink) = (format!("HSET c f v{others}"), format!("HDEL c{others}"));
-    run(client, &["HSET a f v", &grow, &shrink, "SET b 1 PX 500"]);
-    let reply = client.call(&["EVAL", ABORTED, "3", "a", "b", "c"]);
-    assert!(!reply.is_error(""), "{reply:?}");
+    run(client, &["HSET a f v", &grow, &shrink]);
+    run(client, &["SET b 1 EX 1000", "SET {b}clock 1 EX 1000"]);
+
+    let mut debugger = cluster.client(0);
+    debugger.expect_ok("DEBUG BREAKPOINT EXECUTED");
+    let request = encode_command(&["EVAL", ABORTED, "3", "a", "b", "c"]);
+    client.send(&request).unwrap();
+    wait_until("the first attempt has expired both keys", || {
+        cluster.log(0).contains("has reached the breakpoint")
+    });
+    (0..3).for_each(|node| cluster.client(node).expect_ok("DEBUG CLOCK-OFFSET 2000000"));
+    wait_until("the time has passed", || {
+        cluster.client(1).run("GET {b}clock") == Reply::Null
+    });
+    drop(debugger);
+    assert_eq!(client.read().text(), "second");
     assert_eq!(client.run("EXISTS a c").integer(), Some(2));
     assert_alike(&mut replica, client);
 }
