@@ -87,40 +87,69 @@ fn keys_expire_on_time_after_the_correction() {
     }
 }
 
-#[test]
-fn a_follower_whose_versions_are_ahead_keeps_renewed_keys_across_restarts() {
-    let mut cluster = started("single");
-    set_clocks(&cluster, 600);
+/// Leaves the leader as a follower whose versions are ten minutes ahead, by a write that is never committed. Returns that node,
+/// and the others.
+fn put_versions_ahead(cluster: &mut Cluster) -> (usize, [usize; 2]) {
+    set_clocks(cluster, 600);
     let old = cluster.only_leader();
-    let [one, other] = [1, 2].map(|next| (old + next) % 3);
-    // This write is never committed. The restarts put the clocks right.
+    let others = [1, 2].map(|next| (old + next) % 3);
     let mut client = cluster.client(old);
-    [one, other].into_iter().for_each(|node| cluster.stop(node));
-    assert!(client.run("SET {a}uncommitted 1").is_error(""));
+    others.into_iter().for_each(|node| cluster.stop(node));
+    let reply = client.run("SET {a}uncommitted 1");
+    assert!(reply.is_error("NOQUORUM"), "it was not logged: {reply}");
+    // The restarts put the clocks right.
     (0..3).for_each(|node| cluster.kill(node));
-    [one, other]
-        .into_iter()
-        .for_each(|node| cluster.restart(node));
+    others.into_iter().for_each(|node| cluster.restart(node));
     wait_until("the others serve", || {
-        cluster.client(one).run("SET {a}probe 1").is_ok()
+        cluster.client(others[0]).run("SET {a}probe 1").is_ok()
     });
     cluster.restart(old);
     cluster.wait_until_replicas_agree(3);
+    assert_ne!(cluster.only_leader(), old);
+    (old, others)
+}
 
+#[test]
+fn a_follower_whose_versions_are_ahead_keeps_renewed_keys_across_restarts() {
+    let mut cluster = started("single");
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
+    let (follower, others) = put_versions_ahead(&mut cluster);
+    let mut client = cluster.client(others[0]);
+    // Each node expires this key by its own clock, which shows when it has searched the partition for expired keys.
+    for line in ["SELECT 1", "SET {a}witness 1 EX 400", "SELECT 0"] {
+        client.expect_ok(line);
+    }
     for line in [
         "HSET {a}session user ada",
-        "EXPIRE {a}session 120",
+        "EXPIRE {a}session 300",
         "HSET {a}session cart book",
-        "PERSIST {a}session",
     ] {
-        assert_eq!(cluster.client(one).run(line), Reply::Integer(1), "{line}");
+        assert_eq!(client.run(line), Reply::Integer(1), "{line}");
         cluster.wait_until_replicas_agree(3);
-        cluster.kill(old);
-        cluster.restart(old);
+        cluster.kill(follower);
+        cluster.restart(follower);
         cluster.wait_until_settled(3);
     }
+
+    // The session's deadline passes before the follower hears of its renewal.
+    cluster.kill(follower);
+    assert_eq!(client.run("PERSIST {a}session"), Reply::Integer(1));
+    others.into_iter().for_each(|node| cluster.stop(node));
+    cluster.restart(follower);
+    let mut local = cluster.client(follower);
+    local.expect_ok("DEBUG CLOCK-OFFSET 500000");
+    wait_until("the witness expires", || local.info("expired_keys") > 0);
+    assert_eq!(local.info("expired_keys"), 1);
+    local.expect_ok("DEBUG CLOCK-OFFSET 0");
+    others.into_iter().for_each(|node| cluster.cont(node));
+
+    local.expect_ok("READONLY");
+    wait_until("the renewal arrives", || {
+        matches!(local.run("TTL {a}session"), Reply::Integer(..0))
+    });
+    assert_eq!(local.run("HLEN {a}session"), Reply::Integer(2));
+    client.expect_ok("SELECT 1");
+    client.run("DEL {a}witness");
     cluster.wait_until_replicas_agree(3);
-    let mut client = cluster.client(old);
-    client.expect_ok("READONLY");
-    assert_eq!(client.run("HLEN {a}session"), Reply::Integer(2));
 }
