@@ -21,10 +21,12 @@ auth:
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. With it, clients, the API port and the nodes use only TLS.
+  # The monitoring port, 9121, does not: its console serves data in clear text to anyone who has a password.
   existingSecret: ""
   requireClientCertificates: true
 
 # Settings of the server, as in docs/reference/settings.md. maxmemory defaults to three quarters of the memory limit.
+# Values are strings, integers or booleans. Quote fractions and the word "off", and write a list as one string.
 config:
   # Every library then takes the nodes for one Redis. Set this to null if you have cluster clients.
   cluster-enabled: false
@@ -83,7 +85,7 @@ backup:
   existingClaim: ""
   # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID.
   existingSecret: ""
-  # The period to which you can restore; older backups are deleted. Empty to keep all.
+  # How long backups are kept; empty to keep all. To restore to times between two backups, also set config.change-log-size.
   keep: 7d
   # How often a full backup follows the incremental ones.
   fullEvery: 1d

@@ -37,7 +37,7 @@
 {{- end -}}
 {{- range $name, $value := .Values.config -}}
 {{- if has $name $reserved -}}
-{{- fail (printf "config.%s can't be set, because the chart manages it." $name) -}}
+{{- fail (printf "config.%s can't be set, because the chart manages it or a setting that conflicts with it." $name) -}}
 {{- else if not (kindIs "invalid" $value) -}}
 {{- $_ = set $flags $name $value -}}
 {{- end -}}
