@@ -297,9 +297,10 @@ parameters! {
         auto_heal: bool = "yes", Kind::Bool, ClusterWide;
         /// Seconds that a node must be down before its partitions move to others, and up again before it is used again.
         heal_after: u32 = "300", integer(1, i32::MAX as i64), ClusterWide;
-        /// Tell clients that this is a cluster even while it has only this node. Otherwise, a single node reports that
-        /// cluster mode is off and refuses CLUSTER, as Redis does. If no is given explicitly, so does a member of a
-        /// cluster with the layout single or auto, unless redirect is moved.
+        /// Whether clients see cluster mode and can use CLUSTER. Leaving this unset differs from setting it to no. If
+        /// it is unset, cluster mode is off on a single node and on in a cluster. With yes, it is on for a single node
+        /// too. With an explicit no, it is also off in a cluster with the layout single or auto, unless redirect is
+        /// moved.
         cluster_enabled: bool = "no", Kind::Bool, ClusterWide;
         /// TCP and UDP port for traffic between nodes; 0 is the client port plus 10000.
         cluster_port: u16 = "0", integer(0, 65_535), AtStart;
