@@ -58,12 +58,10 @@ fn glosses() -> String {
     (0..10_000).map(gloss).collect()
 }
 
-/// Returns the page after a run whose last option takes the repository.
-fn rewritten(page: &str, options: &[&str]) -> String {
-    let (dir, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (dir, root) = (dir.path(), root.path());
-    fs::create_dir_all(root.join("docs/reference")).unwrap();
-    fs::write(root.join(PAGE), page).unwrap();
+/// Returns the output of a successful run, whose glosses are put into `root`.
+fn measured(root: &Path, options: &[&str]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
     fs::write(root.join("data.noun"), glosses()).unwrap();
     let mut command = bench(dir, &["--search-scale", "0.01", "--seconds", "0.02"]);
     for flag in [
@@ -74,14 +72,24 @@ fn rewritten(page: &str, options: &[&str]) -> String {
         command.arg(format!("--coterie-arg=--{flag}"));
     }
     command.arg("--redis-server").arg(Program::Redis8.path());
-    command.args(options).arg(root);
+    command.args(options);
     command.arg("--wordnet").arg(root);
     let output = command.arg("--search-peers").arg(peers()).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
+    assert!(is_empty(dir));
+    text(&output)
+}
+
+/// Returns the page after a run whose last option takes the repository.
+fn rewritten(page: &str, options: &[&str]) -> String {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    fs::create_dir_all(root.join("docs/reference")).unwrap();
+    fs::write(root.join(PAGE), page).unwrap();
+    measured(root, &[options, &[root.to_str().unwrap()]].concat());
 
     let page = fs::read_to_string(root.join(PAGE)).unwrap();
     assert!(!page.contains(root.to_str().unwrap()), "{page}");
-    assert!(is_empty(dir));
     page
 }
 
@@ -104,10 +112,18 @@ fn one_command_replaces_only_its_section_of_the_page() {
     );
     assert!(page.starts_with(BEFORE) && page.ends_with(AFTER), "{page}");
     assert!(!page.contains("old figures"), "{page}");
-    expect_figures(
-        &page,
-        &["A phrase", "KNN", "`HSET`", "One node", "The leader"],
-    );
+    expect_figures(&page, &["A phrase", "KNN", "One node", "The leader"]);
+}
+
+#[test]
+fn writes_of_unindexed_keys_are_measured_on_request() {
+    let root = tempfile::tempdir().unwrap();
+    let output = measured(root.path(), &["--case", "search-unindexed", "--markdown"]);
+    let table = rows(&output);
+    assert_eq!(table.len(), 4, "{output}");
+    for row in &table[1..] {
+        assert!(row[2..6].iter().all(|it| number(it) > 0.0), "{output}");
+    }
 }
 
 #[test]

@@ -214,6 +214,8 @@ fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
     match name {
         _ if args.cases.iter().any(|it| it == name) => true,
         _ if name.starts_with(bullmq::NAME) => args.bullmq.is_some(),
+        // An index costs other keys less than runs differ, so the page has no figure for it.
+        search::UNINDEXED if args.write_search.is_some() => false,
         search::FAILOVER if args.search.search_one_node => false,
         _ if name.starts_with(search::PREFIX) => args.search.search_peers.is_some(),
         _ if name.starts_with(types::PREFIX) => {

@@ -9,7 +9,7 @@ use super::{
     text::table,
 };
 use crate::{
-    cases::search::{COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, UNINDEXED, VALKEY, VECTORS},
+    cases::search::{COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, VALKEY, VECTORS},
     error::Result,
 };
 
@@ -34,7 +34,6 @@ glosses. The JSON documents are 50,000 generated orders of 1 KB, which are writt
 Sixteen connections send pipelines of 30. Coterie's times include the network, the store and the write-ahead log, while tantivy and faiss
 are libraries, called from Python. Indexing, linking and memory are per node, and are measured once. The factors in parentheses
 are relative to the peer, so below 1 Coterie needs less. For JSON on three nodes, the peer has two asynchronous replicas.
-On a busy machine, the factors for unindexed keys vary by about 0.05, which is more than an index costs them.
 ";
 const SCALED: &str = "\
 The method is the same. Further texts repeat the glosses, and each further vector blends an embedding with two of its 100 nearest.
@@ -70,23 +69,7 @@ fn costs(run: &Run, options: &Options) -> Result<String> {
         }
         rows.push(row);
     }
-    for command in ["SET", "HSET"] {
-        rows.push(unindexed(run, command, labels)?);
-    }
     Ok(table(&[&["CPU µs", "Peer"], columns].concat(), rows))
-}
-
-fn unindexed(run: &Run, command: &str, labels: &[&str]) -> Result<Row> {
-    let mut row = vec![
-        format!("`{command}` of an unindexed key"),
-        "without an index".to_owned(),
-    ];
-    for label in labels {
-        let without = run.figure(UNINDEXED, label, &format!("{command} us"))?;
-        let factor = run.figure(UNINDEXED, label, &format!("{command} with an index"))?;
-        row.push(relative(without * factor, without));
-    }
-    Ok(row)
 }
 
 fn waits(run: &Run, options: &Options) -> Result<String> {
