@@ -337,7 +337,11 @@ fn one_command_writes_the_page_and_the_figures_of_the_readme() {
     assert!(!readme.contains("old figures"), "{readme}");
     let headline = rows(&readme);
     assert!(headline.len() > 1, "{readme}");
-    for row in headline {
+    assert!(readme.contains("Three nodes: BullMQ job"), "{readme}");
+    for mut row in headline {
+        if row[0].starts_with("One node") {
+            assert_eq!(row.pop(), Some(""), "one node has no follower");
+        }
         let is_source = |it: &Vec<&str>| it[1..].starts_with(&row[1..]);
         assert!(measured.iter().any(is_source), "{row:?} in {page}");
     }

@@ -1,6 +1,6 @@
 //! Picks the page's figures from the outcomes of its cases, and formats them as rows.
 
-use super::{ALWAYS, MEMORY, Run, STANDBY_COST, STANDBY_LAG, TIER};
+use super::{ALWAYS, MEMORY, Run, STANDBY_LAG, TIER};
 use crate::{
     cases::bullmq,
     error::{Error, Result},
@@ -27,46 +27,50 @@ impl Run {
         Ok([a?, b?, c?])
     }
 
+    /// Returns a product's name with the version that was measured.
+    fn versioned(&self, name: &str, program: &str) -> String {
+        // The lines are like `Redis server v=8.8.0 sha=…` and `coterie 0.1.10 (commit …)`.
+        let line = self.facts.iter().find(|(it, _)| it == program);
+        let is_version = |word: &&str| word.starts_with(|c: char| c.is_ascii_digit());
+        let version = line.and_then(|(_, it)| it.split([' ', '=']).find(is_version));
+        version.map_or(name.to_owned(), |version| format!("{name} {version}"))
+    }
+
     /// Returns the headings of the columns of [`compared`].
     pub(super) fn compared_header(&self, first: &str) -> Row {
-        // Both print a line like `Redis server v=8.8.0 sha=…`.
-        let peer = |name: &str, program: &str| {
-            let line = self.facts.iter().find(|(it, _)| it == program);
-            let version =
-                line.and_then(|(_, it)| it.split(' ').find_map(|it| it.strip_prefix("v=")));
-            version.map_or(name.to_owned(), |version| format!("{name} {version}"))
-        };
         vec![
             first.to_owned(),
-            "Coterie".to_owned(),
-            peer("Redis", "redis-server"),
-            peer("Valkey", "valkey-server"),
-            "Speed".to_owned(),
+            self.versioned("Coterie", "coterie"),
+            self.versioned("Redis", "redis-server"),
+            self.versioned("Valkey", "valkey-server"),
+            "Ratio".to_owned(),
         ]
     }
 
-    /// Returns the comparison, the speed against peers without persistence, and the rate.
+    /// Returns the comparison and the rate.
     pub(super) fn one_node(&self, case: &str, title: &str) -> Result<Row> {
         let durability = if case == ALWAYS { "always" } else { "everysec" };
         let labels = PRODUCTS.map(|it| format!("{it}, {durability}"));
         let rate = self.figure(case, &labels[0], RATE)?;
         let cpu = self.figures(case, labels, SERVER_CPU)?;
-        let volatile = |peer| self.figure(case, &format!("{peer}, no persistence"), SERVER_CPU);
-        let against_volatile = match case {
-            ALWAYS => String::new(),
-            _ => speed([cpu[0], volatile("Redis")?, volatile("Valkey")?]),
-        };
-        Ok([compared(title, cpu), vec![against_volatile, rounded(rate)]].concat())
+        Ok([compared(title, cpu), vec![rounded(rate)]].concat())
     }
 
-    /// Returns the comparison, the speed through a follower, and the rate.
+    /// Returns the ratio of one node to peers without persistence.
+    pub(super) fn against_volatile(&self, case: &str) -> Result<String> {
+        let coterie = self.figure(case, "Coterie, everysec", SERVER_CPU)?;
+        let volatile = |peer| self.figure(case, &format!("{peer}, no persistence"), SERVER_CPU);
+        Ok(ratio([coterie, volatile("Redis")?, volatile("Valkey")?]))
+    }
+
+    /// Returns the comparison, the ratio through a follower, and the rate.
     pub(super) fn three_nodes(&self, case: &str, title: &str) -> Result<Row> {
         const LEADER: &str = "Coterie x3, at the master";
         let labels = [LEADER, "Redis x3, no WAIT", "Valkey x3, no WAIT"];
         let cpu = self.figures(case, labels, GROUP_CPU)?;
         let forwarded = self.figure(case, "Coterie x3, at another node", GROUP_CPU)?;
         let rate = self.figure(case, LEADER, RATE)?;
-        let rest = vec![speed([forwarded, cpu[1], cpu[2]]), rounded(rate)];
+        let rest = vec![ratio([forwarded, cpu[1], cpu[2]]), rounded(rate)];
         Ok([compared(title, cpu), rest].concat())
     }
 
@@ -104,7 +108,7 @@ impl Run {
         ])
     }
 
-    /// Returns the CPU time of a request and of the same over RESP, and the speed.
+    /// Returns the CPU time of a request and of the same over RESP, and their ratio.
     pub(super) fn api(&self, case: &str, title: &str) -> Result<Row> {
         let resp = if case.ends_with("get") {
             "RESP GET"
@@ -117,7 +121,7 @@ impl Run {
             title.to_owned(),
             rounded(ours),
             rounded(resp),
-            number(resp / ours, 2),
+            number(ours / resp, 2),
         ])
     }
 
@@ -132,18 +136,11 @@ impl Run {
     }
 
     pub(super) fn standby(&self) -> Result<Vec<Row>> {
-        let labels = ["no history", "history", "standby"];
-        let [alone, logging, sending] = self.figures(STANDBY_COST, labels, RATE)?;
         let lag = |metric| {
             self.figure(STANDBY_LAG, "fixed rate", metric)
                 .map(|it| number(it, 0))
         };
         let rows = [
-            (
-                "Relative rate of pipelined `SET` with a change log",
-                number(logging / alone, 2),
-            ),
-            ("The same with a standby", number(sending / alone, 2)),
             ("Writes/s while the lag is measured", lag(RATE)?),
             ("Median lag, ms", lag("lag p50 ms")?),
             ("p99 of the lag, ms", lag("lag p99 ms")?),
@@ -155,17 +152,17 @@ impl Run {
     }
 }
 
-/// Returns a title, the CPU times of Coterie, Redis and Valkey, and Coterie's speed.
+/// Returns a title, the CPU times of Coterie, Redis and Valkey, and their ratio.
 fn compared(title: &str, cpu: [f64; 3]) -> Row {
     let mut row = vec![title.to_owned()];
     row.extend(cpu.map(rounded));
-    row.push(speed(cpu));
+    row.push(ratio(cpu));
     row
 }
 
-/// Returns Coterie's operations per CPU second, relative to those of the faster peer.
-fn speed([coterie, redis, valkey]: [f64; 3]) -> String {
-    number(redis.min(valkey) / coterie, 2)
+/// Returns Coterie's CPU time divided by that of the faster peer.
+fn ratio([coterie, redis, valkey]: [f64; 3]) -> String {
+    number(coterie / redis.min(valkey), 2)
 }
 
 /// Formats a number with three significant digits, and at most two decimals. Further ones would be noise.

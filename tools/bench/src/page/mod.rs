@@ -41,11 +41,11 @@ const THREE_NODES: Rows = &[
     ("cluster-sentinel-get-p30", "`GET`, pipeline of 30"),
     ("cluster-sentinel-set-p30", "`SET`, pipeline of 30"),
 ];
-const PROGRAMS: Rows = &[
+const JOBS: Rows = &[
     ("cluster-sentinel-add-job-p1", "A script that adds a job"),
     ("cluster-sentinel-push-multi-p1", "`MULTI` that adds a job"),
-    ("cluster-sentinel-limiter-p1", "A rate limiter's script"),
 ];
+const LIMITER: Rows = &[("cluster-sentinel-limiter-p1", "A rate limiter's script")];
 const FAILOVERS: Rows = &[
     (STOP, "shut down"),
     (KILL, "killed"),
@@ -62,7 +62,6 @@ const KILL: &str = "failover-kill";
 const ALWAYS: &str = "set-always-50";
 const MEMORY: &str = "memory";
 const TIER: &str = "tier-read-4k";
-const STANDBY_COST: &str = "region-set-p30";
 const STANDBY_LAG: &str = "region-lag";
 
 /// A section that not every user can measure.
@@ -89,14 +88,14 @@ pub struct Run {
 
 /// Returns the names of the page's cases.
 pub fn cases(without: &[Section]) -> Vec<String> {
-    let rows = [ONE_NODE, THREE_NODES, PROGRAMS, FAILOVERS, API].concat();
+    let rows = [ONE_NODE, THREE_NODES, JOBS, LIMITER, FAILOVERS, API].concat();
     let mut names = vec![ALWAYS, MEMORY, bullmq::NAME];
     names.extend(rows.iter().map(|(case, _)| *case));
     if !without.contains(&Section::DiskTier) {
         names.push(TIER);
     }
     if !without.contains(&Section::Standby) {
-        names.extend([STANDBY_COST, STANDBY_LAG]);
+        names.push(STANDBY_LAG);
     }
     names.into_iter().map(str::to_owned).collect()
 }

@@ -32,8 +32,8 @@ graphs with `M` 16 and `EF_CONSTRUCTION` 200. Each side uses the least `EF_RUNTI
 glosses. The JSON documents are 50,000 generated orders of 1 KB, which are written and read whole.
 
 Sixteen connections send pipelines of 30. Coterie's times include the network, the store and the write-ahead log, while tantivy and faiss
-are libraries, called from Python. Indexing, linking and memory are per node, and are measured once. The factors in parentheses
-are relative to the peer, so below 1 Coterie needs less. For JSON on three nodes, the peer has two asynchronous replicas.
+are libraries, called from Python. Indexing, linking and memory are per node, and are measured once.
+Ratios are in parentheses. For JSON on three nodes, the peer has two asynchronous replicas.
 ";
 const SCALED: &str = "\
 The method is the same. Further texts repeat the glosses, and each further vector blends an embedding with two of its 100 nearest.

@@ -30,10 +30,16 @@ fn the_readme_has_the_figures_of_the_page() {
     let (_, headline, _) = split_at_markers(&readme).expect("the markers");
     let table = cells(headline);
     assert_eq!(table[0][1..5], row(&page, "One node", "Request")[..4]);
+    assert_eq!(table[0][1..6], row(&page, "Three nodes", "Request")[..5]);
     assert!(table.len() > 2, "{headline}");
     for line in &table[2..] {
         let (heading, title) = line[0].split_once(": ").unwrap();
         assert_eq!(line[1..5], row(&page, heading, title)[..4], "{}", line[0]);
+        let follower = match heading {
+            "One node" => "",
+            _ => row(&page, heading, title)[4],
+        };
+        assert_eq!(line[5], follower, "{}", line[0]);
     }
 
     let prose = headline.lines().filter(|line| !line.starts_with('|'));
@@ -81,12 +87,22 @@ fn run_with(coterie_cpu: f64) -> Run {
 }
 
 #[test]
-fn speed_is_relative_to_the_faster_peer() {
-    let row = run_with(2.0).one_node("get-p1", "GET").unwrap();
-    assert_eq!(
-        row,
-        ["GET", "2.00", "4.00", "3.00", "1.50", "0.50", "123,000"]
-    );
+fn a_ratio_is_the_cost_divided_by_that_of_the_faster_peer() {
+    let run = run_with(2.0);
+    let row = run.one_node("get-p1", "GET").unwrap();
+    assert_eq!(row, ["GET", "2.00", "4.00", "3.00", "0.67", "123,000"]);
+    assert_eq!(run.against_volatile("get-p1").unwrap(), "2.00");
+}
+
+#[test]
+fn headings_name_the_versions() {
+    let mut run = run_with(2.0);
+    run.facts = vec![
+        ("coterie".into(), "coterie 0.1.10 (commit 557912ec)".into()),
+        ("redis-server".into(), "Redis server v=8.8.0 bits=64".into()),
+    ];
+    let header = run.compared_header("Request");
+    assert_eq!(header[1..4], ["Coterie 0.1.10", "Redis 8.8.0", "Valkey"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The words of the benchmarks page and of the README's figures.
 
 use super::{
-    ALWAYS, API, FAILOVERS, KILL, ONE_NODE, PAGE, PROGRAMS, Rows, Run, STOP, Section, THREE_NODES,
+    ALWAYS, API, FAILOVERS, JOBS, KILL, LIMITER, ONE_NODE, PAGE, Run, STOP, Section, THREE_NODES,
     figures::Row,
 };
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
 };
 
 const PER_KEY: &str = "RSS bytes/key";
+const FOLLOWER: &str = "Ratio through a follower";
 const TRIAL: &str = "**These figures come from a trial run, and are not meaningful.**\n\n";
 const INTRODUCTION: &str = "\
 # Benchmarks
@@ -25,9 +26,12 @@ The servers of a case run on the same core and take turns in short rounds, so ea
 Failovers, memory, BullMQ and the standby's lag have one round. Unless a section says otherwise, 50 connections use
 random keys with 64-byte values over loopback, and every server syncs its log once a second.
 
-Times are **CPU µs per operation**, summed over all servers. **Speed** is the CPU time of the faster of Redis and Valkey
-divided by Coterie's, so above 1 Coterie is faster. **Ops/s** is Coterie's rate, which the load generator can limit.
-On a shared virtual machine, ratios can vary by tens of percent between runs. Real networks and more cores are not measured.
+Times are **CPU µs per operation**, summed over all servers. **Ops/s** is Coterie's rate, which the load generator can limit.
+Every **ratio** is Coterie's cost divided by the peer's, so below 1 Coterie needs less. The peer is the faster of Redis and
+Valkey, unless a table names another baseline.
+
+On a shared virtual machine, ratios can vary by tens of percent between runs, so a ratio near 1 is a tie. Compare times only
+within a row. Real networks and more cores are not measured.
 ";
 
 pub fn page(run: &Run) -> Result<String> {
@@ -52,20 +56,20 @@ pub fn page(run: &Run) -> Result<String> {
 
 /// Returns the part of the README between its markers.
 pub fn headline(run: &Run) -> Result<String> {
-    let header = run.compared_header("CPU µs per operation");
+    let mut header = run.compared_header("CPU µs per operation");
+    header.push(FOLLOWER.to_owned());
+    let one = rows(ONE_NODE, |case, title| run.one_node(case, title))?;
+    let row = |case: &str, title: &str| run.three_nodes(case, title);
+    let mut three = rows(&[THREE_NODES, JOBS].concat(), row)?;
+    three.push(run.bullmq()?);
     let mut lines = Vec::new();
-    for (nodes, rows) in [
-        (
-            "One node",
-            rows(ONE_NODE, |case, title| run.one_node(case, title))?,
-        ),
-        (
-            "Three nodes",
-            rows(THREE_NODES, |case, title| run.three_nodes(case, title))?,
-        ),
-    ] {
+    for (nodes, mut rows) in [("One node", one), ("Three nodes", three)] {
+        // One pipelined command is enough for a summary.
+        rows.retain(|row| !row[0].starts_with("`GET`, pipeline"));
         for mut row in rows {
-            row.truncate(header.len());
+            // The rate is left out, and one node has no follower.
+            row.pop();
+            row.resize(header.len(), String::new());
             row[0] = format!("{nodes}: {}", row[0]);
             lines.push(row);
         }
@@ -78,9 +82,9 @@ pub fn headline(run: &Run) -> Result<String> {
     Ok(format!(
         "\
 {table}
-{trial}Speed is relative to the faster peer on the same core. All sync their logs every second; the peers replicate asynchronously,
-while Coterie waits for a majority. A small key takes {coterie} bytes (Redis: {redis}, Valkey: {valkey}). Under load, writes pause for
-{stopped} ms when the leader is shut down, and {killed} ms when it is killed. [Benchmarks]({PAGE}) has the details.
+{trial}A ratio is Coterie's CPU time divided by the faster peer's on the same core, so lower is better. All sync their logs every second;
+the peers replicate asynchronously, while Coterie waits for a majority. A small key takes {coterie} bytes (Redis: {redis}, Valkey: {valkey}). Under load,
+writes pause for {stopped} ms when the leader is shut down, and {killed} ms when it is killed. [Benchmarks]({PAGE}) has the details.
 "
     ))
 }
@@ -108,13 +112,16 @@ fn one_node(run: &Run) -> Result<String> {
     let mut rows = rows(ONE_NODE, |case, title| run.one_node(case, title))?;
     rows.push(run.one_node(ALWAYS, "`SET`, synced before the reply")?);
     let mut header = run.compared_header("Request");
-    header.extend(["Speed if the peers have no AOF", "Ops/s"].map(String::from));
+    header.push("Ops/s".to_owned());
+    // In the other cases, the AOF costs less than rounds differ.
+    let volatile = run.against_volatile("set-p30")?;
     let table = table(&header, rows);
     Ok(format!(
         "\
 ## One node
 
-Coterie writes its write-ahead log, and Redis and Valkey their append-only files (AOF).
+Coterie writes its write-ahead log, and Redis and Valkey their append-only files (AOF). Against peers without an AOF, the
+ratio for pipelined `SET` is {volatile}.
 
 {table}"
     ))
@@ -122,10 +129,10 @@ Coterie writes its write-ahead log, and Redis and Valkey their append-only files
 
 fn three_nodes(run: &Run) -> Result<String> {
     let row = |case: &str, title: &str| run.three_nodes(case, title);
-    let mut rows = [rows(THREE_NODES, row)?, rows(PROGRAMS, row)?].concat();
+    let mut rows = rows(&[THREE_NODES, JOBS, LIMITER].concat(), row)?;
     rows.push(run.bullmq()?);
     let mut header = run.compared_header("Request");
-    header.extend(["Speed through a follower", "Ops/s"].map(String::from));
+    header.extend([FOLLOWER, "Ops/s"].map(String::from));
     let table = table(&header, rows);
     Ok(format!(
         "\
@@ -177,13 +184,14 @@ fn memory(run: &Run) -> Result<String> {
 }
 
 fn api(run: &Run) -> Result<String> {
-    let header = ["Request", "CPU µs", "Over RESP", "Speed relative to RESP"];
+    let header = ["Request", "CPU µs", "Over RESP", "Ratio to RESP"];
     let table = table(&header, rows(API, |case, title| run.api(case, title))?);
     Ok(format!(
         "\
 ## HTTP and gRPC
 
-One node serves the same keys over each protocol, without pipelining or TLS.
+One node serves the same keys over each protocol, without pipelining or TLS. HTTP and gRPC cost more than RESP, but their
+times vary too much between runs to rank these four requests.
 
 {table}"
     ))
@@ -218,7 +226,7 @@ load generator's core. Lag is the time from a write's reply until the standby re
     ))
 }
 
-fn rows(cases: Rows, row: impl Fn(&str, &str) -> Result<Row>) -> Result<Vec<Row>> {
+fn rows(cases: &[(&str, &str)], row: impl Fn(&str, &str) -> Result<Row>) -> Result<Vec<Row>> {
     cases.iter().map(|(case, title)| row(case, title)).collect()
 }
 

@@ -24,8 +24,8 @@ items, up to a tenth of their capacity. Count-min and top-k sketches get items w
 with two decimals, a second apart. A vector set holds the 10,000 embeddings of [search](#json-and-search), and each side uses the
 least `EF` that reaches the recall against the exact ten nearest.
 
-Redis writes its AOF, and has two asynchronous replicas beside three nodes. The factors in parentheses are relative to Redis, so
-below 1 Coterie needs less. `VADD` includes linking, is per node, and is measured once. Memory is the fall of a node's
+Redis writes its AOF, and has two asynchronous replicas beside three nodes. Ratios are in parentheses.
+`VADD` includes linking, is per node, and is measured once. Memory is the fall of a node's
 `used_memory` when the keys are deleted, so it leaves out fragmentation. That fall varies by a few hundred kilobytes in all, which
 can be a tenth of the figure for series, and more for t-digests.
 ";
