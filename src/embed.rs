@@ -14,9 +14,10 @@ use tokio::time::{Instant, sleep};
 pub use builder::Builder;
 pub use database::Database;
 
-use crate::executor::readiness::obstacles;
-use crate::node;
-use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
+use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::node;
+use coterie_executor::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
+
 use crate::running::Running;
 use temporary::Temporary;
 

@@ -61,13 +61,6 @@ mod embed;
 #[cfg(test)]
 mod simulation;
 
-use coterie_base::{allocator, aside, lasting, lock, seams, text, version};
-use coterie_executor::executor;
-use coterie_feeds::{changes, redis_replication, regions};
-use coterie_server::api;
-#[cfg(test)]
-use coterie_store::order;
-
 #[cfg(test)]
 coterie_base::unit_tests!();
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use coterie::config::{Config, Loaded, logging};
 use coterie::running::restart;
-use coterie::service;
+use coterie_config::service;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -4,42 +4,44 @@
 pub mod commands {
     use std::sync::Arc;
 
+    use coterie_commands::commands::table::register;
+    use coterie_executor::executor::{self, Pipeline};
+    use coterie_executor::node::Node;
     use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 
-    use crate::executor::{self, Pipeline};
-    use crate::node::Node;
-    use coterie_commands::commands::table::register;
     use session::Session;
 
-    pub use crate::executor::attempt::{Outcome, attempt_prepared as execute_prepared};
-    pub use crate::executor::batch::Batch;
-    pub use crate::executor::blocking::serve_always;
-    pub use crate::executor::commit::{wait as conclude, wait_for_quorum as conclude_commits};
-    pub use crate::executor::delay::Delay;
-    pub use crate::executor::offload::run_aside;
-    pub use crate::executor::prefetch::{Prepared, prefetch};
-    pub use crate::executor::session::multi::{Queue, Watched};
-    pub use crate::executor::spec::categories;
-    pub use crate::executor::statistics::Pending;
-    pub use crate::executor::{
+    pub use coterie_executor::executor::attempt::{Outcome, attempt_prepared as execute_prepared};
+    pub use coterie_executor::executor::batch::Batch;
+    pub use coterie_executor::executor::blocking::serve_always;
+    pub use coterie_executor::executor::commit::{
+        wait as conclude, wait_for_quorum as conclude_commits,
+    };
+    pub use coterie_executor::executor::delay::Delay;
+    pub use coterie_executor::executor::offload::run_aside;
+    pub use coterie_executor::executor::prefetch::{Prepared, prefetch};
+    pub use coterie_executor::executor::session::multi::{Queue, Watched};
+    pub use coterie_executor::executor::spec::categories;
+    pub use coterie_executor::executor::statistics::Pending;
+    pub use coterie_executor::executor::{
         Argument, Call, Categories, CommandError, CommandResult, CommandSpec, Control, Deferred,
         Docs, Flags, Handler, Haste, KeyFlags, KeySpec, Keys, Locks, Patience, Wait,
     };
-    pub use crate::server::forwarded::Executors;
-    pub use crate::server::native::NativeClients;
+    pub use coterie_server::server::forwarded::Executors;
+    pub use coterie_server::server::native::NativeClients;
 
     /// State of one connection.
     pub mod session {
-        pub use crate::executor::session::backup::Reading;
-        pub use crate::executor::session::replica::Handshake;
-        pub use crate::executor::session::{
+        pub use coterie_executor::executor::session::backup::Reading;
+        pub use coterie_executor::executor::session::replica::Handshake;
+        pub use coterie_executor::executor::session::{
             Consistency, Message, Origin, ReplyMode, RequestState, Session,
         };
     }
 
     /// Adds the keys of a request to those that are prefetched.
     pub fn prepare<'a>(
-        keys: &mut crate::store::Prefetch<'a>,
+        keys: &mut coterie_store::store::Prefetch<'a>,
         database: DatabaseId,
         request: Request<'a>,
     ) -> Prepared {
@@ -96,10 +98,10 @@ pub mod commands {
 pub mod table {
     use coterie_protocol::Request;
 
-    use crate::executor::{CommandError, table};
     use coterie_commands::commands::table::register;
+    use coterie_executor::executor::{CommandError, table};
 
-    pub use crate::executor::table::Command;
+    pub use coterie_executor::executor::table::Command;
 
     /// Returns the number of commands, subcommands included.
     pub fn len() -> usize {

@@ -6,9 +6,10 @@ use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use coterie_config::config::{Config, Durability, Quorum, Secret};
+
 use super::Node;
 use super::temporary::Temporary;
-use crate::config::{Config, Durability, Quorum, Secret};
 use crate::running::{NodeError, Running};
 use crate::tier::ValueStore;
 

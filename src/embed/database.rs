@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_executor::executor::reply::Replies;
+use coterie_executor::executor::session::{Consistency, Origin, Session};
+use coterie_executor::executor::{Pipeline, begin};
+use coterie_executor::node::Node;
 use coterie_protocol::api::{Batch, CallError, Commands, Level};
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 use tokio::sync::SetOnce;
-
-use crate::executor::reply::Replies;
-use crate::executor::session::{Consistency, Origin, Session};
-use crate::executor::{Pipeline, begin};
-use crate::lock::Mutex;
-use crate::node::Node;
 
 /// Largest scratch space that an idle session keeps, in bytes.
 const IDLE_BYTES_MAX: usize = 16 << 10;

@@ -3,12 +3,12 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
+use coterie_config::config::Config;
 use coterie_harness::{DEADLINE, free_port};
 use coterie_protocol::api::Commands;
 use tokio::time::timeout;
 
 use super::{Builder, Node};
-use crate::config::Config;
 
 fn free_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
+use coterie_config::config::Config;
 use coterie_protocol::Frame;
 use coterie_protocol::api::Commands;
 use tempfile::TempDir;
 
 use super::{Database, Node};
-use crate::config::Config;
 
 const MAXMEMORY: usize = 2 << 20;
 const VALUE: [u8; 16 << 10] = [7; _];

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::leads::leads;
 
 use super::Site;
-use crate::executor::readiness::obstacles;
-use crate::node::cluster_view::ClusterView;
-use crate::node::leads::leads;
 
 /// `/health/live`: the process runs. What makes it not ready is no reason for a restart.
 pub async fn live() -> &'static str {

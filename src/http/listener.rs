@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use coterie_config::config::Config;
+use coterie_config::config::descriptors::HTTP_CONNECTIONS_MAX;
+use coterie_config::config::doors::{self, Door};
+use coterie_config::tls::Certificates;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -17,10 +21,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::HttpError;
-use crate::config::Config;
-use crate::config::descriptors::HTTP_CONNECTIONS_MAX;
-use crate::config::doors::{self, Door};
-use crate::tls::Certificates;
 
 /// Pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

@@ -21,10 +21,10 @@ use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
 
-use crate::lasting::lasting;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::server::workers::Worker;
+use coterie_base::lasting::lasting;
+use coterie_base::lock::Mutex;
+use coterie_executor::node::Node;
+use coterie_server::server::workers::Worker;
 use data_thread::DataThread;
 pub use listener::bind;
 pub(crate) use page::answer as answer_survey;

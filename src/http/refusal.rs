@@ -2,8 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-
-use crate::api::console::Refused;
+use coterie_server::api::console::Refused;
 
 /// Why a request is not answered. No text repeats what the request has sent to log in.
 #[derive(Debug, thiserror::Error)]

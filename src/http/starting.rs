@@ -7,11 +7,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::middleware::map_response;
 use axum::routing::get;
+use coterie_executor::node::Node;
+use coterie_server::server::workers::Worker;
 use tokio::sync::watch;
 
 use super::{HttpError, accept_all, confine, health};
-use crate::node::Node;
-use crate::server::workers::Worker;
 
 /// Runs `start`, which blocks and reports why the node is not ready. Meanwhile the node is live, and all other requests
 /// get that reason. Later connections wait in the sockets for [`Http`](super::Http).

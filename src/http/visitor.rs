@@ -5,20 +5,20 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
+use coterie_config::acl::Account;
+use coterie_config::config::ClientCertificates;
+use coterie_executor::executor::admission::permissions::{self, log_in};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{execute_one, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
+use coterie_server::api::console::Console;
+use coterie_server::api::credentials::{basic, is_own_host};
 
 use super::Site;
 use super::listener::Ends;
 use super::refusal::Refusal;
-use crate::acl::Account;
-use crate::api::console::Console;
-use crate::api::credentials::{basic, is_own_host};
-use crate::config::ClientCertificates;
-use crate::executor::admission::permissions::{self, log_in};
-use crate::executor::session::Session;
-use crate::executor::{execute_one, table};
-use crate::node::Node;
-use crate::node::clients::Client;
 
 /// A client for the time of one request.
 pub struct Visitor {
@@ -142,8 +142,8 @@ impl Visitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::known_commands;
-    use crate::config::Config;
+    use coterie_commands::commands::known_commands;
+    use coterie_config::config::Config;
 
     #[test]
     fn protected_mode_refuses_other_machines_while_there_is_no_password() {

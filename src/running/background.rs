@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use coterie_base::aside::aside;
+use coterie_base::clock;
+use coterie_config::config::Config;
+use coterie_disk::wal::{Hold, LogOffset};
+use coterie_engine::engine::ExpiryCycle;
+use coterie_engine::engine::history::history_start;
+use coterie_executor::node::Node;
+use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
+use coterie_executor::node::latency::EXPIRE_CYCLE;
+use coterie_executor::node::rates;
+use coterie_executor::node::resources::Resources;
 use coterie_protocol::NodeId;
+use coterie_replication::replication::Replication;
+use coterie_store::store::Databases;
 
 use super::overhead::Overhead;
-use crate::aside::aside;
-use crate::clock;
-use crate::config::Config;
-use crate::engine::ExpiryCycle;
-use crate::engine::history::history_start;
-use crate::node::Node;
-use crate::node::checkpoints::{is_checkpoint_due, make_checkpoint};
-use crate::node::latency::EXPIRE_CYCLE;
-use crate::node::rates;
-use crate::node::resources::Resources;
-use crate::replication::Replication;
-use crate::store::Databases;
-use crate::wal::{Hold, LogOffset};
 
 /// Number of keys checked in one step of the expiry cycle before other tasks get their turn.
 const EXPIRY_STEP: usize = 1024;

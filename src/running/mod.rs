@@ -10,29 +10,30 @@ pub mod restart;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::{Clock, Steady};
+use coterie_base::lasting::lasting;
+use coterie_commands::commands;
+use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_config::config::{Config, descriptors, redis_files};
+use coterie_config::tls::{CertificateError, Certificates};
+use coterie_disk::wal;
+use coterie_engine::engine::tiering::{TierOptions, TierRefusal};
+use coterie_engine::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
+use coterie_executor::executor::blocking;
+use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
+use coterie_executor::node::configured::Configured;
+use coterie_executor::node::{Node, Phase, tiering, uses_counted};
+use coterie_feeds::redis_replication::{self, outbound};
+use coterie_feeds::regions::control;
+use coterie_server::api::ApiPort;
+use coterie_server::server::{Server, StartError};
 use tokio::task::JoinSet;
 
-use crate::api::ApiPort;
-use crate::clock::{Clock, Steady};
-use crate::commands::config::unsaved::Unsaved;
-pub use crate::config::log_durability;
-use crate::config::{Config, descriptors, redis_files};
-use crate::engine::tiering::{TierOptions, TierRefusal};
-use crate::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
-use crate::executor::blocking;
 use crate::http::{self, Http, HttpError};
-use crate::lasting::lasting;
-use crate::node::checkpoints::make_checkpoint_in_turn;
-use crate::node::configured::Configured;
-use crate::node::{Node, Phase, tiering, uses_counted};
-use crate::redis_replication::{self, outbound};
-use crate::regions::control;
-use crate::server::{Server, StartError};
 use crate::tier::ValueStore;
-use crate::tls::{CertificateError, Certificates};
-use crate::{commands, wal};
 use cluster::{ClusterError, ClusterNode};
 pub use coterie_commands::import;
+pub use coterie_config::config::log_durability;
 use import::{FirstStart, NotStarted};
 
 /// A node that has its data, and accepts no clients yet.
@@ -101,11 +102,11 @@ impl Prepared {
         values: Option<Arc<dyn ValueStore>>,
     ) -> Result<Prepared, NodeError> {
         coterie_commands::commands::module_values::register_types();
-        crate::version::set_commit(coterie_commit::COMMIT);
+        coterie_base::version::set_commit(coterie_commit::COMMIT);
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
         let is_tier_configured = configured.config.disk_tier;
-        crate::engine::tiering::remembered::restore(&mut config);
+        coterie_engine::engine::tiering::remembered::restore(&mut config);
         if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
@@ -116,7 +117,7 @@ impl Prepared {
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
-            crate::allocator::arena::share_if_small(config.maxmemory);
+            coterie_base::allocator::arena::share_if_small(config.maxmemory);
         }
         let tier = TierOptions {
             values,
@@ -157,7 +158,7 @@ impl Prepared {
                 control::users::load(&node)?;
             }
         }
-        crate::node::last_backup::load(&node);
+        coterie_executor::node::last_backup::load(&node);
         commands::open_functions(&node)?;
         #[cfg(feature = "search")]
         coterie_indexes::indexes::attach(&node);
@@ -216,20 +217,23 @@ impl Prepared {
             cluster,
         };
         running.keep("expire", background::expire);
-        running.keep("expired-events", crate::node::messages::follow_up_expiries);
+        running.keep(
+            "expired-events",
+            coterie_executor::node::messages::follow_up_expiries,
+        );
         running.keep("evict", background::evict);
         running.keep("watch-idle", background::watch_idle);
         running.keep("tend-listeners", background::tend_listeners);
         running.keep("tell-emptied", background::tell_emptied);
         if running.node.replication().is_none() {
             // Otherwise the thread of the links does so, which learns of commits first.
-            running.keep("messages", crate::node::messages::deliver);
+            running.keep("messages", coterie_executor::node::messages::deliver);
         }
         running.keep("evict-clients", background::evict_clients);
         running.keep("checkpoint", background::checkpoint);
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
-        if crate::seams::has_threads() {
+        if coterie_base::seams::has_threads() {
             running.keep("sample-resources", background::sample_resources);
             running.keep("compress-values", compression::compress_values);
         }
@@ -248,7 +252,7 @@ impl Prepared {
         running.keep("region-confirm", control::wait::confirm);
         running.keep("announce-masters", commands::announce_masters);
         running.keep("follow", redis_replication::inbound::follow);
-        running.keep("region-link", crate::regions::link::run);
+        running.keep("region-link", coterie_feeds::regions::link::run);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::config::Config;
-use crate::node::Node;
+use coterie_config::config::Config;
+use coterie_executor::node::Node;
 
 /// Number of recent measurements, of which the lowest counts. This ignores short peaks, such as the copies of a large
 /// value while it is written.

@@ -5,19 +5,20 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
+use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_config::config::doors::{self, Door};
+use coterie_config::config::logging::{self, LoggingError};
+use coterie_config::config::{Config, ConfigError};
+use coterie_config::service;
+use coterie_config::tls::{CertificateError, Certificates};
+use coterie_engine::engine::tiering::{TierRefusal, TierSettings};
+use coterie_engine::engine::{EngineOptions, RecoveryError, check_databases};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, internal_port};
+use coterie_executor::node::configured::Configured;
+
 use super::cluster::{self, ClusterError};
 use super::{NodeError, configured};
-use crate::commands::config::unsaved::Unsaved;
-use crate::config::doors::{self, Door};
-use crate::config::logging::{self, LoggingError};
-use crate::config::{Config, ConfigError};
-use crate::engine::tiering::{TierRefusal, TierSettings};
-use crate::engine::{EngineOptions, RecoveryError, check_databases};
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, internal_port};
-use crate::node::configured::Configured;
-use crate::service;
-use crate::tls::{CertificateError, Certificates};
 
 /// Why a node would not come back, or not with its data and its cluster.
 #[derive(Debug, thiserror::Error)]

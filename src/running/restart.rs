@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 use std::io;
 
+use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_config::config::Config;
+use coterie_config::service;
+use coterie_executor::node::Node;
+
 use super::{NodeError, Prepared, configured, preflight};
-use crate::commands::config::unsaved::Unsaved;
-use crate::config::Config;
-use crate::node::Node;
-use crate::service;
 
 /// As [`Prepared::new`], for settings from the command line of this process. The node takes over what [`start_again`] has
 /// left, and accepts requests to restart.

@@ -6,22 +6,22 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::commit::settle;
+use coterie_executor::executor::local::pipelined::execute_series;
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::prefetch::locate;
+use coterie_executor::executor::reply::Reply;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{Pipeline, attempt, execute, execute_one};
+use coterie_executor::node::Node;
+use coterie_lua::lua::digest_of;
 use coterie_protocol::{Frame, OwnedRequest, RespVersion, frame};
 
 use super::judge::{Call, Outcome, Value};
 use super::{Ms, one_in, one_of};
-use crate::executor::batch::Batch;
-use crate::executor::commit::settle;
-use crate::executor::local::pipelined::execute_series;
-use crate::executor::offload::Haste;
-use crate::executor::prefetch::locate;
-use crate::executor::reply::Reply;
-use crate::executor::session::{Origin, Session};
-use crate::executor::{Pipeline, attempt, execute, execute_one};
-use crate::lock::Mutex;
-use crate::lua::digest_of;
-use crate::node::Node;
-use crate::seams::random_range;
 
 /// Two keys in each of two partitions; their tags also differ among four.
 pub const KEYS: [&str; 4] = ["text{a}", "counter{a}", "text{b}", "counter{b}"];

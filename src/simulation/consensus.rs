@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_base::seams::random_range;
+use coterie_cluster::topology::{Change, Mover, Quorum, Topology};
+use coterie_config::config::Layout;
+use coterie_executor::node::cluster_view::made_up;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 
 use super::machine::Machine;
 use super::{Ms, one_in, one_of};
-use crate::config::Layout;
-use crate::node::cluster_view::made_up;
-use crate::seams::random_range;
-use crate::topology::{Change, Mover, Quorum, Topology};
 
 const STEP_EVERY: Ms = 8;
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_cluster::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
 use coterie_protocol::{Actor, Epoch};
+use coterie_replication::replication::Replication;
 use tokio::sync::{mpsc, watch};
 
-use crate::lock::Mutex;
-use crate::replication::Replication;
 use crate::running::cluster::plane::Plane;
-use crate::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
 
 /// Messages between a node and the consensus.
 pub struct Mailbox {

@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
+use coterie_base::seams::random_range;
+
 use super::machine::Machine;
 use super::network::Network;
 use super::{Ms, one_in, one_of};
-use crate::seams::random_range;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {

@@ -1,11 +1,10 @@
 //! Checks after each step that the leader of a group relies only on complete replicas. Clients would notice a breach only
 //! after several more faults.
 
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::PartitionId;
-
-use crate::order::{PartitionCopy, Position, State};
-use crate::replication::{Quorum, Replication};
-use crate::wal::LogOffset;
+use coterie_replication::replication::{Quorum, Replication};
+use coterie_store::order::{PartitionCopy, Position, State};
 
 #[derive(Clone, Copy, Default)]
 struct Replica {

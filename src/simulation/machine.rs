@@ -3,6 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coterie_base::clock::Clock;
+use coterie_base::seams::{random_range, simulated};
+use coterie_cluster::topology::Topology;
+use coterie_config::config::{Config, log_durability};
+use coterie_disk::tier::MemoryStore;
+use coterie_disk::wal::{self, simulated::Unsynced};
+use coterie_engine::engine::tiering::TierOptions;
+use coterie_engine::engine::{Engine, EngineOptions};
+use coterie_executor::node::cluster_view::{ClusterView, made_up};
 use coterie_protocol::Partitions;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, JoinSet};
@@ -10,15 +19,6 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::network::Network;
 use super::process::Process;
 use super::{Ms, one_in};
-use crate::clock::Clock;
-use crate::config::{Config, log_durability};
-use crate::engine::tiering::TierOptions;
-use crate::engine::{Engine, EngineOptions};
-use crate::node::cluster_view::{ClusterView, made_up};
-use crate::seams::{random_range, simulated};
-use crate::topology::Topology;
-use crate::wal::{self, simulated::Unsynced};
-use coterie_disk::tier::MemoryStore;
 
 /// Unix time at which a run begins.
 pub const BEGINNING: Ms = 1_800_000_000_000;

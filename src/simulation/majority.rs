@@ -1,12 +1,11 @@
 //! Checks after each step that a majority has what a leader relies on. Clients would notice a breach only after several
 //! more faults.
 
+use coterie_cluster::topology::{Placement, Topology};
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{NodeId, PartitionId};
-
-use crate::order::{Position, Term};
-use crate::replication::{Quorum, Replication};
-use crate::topology::{Placement, Topology};
-use crate::wal::LogOffset;
+use coterie_replication::replication::{Quorum, Replication};
+use coterie_store::order::{Position, Term};
 
 struct Replica {
     node: NodeId,

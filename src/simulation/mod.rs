@@ -27,7 +27,7 @@ mod process;
 mod tests;
 mod world;
 
-use crate::seams::random_range;
+use coterie_base::seams::random_range;
 
 /// Simulated milliseconds.
 type Ms = u64;

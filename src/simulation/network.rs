@@ -6,13 +6,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak, mpsc};
 use std::task::{Context, Poll, Waker};
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::{TcpStream, random_range};
+use coterie_cluster::transport::simulated::Wires;
 use coterie_protocol::internal::NEWEST_VERSION;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Ms, one_in};
-use crate::lock::Mutex;
-use crate::seams::{TcpStream, random_range};
-use crate::transport::simulated::Wires;
 
 /// Returns the address of a machine. No socket is ever opened for it.
 pub fn address(machine: usize) -> SocketAddr {

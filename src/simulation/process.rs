@@ -5,26 +5,26 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::clock::Clock;
+use coterie_cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
+use coterie_commands::commands;
+use coterie_config::config::Config;
+use coterie_disk::wal::simulated::Disk;
+use coterie_engine::engine::{Engine, ExpiryCycle};
+use coterie_executor::executor::distributed::resolve_abandoned;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::cluster_view::made_up::{self, MadeUp};
+use coterie_feeds::changes;
 use coterie_protocol::NodeId;
+use coterie_replication::replication::ordered::wire::LEASE;
+use coterie_replication::replication::{Replication, ordered, used_keys, watch_silence};
+use coterie_server::server::forwarded::Executors;
 use tokio::runtime::{Builder, Runtime};
 
 use super::Ms;
 use super::delegate::Delegate;
 use super::network::{Content, Packet, Plug, address};
-use crate::changes;
-use crate::clock::Clock;
-use crate::commands;
-use crate::config::Config;
-use crate::engine::{Engine, ExpiryCycle};
-use crate::executor::distributed::resolve_abandoned;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::cluster_view::made_up::{self, MadeUp};
-use crate::replication::ordered::wire::LEASE;
-use crate::replication::{Replication, ordered, used_keys, watch_silence};
-use crate::server::forwarded::Executors;
-use crate::transport::{CallId, Handler, Inbound, Options, Service, Transport};
-use crate::wal::simulated::Disk;
 
 pub struct Process {
     pub runtime: Runtime,
@@ -87,7 +87,9 @@ impl Process {
         tokio::spawn(ordered::index_log(replication.clone()));
         tokio::spawn(used_keys::run(replication.clone()));
         if config.disk_tier {
-            tokio::spawn(crate::replication::repair::run(replication.clone()));
+            tokio::spawn(coterie_replication::replication::repair::run(
+                replication.clone(),
+            ));
         }
         tokio::spawn(expire_keys(node.clone()));
         tokio::spawn(resolve_abandoned(node.clone(), replication.clone()));

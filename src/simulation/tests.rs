@@ -21,12 +21,13 @@ use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 use std::thread;
 
+use coterie_base::seams::simulated::{self, Flaw};
+
 use super::faults::Fault;
 use super::judge::{Call, Outcome};
 use super::world::World;
 use super::world::layouts::Layouts;
 use super::{Ms, one_of};
-use crate::seams::simulated::{self, Flaw};
 
 /// Number of seeds unless `SIMULATION_SEEDS` says otherwise.
 const SEEDS: u64 = 100;

@@ -20,7 +20,12 @@ pub mod workload;
 
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_config::config::{Config, Durability};
+use coterie_executor::node::cluster_view::made_up;
 use coterie_protocol::{NodeId, PartitionId};
+use coterie_store::order::{PartitionCopy, Term};
 
 use super::clients::{CHANGED, History, KEYS, Visitor};
 use super::consensus::Consensus;
@@ -32,11 +37,6 @@ use super::majority::Replicas;
 use super::network::{Network, address};
 use super::process::Process;
 use super::{Ms, one_in, one_of};
-use crate::config::{Config, Durability};
-use crate::lock::Mutex;
-use crate::node::cluster_view::made_up;
-use crate::order::{PartitionCopy, Term};
-use crate::seams::random_range;
 
 /// How long the cluster may take to be whole again after the last fault.
 const HEALED_WITHIN: Ms = 10_000;

@@ -2,16 +2,18 @@
 
 use std::fmt::Display;
 
+use coterie_cluster::topology::Wait;
+use coterie_config::config::Layout;
+use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::Slots;
+use coterie_executor::node::cluster_view::{
+    ClusterView, LayoutState, LayoutStatus, Liveness, PeerView,
+};
+use coterie_executor::node::leads::{Lead, leads};
 use coterie_protocol::NodeId;
 
 use super::exposition::{Exposition, Kind};
-use crate::config::Layout;
-use crate::executor::readiness::obstacles;
-use crate::node::Node;
-use crate::node::cluster_view::Slots;
-use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus, Liveness, PeerView};
-use crate::node::leads::{Lead, leads};
-use crate::topology::Wait;
 
 /// Name and help of a gauge of each other member, and how to read it.
 type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::table;
+use coterie_executor::node::Node;
+use coterie_executor::node::statistics::CommandCounters;
+
 use super::exposition::{Exposition, Family, Kind};
-use crate::executor::table;
-use crate::node::Node;
-use crate::node::statistics::CommandCounters;
 
 /// Buckets double from a microsecond to four seconds. All commands have the same, so that they can be added up.
 const BUCKETS: u32 = 23;

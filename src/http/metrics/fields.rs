@@ -1,9 +1,10 @@
 //! Fields of `INFO` that are metrics as they stand.
 
+use coterie_commands::commands::report::{Field, Topic, Value, without_data};
+use coterie_executor::node::Node;
+
 use super::exposition::Exposition;
 use super::exposition::Kind::{self, Counter, Gauge};
-use crate::commands::report::{Field, Topic, Value, without_data};
-use crate::node::Node;
 
 /// Field, type, name and help of a metric.
 pub type Row = (&'static str, Kind, &'static str, &'static str);

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use coterie_commands::commands::report::{self, Field, Topic, Value};
+use coterie_executor::node::Node;
+
 use super::exposition::Exposition;
 use super::exposition::Kind::{Counter, Gauge};
 use super::fields::{Row, write_rows};
-use crate::commands::report::{self, Field, Topic, Value};
-use crate::node::Node;
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[

@@ -1,8 +1,9 @@
 //! Metrics of the change log, and of the link to another region.
 
+use coterie_executor::node::Node;
+use coterie_executor::node::region::Summary;
+
 use super::exposition::{Exposition, Kind};
-use crate::node::Node;
-use crate::node::region::Summary;
 
 /// Writes these metrics.
 #[rustfmt::skip]

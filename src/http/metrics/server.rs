@@ -1,9 +1,10 @@
 //! Metrics about the process: what it is, its limits, its slow log.
 
+use coterie_commands::commands::report::{Topic, without_data};
+use coterie_executor::node::Node;
+
 use super::exposition::{Exposition, Kind};
 use super::fields::value_of;
-use crate::commands::report::{Topic, without_data};
-use crate::node::Node;
 
 /// Fields of `INFO` that are the labels of `redis_instance_info`.
 const IDENTITY: [&str; 9] = [

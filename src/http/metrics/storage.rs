@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use coterie_executor::node::{Node, last_backup};
+
 use super::exposition::Exposition;
-use crate::node::{Node, last_backup};
 
 /// Writes these metrics.
 #[rustfmt::skip]

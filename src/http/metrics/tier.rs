@@ -1,10 +1,11 @@
 //! Metrics of the disk tier, and of compression in memory.
 
+use coterie_commands::commands::report::{Field, tier};
+use coterie_executor::node::Node;
+
 use super::exposition::Exposition;
 use super::exposition::Kind::{Counter, Gauge, Summary};
 use super::fields::{Row, write_rows};
-use crate::commands::report::{Field, tier};
-use crate::node::Node;
 
 #[rustfmt::skip]
 const OF_FILES: &[Row] = &[

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_cluster::topology::{Member, MemberState, Policy, Step, Wait};
+use coterie_commands::commands::replicaof::report::Summary;
+use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
+use coterie_executor::node::leads::{Lead, leads};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 
-use crate::commands::replicaof::report::Summary;
-use crate::executor::readiness::obstacles;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
-use crate::node::leads::{Lead, leads};
-use crate::topology::{Member, MemberState, Policy, Step, Wait};
 
 /// Describes the cluster. Nodes are referred to by their index in the list of nodes.
 pub async fn cluster(

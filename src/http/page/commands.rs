@@ -7,22 +7,22 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_base::lock::Mutex;
+use coterie_executor::executor::reply_limit::TOO_LARGE;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::ports::PortKind;
+use coterie_executor::node::region::Role;
 use coterie_protocol::{OwnedRequest, frame};
+use coterie_server::api::console::REPLY_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::ANSWERED_WITHIN;
 use super::replies::{SHOWN_BYTES, text};
-use crate::api::console::REPLY_BYTES_MAX;
-use crate::executor::reply_limit::TOO_LARGE;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::lock::Mutex;
-use crate::node::clients::Client;
-use crate::node::ports::PortKind;
-use crate::node::region::Role;
 
 /// Highest number of commands in one request.
 const COMMANDS_MAX: usize = 2000;

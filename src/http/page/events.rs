@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_cluster::topology::MemberState;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::leads::leads;
+use coterie_executor::node::region::Role;
 use coterie_protocol::NodeId;
 use serde::Serialize;
 
@@ -11,11 +16,6 @@ use super::nodes::Statuses;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::leads::leads;
-use crate::node::region::Role;
-use crate::topology::MemberState;
 
 /// A change, and when it was noticed.
 #[derive(Clone, Serialize)]

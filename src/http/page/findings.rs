@@ -5,22 +5,22 @@ use std::time::SystemTime;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_cluster::doctor::info::Info;
+use coterie_cluster::doctor::topology::Topology;
+use coterie_cluster::doctor::{self, Facts, Finding};
+use coterie_commands::commands::report::{Topic, tier, without_data};
+use coterie_commands::commands::{cluster_info, write_topology};
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::key_count::count_cold;
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion, frame};
 use serde_json::Value;
 
 use super::survey::{Report, survey};
-use crate::commands::report::{Topic, tier, without_data};
-use crate::commands::{cluster_info, write_topology};
-use crate::doctor::info::Info;
-use crate::doctor::topology::Topology;
-use crate::doctor::{self, Facts, Finding};
-use crate::engine::backup::UNFINISHED_RESTORE;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::key_count::count_cold;
 
 /// Returns the findings, the worst first. They tell of settings and of the default user.
 pub async fn findings(

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::NodeId;
 
 use super::events::{Event, Observer};
@@ -12,7 +13,6 @@ use super::load::{Reading, Sample, rate};
 use super::nodes::{Figures, Status, Statuses, lag_bytes};
 use super::survey::survey;
 use crate::http::Site;
-use crate::node::cluster_view::ClusterView;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A quarter of an hour.

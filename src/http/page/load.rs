@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_base::clock::now_ns;
+use coterie_executor::executor::table;
+use coterie_executor::node::Node;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::now_ns;
-use crate::executor::table;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
 
 /// The load of one interval. Durations are `None` if no command was measured.
 #[derive(Clone, Copy, Serialize)]

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{execute_one, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::{OwnedRequest, RespVersion};
+use coterie_server::api::console::{self, REPLY_BYTES_MAX};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::survey::ask;
-use crate::api::console::{self, REPLY_BYTES_MAX};
-use crate::executor::session::{Origin, Session};
-use crate::executor::{execute_one, table};
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
 
 /// Begins the body of a call, before the [`Order`] in JSON.
 pub const QUESTION: &[u8] = b"command 1 ";

@@ -5,6 +5,11 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, log_failure};
+use coterie_executor::node::key_count::{count_cold, count_keys};
+use coterie_executor::node::memory::total_system_bytes;
+use coterie_executor::node::region::Summary;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,11 +19,6 @@ use super::survey::Report;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, log_failure};
-use crate::node::key_count::{count_cold, count_keys};
-use crate::node::memory::total_system_bytes;
-use crate::node::region::Summary;
 
 /// The status of the members that have answered.
 pub type Statuses = BTreeMap<NodeId, Status>;

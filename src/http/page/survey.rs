@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::try_aside;
+use coterie_cluster::doctor::{Answers, Facts};
+use coterie_cluster::transport::Service;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{Answer, ClusterView, Liveness};
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -12,11 +17,6 @@ use tokio::time::timeout;
 
 use super::node_commands;
 use super::nodes::Status;
-use crate::aside::try_aside;
-use crate::doctor::{Answers, Facts};
-use crate::node::Node;
-use crate::node::cluster_view::{Answer, ClusterView, Liveness};
-use crate::transport::Service;
 
 /// Time for the answers of all members.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -11,17 +11,17 @@ use axum::extract::State;
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderName, HeaderValue, Method, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_executor::node::Node;
+use coterie_server::api::console::Console;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::time::timeout;
 
 use super::ANSWERED_WITHIN;
-use crate::api::console::Console;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
-use crate::node::Node;
 
 /// Time after which a response, such as a watch, is cut off.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
+use coterie_cluster::transport::Service;
+use coterie_commands::commands::agreement;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ProposalError;
 use coterie_protocol::internal::COMMON_VERSION;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::aside::aside;
-use crate::commands::agreement;
-use crate::node::Node;
-use crate::node::cluster_view::ProposalError;
-use crate::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
-use crate::transport::Service;
 
 /// Longest time that a node is given to put an agreed revision in force.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(10);

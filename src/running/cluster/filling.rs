@@ -3,14 +3,14 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_cluster::topology::{MemberState, Placement};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::PartitionId;
 use coterie_store::order::State;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::topology::{MemberState, Placement};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Number of checks in a row that must find a replica out of sync. In each election, all replicas are so for a moment.
@@ -97,7 +97,10 @@ fn is_in_sync(node: &Node, partition: PartitionId) -> Option<bool> {
 /// Keeps [`ClusterNode::in_sync_credit`] up to date.
 pub(super) async fn watch_replicas(upkeep: Upkeep) {
     upkeep.replication.joined().await;
-    let (node, mut ticks) = (upkeep.cluster.node(), crate::clock::ticks(CHECK_EVERY));
+    let (node, mut ticks) = (
+        upkeep.cluster.node(),
+        coterie_base::clock::ticks(CHECK_EVERY),
+    );
     loop {
         for (id, credit) in node
             .engine

@@ -5,26 +5,26 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_cluster::topology::bootstrap::{Answer, Bootstrap, Question};
+use coterie_cluster::topology::{
+    self, BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+};
+use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
+use coterie_commands::commands;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::own_id;
+use coterie_feeds::changes;
 use coterie_protocol::internal::{
     BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION, REGIONS_VERSION, SIBLINGS_VERSION,
 };
 use coterie_protocol::{ClusterId, NodeId};
+use coterie_replication::replication::ordered::wire::LEASE;
+use coterie_server::server::forwarded::Executors;
+use coterie_server::server::native::NativeClients;
 
 use super::{ClusterNode, agreement, healing, ports, recovery, restore, search};
-use crate::changes;
-use crate::commands;
 use crate::http::answer_survey;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::cluster_view::own_id;
-use crate::replication::ordered::wire::LEASE;
-use crate::server::forwarded::Executors;
-use crate::server::native::NativeClients;
-use crate::topology::bootstrap::{Answer, Bootstrap, Question};
-use crate::topology::{
-    self, BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
-};
-use crate::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
 /// transport has stopped.
@@ -284,12 +284,12 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
+    use coterie_cluster::transport::{CallError, Options};
+    use coterie_config::config::Config;
     use coterie_protocol::Partitions;
     use coterie_protocol::internal::execute::{ExecuteHead, execution};
 
     use super::*;
-    use crate::config::Config;
-    use crate::transport::{CallError, Options};
 
     /// Handler of a node that only makes calls.
     struct Asker;

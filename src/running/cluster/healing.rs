@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
+use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
+use coterie_cluster::transport::Service;
+use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ProposalError;
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::aside::aside;
-use crate::executor::consensus::agree_for_node;
-use crate::node::Node;
-use crate::node::cluster_view::ProposalError;
-use crate::topology::healing::{Blocked, Observed, Remedy, Room};
-use crate::topology::{Amendment, Change, MemberState, Topology};
-use crate::transport::Service;
 
 /// Body of the call that asks a node for its [`Room`] and whether it is a successor, and start of the answer.
 pub(super) const QUESTION: &[u8] = b"room";
@@ -61,7 +61,7 @@ impl Timers {
 /// Heals the cluster for as long as the node runs.
 pub(super) async fn heal(upkeep: Upkeep) {
     upkeep.replication.joined().await;
-    let (cluster, mut ticks) = (&upkeep.cluster, crate::clock::ticks(CHECK_EVERY));
+    let (cluster, mut ticks) = (&upkeep.cluster, coterie_base::clock::ticks(CHECK_EVERY));
     let mut timers = Timers::default();
     loop {
         let (topology, status) = (cluster.topology.current(), cluster.topology.status());

@@ -4,11 +4,11 @@
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use coterie_cluster::topology::{Change, Description, MemberState, ProposeError, Refusal};
 use coterie_protocol::NodeId;
 
 use super::removal;
 use super::upkeep::Upkeep;
-use crate::topology::{Change, Description, MemberState, ProposeError, Refusal};
 
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);

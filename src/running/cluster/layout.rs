@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
+use coterie_cluster::topology::{JoinError, layout};
+use coterie_config::config::{Layout, Redirect};
+use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::node::Node;
+
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::config::{Layout, Redirect};
-use crate::executor::consensus::agree_for_node;
-use crate::node::Node;
-use crate::topology::{JoinError, layout};
 
 /// Pause between checks whether the last member has been upgraded.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -28,15 +28,14 @@ use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_cluster::membership::{Liveness, Membership};
+use coterie_cluster::topology::healing::Blocked;
+use coterie_cluster::topology::{Description, TopologyHandle};
+use coterie_cluster::transport::Transport;
+use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
-
-use crate::lock::Mutex;
-use crate::membership::{Liveness, Membership};
-use crate::node::Node;
-use crate::replication::Replication;
-use crate::topology::healing::Blocked;
-use crate::topology::{Description, TopologyHandle};
-use crate::transport::Transport;
+use coterie_replication::replication::Replication;
 
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};

@@ -4,9 +4,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::aside;
+use coterie_cluster::topology::{self, TopologyHandle};
+
 use super::{ClusterNode, is_connected};
-use crate::aside::aside;
-use crate::topology::{self, TopologyHandle};
 
 impl ClusterNode {
     /// Returns whether this node has joined under the name of a member, and has never met a node of that name.

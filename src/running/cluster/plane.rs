@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use coterie_cluster::topology::{BoxFuture, DataPlane, SyncSummary};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
-
-use crate::replication::Replication;
-use crate::topology::{BoxFuture, DataPlane, SyncSummary};
+use coterie_replication::replication::Replication;
 
 /// Replication as the topology's moves use it.
 pub(crate) struct Plane(pub(crate) Arc<Replication>);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coterie_cluster::transport::Service;
+use coterie_executor::node::Node;
+use coterie_executor::node::ports::{ClientPorts, PeerPorts};
 use coterie_protocol::NodeId;
 use tokio::time::timeout;
 
 use super::upkeep::Upkeep;
-use crate::node::Node;
-use crate::node::ports::{ClientPorts, PeerPorts};
-use crate::transport::Service;
 
 /// Beginning of the call. Earlier versions answer it as a search for members, which does no harm.
 pub(super) const PREFIX: &[u8] = b"client ports 1";

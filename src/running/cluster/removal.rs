@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{Epoch, NodeId};
-use tokio::time::Instant;
-
-use crate::node::Node;
-use crate::node::cluster_view::{
+use coterie_cluster::topology::{Topology, TopologyHandle};
+use coterie_disk::wal::LogOffset;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{
     self, Answer, ClusterView, Proposal, ProposalError, REMOVED, Safety,
 };
-use crate::topology::{Topology, TopologyHandle};
-use crate::wal::LogOffset;
+use coterie_protocol::{Epoch, NodeId};
+use tokio::time::Instant;
 
 /// Notes that the cluster has removed this node.
 pub(super) async fn note(node: &Node, topology: &TopologyHandle) {

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_base::aside::aside;
+use coterie_cluster::topology::{Salvage, Soundness};
+use coterie_cluster::transport::{Service, Transport};
 use coterie_protocol::NodeId;
 use tokio::task::JoinSet;
 
 use super::handler::Dispatch;
 use super::search;
-use crate::aside::aside;
-use crate::topology::{Salvage, Soundness};
-use crate::transport::{Service, Transport};
 
 /// Body of the call for the files, and beginning of the answer. Earlier versions answer as to a search.
 pub(super) const QUESTION: &[u8] = b"topology files 1";

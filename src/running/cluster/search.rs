@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_cluster::transport::{Service, Transport};
+use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 
 use super::seed::Seed;
 use super::upkeep::Upkeep;
-use crate::node::Node;
-use crate::transport::{Service, Transport};
 
 /// Interval at which the search checks for missing members.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -5,12 +5,13 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::text::word;
+use coterie_cluster::transport::{Secret, Secrets};
+use coterie_config::config::Config;
+
 use super::ClusterError;
 use super::upkeep::Upkeep;
-use crate::aside::aside;
-use crate::config::Config;
-use crate::text::word;
-use crate::transport::{Secret, Secrets};
 
 /// Interval at which the files are read.
 const READ_EVERY: Duration = Duration::from_millis(500);

@@ -6,6 +6,11 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use coterie_config::config::Config;
+use coterie_config::config::doors::connect;
+use coterie_config::tls::Failure;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{INTERNAL_PORT_DISTANCE, internal_port};
 use coterie_protocol::remote::{self, Reply, Resp2Frame, field};
 use futures_util::future::join_all;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -13,11 +18,6 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::ClusterError;
-use crate::config::Config;
-use crate::config::doors::connect;
-use crate::node::Node;
-use crate::node::cluster_view::{INTERNAL_PORT_DISTANCE, internal_port};
-use crate::tls::Failure;
 
 /// Timeout of one question.
 const ASK_WITHIN: Duration = Duration::from_secs(2);

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use coterie_cluster::topology::{Entries, Topology, layout};
+use coterie_config::config::Layout;
+use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::node::Node;
+
 use super::upkeep::Upkeep;
-use crate::config::Layout;
-use crate::executor::consensus::agree_for_node;
-use crate::node::Node;
-use crate::topology::{Entries, Topology, layout};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Number of checks in a row that must find the node full. Sharding is not undone, and a burst of replies takes room too.
@@ -18,7 +19,10 @@ const PERIOD_CHECKS: u64 = 600;
 /// Each node watches its own room, so the smallest one decides.
 pub(super) async fn watch_room(upkeep: Upkeep) {
     upkeep.replication.joined().await;
-    let (node, mut ticks) = (upkeep.cluster.node(), crate::clock::ticks(CHECK_EVERY));
+    let (node, mut ticks) = (
+        upkeep.cluster.node(),
+        coterie_base::clock::ticks(CHECK_EVERY),
+    );
     let mut full_for = 0;
     for check in 1u64.. {
         ticks.tick().await;

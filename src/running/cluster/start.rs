@@ -11,7 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::aside::{aside, try_aside};
+use coterie_cluster::membership::Membership;
+use coterie_cluster::topology::{
+    self, Description, JoinError, Joined, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
+};
+use coterie_cluster::transport::{self, CallError, Secrets, Transport};
+use coterie_commands::commands;
+use coterie_config::config::Config;
+use coterie_config::config::doors::Door;
+use coterie_disk::wal;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{self, REMOVED, own_id};
 use coterie_protocol::{ClusterId, NodeId};
+use coterie_replication::replication::Replication;
 use tokio::sync::watch;
 
 use super::handler::{Calls, Dispatch};
@@ -20,19 +33,6 @@ use super::removal::Former;
 use super::restore::restore;
 use super::upkeep::{Upkeep, set_topology};
 use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
-use crate::aside::{aside, try_aside};
-use crate::commands;
-use crate::config::Config;
-use crate::config::doors::Door;
-use crate::membership::Membership;
-use crate::node::Node;
-use crate::node::cluster_view::{self, REMOVED, own_id};
-use crate::replication::Replication;
-use crate::topology::{
-    self, Description, JoinError, Joined, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
-};
-use crate::transport::{self, CallError, Secrets, Transport};
-use crate::wal;
 
 /// Time without any data after which a connection is considered broken and opened again.
 const BROKEN_AFTER: Duration = Duration::from_secs(2);
@@ -259,7 +259,7 @@ fn start_on(
     // All tasks of the cluster run on the transport's runtime.
     let (send, receive) = std::sync::mpsc::sync_channel(1);
     transport.runtime().spawn(async move {
-        crate::allocator::arena::join();
+        coterie_base::allocator::arena::join();
         let _ = send.send(begin.run().await);
     });
     let ended = |_| Err(std::io::Error::other("the thread 'cluster' ended").into());

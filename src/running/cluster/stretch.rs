@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use coterie_cluster::topology::{Timing, Topic, Topology, leader_zone};
+use coterie_config::config::Config;
+use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::node::Node;
 use coterie_protocol::internal::REGIONS_VERSION;
 
 use super::upkeep::Upkeep;
-use crate::config::Config;
-use crate::executor::consensus::agree_for_node;
-use crate::node::Node;
-use crate::topology::{Timing, Topic, Topology, leader_zone};
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 

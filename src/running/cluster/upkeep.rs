@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::lasting::lasting;
+use coterie_cluster::membership::Membership;
+use coterie_cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
+use coterie_executor::executor::distributed;
+use coterie_executor::node::messages;
+use coterie_replication::replication::{self, Replication, ordered};
+
 use super::{
     ClusterNode, agreement, filling, healing, introduction, layout, ports, removal, search,
     secrets, sharding, stretch,
 };
-use crate::aside::aside;
-use crate::executor::distributed;
-use crate::lasting::lasting;
-use crate::membership::Membership;
-use crate::node::messages;
-use crate::replication::{self, Replication, ordered};
 use crate::running::background;
-use crate::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 
 /// Interval between checks of the routes of published messages.
 const STEERED_EVERY: Duration = Duration::from_millis(20);

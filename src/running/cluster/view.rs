@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::membership;
+use coterie_cluster::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
+use coterie_disk::wal::{Durability, LogOffset};
+use coterie_executor::node::cluster_view::{
+    self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
+};
 use coterie_protocol::{ClusterId, NodeId};
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
-use crate::membership;
-use crate::node::cluster_view::{
-    self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
-};
-use crate::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
-use crate::wal::{Durability, LogOffset};
 
 /// Duration of a wait without a timeout: a century.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -62,7 +62,7 @@ impl cluster_view::Cluster for ClusterNode {
         self.lacking(view)
     }
 
-    fn healing_blocked(&self) -> Option<crate::topology::healing::Blocked> {
+    fn healing_blocked(&self) -> Option<coterie_cluster::topology::healing::Blocked> {
         *self.healing_blocked.lock()
     }
 

@@ -1,10 +1,11 @@
 //! Followers answer linearizable reads, and each of their rules is needed.
 
+use coterie_config::config::Layout;
+
 use super::{
     DEFAULT_TIMEOUT, Flaw, Run, Verdict, World, few_seeds, is_found, is_found_by, simulate, sweep,
     three_nodes,
 };
-use crate::config::Layout;
 
 /// Runs a scenario in the single layout for even seeds, and in the sharded one for others.
 fn in_a_layout(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Verdict {

@@ -1,10 +1,11 @@
 //! A scan of the model explains every query, and each of the rules Q1 to Q10 is needed.
 
+use coterie_config::config::Layout;
+
 use super::{
     DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
     three_nodes,
 };
-use crate::config::Layout;
 use crate::simulation::world::regions::Regions;
 use crate::simulation::world::workload::Workload;
 

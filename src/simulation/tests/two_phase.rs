@@ -1,8 +1,9 @@
 //! Each rule of distributed transactions has a schedule that goes wrong without it.
 
+use coterie_config::config::{Durability, Layout};
+use coterie_executor::node::distributed::Breakpoint::{Decided, Executed, Prepared};
+
 use super::{DEFAULT_TIMEOUT, Flaw, simulate};
-use crate::config::{Durability, Layout};
-use crate::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 use crate::simulation::world::two_phase::{Schedule, Seen};
 
 fn expect(flaw: Option<Flaw>, schedule: fn(Schedule) -> Seen, expected: &'static str) {

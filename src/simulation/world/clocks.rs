@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::seams::random_range;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::layouts::Layouts;
 use super::workload::{EXPIRED_AFTER, TAGS, Workload, run};
 use super::{Call, World};
-use crate::seams::random_range;
 use crate::simulation::machine::BEGINNING;
 use crate::simulation::{Ms, one_in};
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_config::config::Spill;
+use coterie_disk::tier::MemoryStore;
 use coterie_protocol::DatabaseId;
 
 use super::{Call, KEYS, World, one_of};
-use crate::config::Spill;
-use coterie_disk::tier::MemoryStore;
 
 impl World {
     /// Gives a disk tier to the first machines of a cluster that has not run yet.

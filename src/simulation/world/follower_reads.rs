@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{Pipeline, execute};
 use coterie_protocol::{OwnedRequest, Quorum};
 
 use super::series::text_of;
 use super::{Call, Ms, World};
-use crate::executor::session::{Origin, Session};
-use crate::executor::{Pipeline, execute};
 
 type Verdict = Result<Vec<Call>, String>;
 

@@ -1,10 +1,10 @@
 //! Scenarios in which a replica of a group of four partitions could end up with half of a transaction.
 
+use coterie_config::config::Layout;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::internal::WHOLE_REPLAY_VERSION;
 
 use super::{Call, Fault, Ms, Process, World};
-use crate::config::Layout;
 
 /// A transaction with a key in each partition.
 const MSET: &str = "MSET x{a} 1 x{b} 1 x{c} 1 x{d} 1";

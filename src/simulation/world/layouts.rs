@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use coterie_config::config::Layout;
+
 use super::World;
-use crate::config::Layout;
 use crate::simulation::consensus::Consensus;
 use crate::simulation::majority::Replicas;
 use crate::simulation::{Ms, one_in, one_of};

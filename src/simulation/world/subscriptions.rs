@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_base::seams::random_range;
+use coterie_cluster::topology::Step;
+use coterie_feeds::changes::mirror::Mirror;
+use coterie_feeds::changes::{ChangesError, Scope, Start, Subscription};
 use tokio::task::JoinHandle;
 
 use super::layouts::Layouts;
 use super::{World, machine_of};
-use crate::changes::mirror::Mirror;
-use crate::changes::{ChangesError, Scope, Start, Subscription};
-use crate::lock::{Mutex, place};
-use crate::seams::random_range;
 use crate::simulation::judge::Call;
 use crate::simulation::one_in;
-use crate::topology::Step;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 

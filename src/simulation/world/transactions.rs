@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_executor::executor::execute_one;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_torture::transactions::Bank;
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 
 use super::World;
 use super::layouts::Layouts;
-use crate::executor::execute_one;
-use crate::executor::session::{Origin, Session};
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::seams::random_range;
 use crate::simulation::clients::{self, Visitor};
 use crate::simulation::judge::Call;
 use crate::simulation::process::Process;

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_config::config::{Durability, Layout};
+use coterie_executor::executor::execute_one;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::node::distributed::Breakpoint;
 use coterie_protocol::OwnedRequest;
 
 use super::{Fault, Ms, World, machine_of};
-use crate::config::{Durability, Layout};
-use crate::executor::execute_one;
-use crate::executor::session::{Origin, Session};
-use crate::node::distributed::Breakpoint;
 
 /// The machines that lead the keys `{b}` and `{d}`, and the third one.
 const HOME: usize = 0;

@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_executor::node::Node;
+use coterie_feeds::changes::Keys;
+use coterie_feeds::changes::watch::{Selection, Watcher};
 use coterie_protocol::watch::{Event, EventType, Field, SNAPSHOT};
 use coterie_protocol::{DatabaseId, Slot};
 use futures_util::FutureExt;
@@ -10,11 +15,6 @@ use tokio::task::JoinHandle;
 
 use super::World;
 use super::workload::{EXPIRED_AFTER, TAGS, Workload, run};
-use crate::changes::Keys;
-use crate::changes::watch::{Selection, Watcher};
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::seams::random_range;
 use crate::simulation::judge::Call;
 use crate::simulation::{Ms, one_in, one_of};
 

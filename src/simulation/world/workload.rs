@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_base::seams::random_range;
+use coterie_executor::node::Node;
 use redis_protocol::resp2::types::OwnedFrame;
 
 use super::World;
 use super::layouts::Layouts;
 use super::transactions::{ask, session};
-use crate::node::Node;
-use crate::seams::random_range;
 use crate::simulation::{Ms, one_in, one_of};
 
 /// Hash tags in different partitions.

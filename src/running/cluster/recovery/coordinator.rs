@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use coterie_cluster::topology::{RecoveryPlan, Survivors, Topology};
+use coterie_cluster::transport::{CallError, Reason, Service};
 use coterie_protocol::{ClusterId, NodeId};
 use tokio::task::JoinSet;
 
 use super::survivor::{Report, Request, Response, decode, encode};
 use crate::running::cluster::ClusterNode;
-use crate::topology::{RecoveryPlan, Survivors, Topology};
-use crate::transport::{CallError, Reason, Service};
 
 /// Time limit for a member's response. It includes a sync.
 const RESPOND_WITHIN: Duration = Duration::from_secs(10);

@@ -3,15 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use coterie_base::aside::try_aside;
+use coterie_cluster::topology::{self, RecoveryPlan};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{log_failure, own_id};
 use coterie_protocol::{ClusterId, Epoch, NodeId};
+use coterie_replication::replication::ordered::wire::Claim;
 use serde::{Deserialize, Serialize};
 
-use crate::aside::try_aside;
-use crate::node::Node;
-use crate::node::cluster_view::{log_failure, own_id};
-use crate::replication::ordered::wire::Claim;
 use crate::running::cluster::{ClusterNode, removal};
-use crate::topology::{self, RecoveryPlan};
 
 /// Beginning of requests and responses. Earlier versions answer as to a search for members.
 pub(in crate::running::cluster) const PREFIX: &[u8] = b"recovery 1";

@@ -3,10 +3,11 @@
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
+use coterie_cluster::topology::Description;
+use coterie_config::config::{Config, doors};
+use coterie_executor::node::cluster_view;
+
 use super::{ClusterError, internal_bind, internal_doors};
-use crate::config::{Config, doors};
-use crate::node::cluster_view;
-use crate::topology::Description;
 
 /// Number of times that the names in `join` are looked up, a second apart, to choose among several addresses.
 const LOOKUPS_MAX: usize = 120;

@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use coterie_cluster::topology::Joined;
+use coterie_cluster::topology::bootstrap::{Answer, Bootstrap, Outcome};
+use coterie_cluster::transport::{CallError, Service};
 use coterie_protocol::internal::Reason;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Begin, ClusterError};
 use crate::running::cluster::seed::Seed;
-use crate::topology::Joined;
-use crate::topology::bootstrap::{Answer, Bootstrap, Outcome};
-use crate::transport::{CallError, Service};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Bounds of the pause between rounds, which grows while nothing changes.
@@ -44,7 +44,7 @@ impl Begin {
         let state = self
             .dispatch
             .bootstrap
-            .get_or_init(|| crate::lock::Mutex::new(state));
+            .get_or_init(|| coterie_base::lock::Mutex::new(state));
         let (mut own, mut pause) = (vec![self.description.internal], PAUSE_MIN);
         let (mut logged, mut logged_at) = (String::new(), Instant::now());
         loop {

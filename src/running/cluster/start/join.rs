@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use coterie_cluster::topology::{self, JOIN_VERSION, JoinError, JoinRequest, Joined};
+use coterie_cluster::transport::{CallError, Service};
 use coterie_protocol::internal::Reason;
 use tokio::time::Instant;
 
 use super::{Begin, ClusterError};
 use crate::running::cluster::seed::Seed;
-use crate::topology::{self, JOIN_VERSION, JoinError, JoinRequest, Joined};
-use crate::transport::{CallError, Service};
 
 /// How long a node tries to join before it gives up.
 const JOIN_WITHIN: Duration = Duration::from_secs(30);

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::lock::Mutex;
-use crate::node::Node;
+use coterie_base::lock::Mutex;
+use coterie_executor::node::Node;
+
 use crate::simulation::world::workload::{TAGS, run};
 use crate::simulation::{Ms, one_of};
 

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_feeds::changes::mirror::{Mirror, contents};
+use coterie_feeds::changes::{Batch, Cursor, Item, Progress, Scope, Start, Subscription};
 use coterie_protocol::PartitionId;
-
-use crate::changes::mirror::{Mirror, contents};
-use crate::changes::{Batch, Cursor, Item, Progress, Scope, Start, Subscription};
-use crate::node::Node;
-use crate::order::Position;
-use crate::store::region::Access;
+use coterie_store::order::Position;
+use coterie_store::store::region::Access;
 
 /// The keys of a partition, with checksums.
 type Contents = BTreeSet<String>;

@@ -1,7 +1,8 @@
 //! Queries at a standby, during its copy and afterwards (Q8).
 
+use coterie_executor::node::region::Role;
+
 use super::{PRIMARY, Regions, STANDBY};
-use crate::node::region::Role;
 use crate::simulation::judge::Call;
 use crate::simulation::world::layouts::Layouts;
 use crate::simulation::world::search::clients::{Clients, Source, read_logs};

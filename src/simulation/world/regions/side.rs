@@ -1,17 +1,17 @@
 //! A cluster with a role, on which it agrees at once. Its nodes learn of it late.
 
+use coterie_base::seams::random_range;
+use coterie_config::config::Address;
+use coterie_executor::node::region::{Link, Region, Role};
+use coterie_feeds::regions::link;
 use coterie_protocol::PartitionId;
+use coterie_store::store::region::Name;
 
-use crate::config::Address;
-use crate::node::region::{Link, Region, Role};
-use crate::regions::link;
-use crate::seams::random_range;
 use crate::simulation::faults::Fault;
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
 use crate::simulation::world::workload::Workload;
 use crate::simulation::{Ms, one_in};
-use crate::store::region::Name;
 
 pub struct Side {
     pub world: World,

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use coterie_base::seams::{OwnedReadHalf, TcpStream, random_range, select, simulated};
+use coterie_cluster::transport::simulated::Wires;
+use coterie_executor::node::Node;
+use coterie_executor::node::region_link::HeardBarrier;
+use coterie_feeds::regions::link::sender;
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::node::Node;
-use crate::node::region_link::HeardBarrier;
-use crate::regions::link::sender;
-use crate::seams::{OwnedReadHalf, TcpStream, random_range, select, simulated};
 use crate::simulation::faults::{Fault, disturb};
 use crate::simulation::machine::Machine;
 use crate::simulation::network::{Content, Network, address};
 use crate::simulation::{Ms, one_of};
-use crate::transport::simulated::Wires;
 
 /// Number of machines in both regions at most. Each is known by its client port, which is below this.
 pub const PORTS: usize = 10;

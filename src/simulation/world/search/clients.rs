@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_executor::executor::{Pipeline, execute};
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{Catalog, StoredIndex};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;
 
 use super::model::{COLORS, Document, Filter, Logs, Model, Name, Query, TAGS, Transaction};
-use crate::executor::{Pipeline, execute};
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::indexes::{Catalog, StoredIndex};
-use crate::seams::random_range;
 use crate::simulation::world::transactions::session;
 use crate::simulation::world::workload::{self, strings};
 use crate::simulation::{one_in, one_of};

@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use coterie_base::seams::random_range;
+use coterie_executor::node::Node;
 use coterie_indexes::indexes;
+use coterie_replication::replication::{ordered, sync_rounds};
 
 use super::layouts::Layouts;
 use super::workload::Workload;
 use super::{Call, World};
-use crate::node::Node;
-use crate::replication::{ordered, sync_rounds};
-use crate::seams::random_range;
 use crate::simulation::{one_in, one_of};
 use clients::{Clients, DATABASE, Source};
 
@@ -24,7 +24,7 @@ impl World {
     /// Gives an index to a cluster that has not run yet.
     pub(super) fn create_index(&mut self, source: Source, is_single: bool) -> Clients {
         tracing::info!(?source);
-        crate::commands::module_values::register_types();
+        coterie_commands::commands::module_values::register_types();
         for machine in &mut self.machines {
             machine.config.databases = u32::from(DATABASE.0) + 1;
             machine.on_start.push(Box::new(move |process| {
