@@ -21,7 +21,6 @@ pub mod commands {
     pub use coterie_executor::executor::offload::run_aside;
     pub use coterie_executor::executor::prefetch::{Prepared, prefetch};
     pub use coterie_executor::executor::session::multi::{Queue, Watched};
-    pub use coterie_executor::executor::spec::categories;
     pub use coterie_executor::executor::statistics::Pending;
     pub use coterie_executor::executor::{
         Argument, Call, Categories, CommandError, CommandResult, CommandSpec, Control, Deferred,

@@ -1,4 +1,4 @@
-//! Keeps programs compiling that use internal items of a released version. The server itself uses only the modules of `paths`.
+//! Keeps programs compiling that use internal items of a released version. The server itself imports from the owning crates.
 //!
 //! When a released item moves or changes, its former path or signature goes here. `.ci/api` compiles released programs.
 
