@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The layers, from the top. The longest name that fits a module counts.
 const LAYERS: &[&str] = &[
@@ -73,7 +74,7 @@ const RESERVED: &[(&str, &[&str])] = &[
 /// The layers that drive requests as a connection does; the simulation and the tests of commands play connections.
 const STREAMING: &[&str] = &["executor", "server", "compat", "simulation", "tests"];
 
-/// Returns the paths that follow `crate::`: one, or those of a list in braces.
+/// Returns the paths that follow the name of a crate: one, or those of a list in braces.
 fn paths(code: &str) -> Vec<String> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
     let (stem, rest) = code.split_at(code.find(|c| !is_name(c)).unwrap_or(code.len()));
@@ -95,23 +96,40 @@ fn layer_of(module: &str) -> Option<usize> {
     fitting.max_by_key(|&index| LAYERS[index].len())
 }
 
+/// Returns where each path starts that follows `crate::` or the name of a layered crate, and whether it is the former.
+fn path_starts(text: &str) -> impl Iterator<Item = (usize, bool)> {
+    static LAYERED: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let layered = sources().into_iter().filter(|it| is_layered(it));
+        let folders =
+            layered.filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.replace('-', "_")));
+        folders.map(|it| format!("coterie_{it}")).collect()
+    });
+    text.match_indices("::").filter_map(|(at, colons)| {
+        let is_own = text[..at].ends_with("crate");
+        let has_layers = is_own || LAYERED.iter().any(|it| text[..at].ends_with(it));
+        has_layers.then_some((at + colons.len(), is_own))
+    })
+}
+
 /// What is wrong with the imports of a file, a line each.
 fn wrong_imports(file: &str, module: &str, text: &str) -> Vec<String> {
     let own =
         layer_of(module).unwrap_or_else(|| panic!("{file} is in no layer of this test's table"));
     let mut wrong = Vec::new();
-    for (at, _) in text.match_indices("crate::") {
+    for (at, is_own_crate) in path_starts(text) {
         let line = text[..at].rsplit('\n').next().unwrap_or_default();
+        // Log targets are strings that look like paths.
+        let is_log_target = !is_own_crate && line.matches('"').count() % 2 == 1;
         // A macro that the crate exports is at its root.
-        if line.contains("//") || text[at..].starts_with("crate::{plant, select}") {
+        if line.contains("//") || is_log_target || text[at..].starts_with("{plant, select}") {
             continue;
         }
-        for path in paths(&text[at + "crate::".len()..]) {
+        for path in paths(&text[at..]) {
             let is_reserved = |(stem, users): &(&str, &[&str])| {
                 path.starts_with(stem) && !users.contains(&LAYERS[own])
             };
-            // Names that are no module belong to the root, which is above all.
-            let is_above = layer_of(&path).is_none_or(|layer| layer < own);
+            // Names that are no module belong to the crate's root, which is above all its modules.
+            let is_above = layer_of(&path).map_or(is_own_crate, |layer| layer < own);
             if is_above || RESERVED.iter().any(is_reserved) {
                 let number = text[..at].matches('\n').count() + 1;
                 wrong.push(format!("{file}:{number}: {} needs {path}", LAYERS[own]));
@@ -271,4 +289,35 @@ fn a_front_end_that_bypasses_the_entry_point_is_named() {
         ["a.rs:1: http needs executor::retry"]
     );
     assert!(wrong_imports("a.rs", "server", text).is_empty());
+}
+
+#[test]
+fn imports_from_other_crates_follow_the_same_rules() {
+    let text = "use coterie_executor::executor::{execute, retry};\n\
+        use coterie_server::api;\n\
+        use coterie_protocol::api;\n\
+        use coterie_base::{clock, plant};\n\
+        const TARGET: &str = \"coterie_server::api\";";
+    let expected = [
+        "a.rs:1: commands needs executor::retry",
+        "a.rs:2: commands needs api",
+    ];
+    assert_eq!(wrong_imports("a.rs", "commands", text), expected);
+}
+
+/// The root of `coterie` has the lists of released items, which new items don't join.
+#[test]
+fn the_root_crate_imports_from_the_owning_crates() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    for (file, text) in texts(&source) {
+        let own = path_starts(&text).filter(|&(_, is_own_crate)| is_own_crate);
+        for path in own.flat_map(|(at, _)| paths(&text[at..])) {
+            let Some(layer) = layer_of(&path) else {
+                continue;
+            };
+            let module = source.join(LAYERS[layer]);
+            let is_here = module.is_dir() || module.with_extension("rs").is_file();
+            assert!(is_here, "{file:?}: import {path} from its own crate");
+        }
+    }
 }
