@@ -2,6 +2,7 @@
 
 use std::sync::mpsc::{Sender, channel};
 
+use coterie::config::EventClasses;
 use coterie::engine::{Notice, Watch, Watcher};
 
 struct Names(Sender<(u64, Vec<u8>)>);
@@ -31,4 +32,11 @@ fn a_watcher_matches_notices_exhaustively() {
         Vec::from_iter(told.try_iter()),
         [(7, b"key".to_vec()), (7, Vec::new())]
     );
+}
+
+#[test]
+fn iterators_of_event_classes_are_const() {
+    let (flags, names) = const { (EventClasses::WAYS.iter(), EventClasses::HASH.iter_names()) };
+    assert!(flags.eq([EventClasses::KEYSPACE, EventClasses::KEYEVENT]));
+    assert!(names.eq([("HASH", EventClasses::HASH)]));
 }

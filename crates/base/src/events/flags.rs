@@ -2,8 +2,8 @@
 
 use std::{fmt, ops};
 
-use bitflags::Flags;
 use bitflags::iter::{Iter, IterNames};
+use bitflags::{Flag, Flags};
 
 use super::EventClasses;
 
@@ -13,26 +13,58 @@ macro_rules! define {
         impl EventClasses {
             $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)+
 
+            const NAMED: &[bitflags::Flag<Self>] = &[$(bitflags::Flag::new(stringify!($name), Self::$name)),+];
+
             pub const fn all() -> Self {
                 Self($(Self::$name.0)|+)
-            }
-        }
-
-        impl bitflags::Flags for EventClasses {
-            const FLAGS: &'static [bitflags::Flag<Self>] = &[$(bitflags::Flag::new(stringify!($name), Self::$name)),+];
-            type Bits = u32;
-
-            fn bits(&self) -> u32 {
-                self.0
-            }
-
-            fn from_bits_retain(bits: u32) -> Self {
-                Self(bits)
             }
         }
     };
 }
 pub(super) use define;
+
+/// Implements trait methods with the inherent methods of the same names.
+macro_rules! delegate {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)+) => {$(
+        fn $name($($argument: $type),*) $(-> $result)? {
+            Self::$name($($argument),*)
+        }
+    )+};
+}
+
+/// Bits and iterators cover the first 16 flags. `FLAGS` and the set operations cover all.
+impl Flags for EventClasses {
+    const FLAGS: &'static [Flag<Self>] = Self::NAMED;
+    type Bits = u16;
+
+    // The provided methods compute with `Bits`, and would drop the other flags.
+    delegate! {
+        fn bits(self: &Self) -> u16;
+        fn from_bits_retain(bits: u16) -> Self;
+        fn from_name(name: &str) -> Option<Self>;
+        fn all() -> Self;
+        fn is_empty(self: &Self) -> bool;
+        fn is_all(self: &Self) -> bool;
+        fn intersects(self: &Self, other: Self) -> bool;
+        fn contains(self: &Self, other: Self) -> bool;
+        fn insert(self: &mut Self, other: Self);
+        fn remove(self: &mut Self, other: Self);
+        fn toggle(self: &mut Self, other: Self);
+        fn union(self: Self, other: Self) -> Self;
+        fn intersection(self: Self, other: Self) -> Self;
+        fn difference(self: Self, other: Self) -> Self;
+        fn symmetric_difference(self: Self, other: Self) -> Self;
+        fn complement(self: Self) -> Self;
+    }
+
+    fn all_named() -> Self {
+        Self::all()
+    }
+
+    fn truncate(&mut self) {
+        *self &= Self::all();
+    }
+}
 
 impl EventClasses {
     pub const fn empty() -> Self {
@@ -76,12 +108,14 @@ impl EventClasses {
         self.0 & other.0 == other.0
     }
 
+    #[must_use]
     pub const fn complement(self) -> Self {
         Self::all().difference(self)
     }
 
     pub fn from_name(name: &str) -> Option<Self> {
-        Flags::from_name(name)
+        let flag = Self::NAMED.iter().find(|flag| flag.name() == name)?;
+        Some(*flag.value())
     }
 
     pub fn insert(&mut self, other: Self) {
@@ -100,18 +134,24 @@ impl EventClasses {
         Flags::set(self, other, value);
     }
 
-    pub fn iter(&self) -> Iter<Self> {
-        Flags::iter(self)
+    /// Yields those of the first 16 flags that are set. [`letters`](Self::letters) covers all flags.
+    pub const fn iter(&self) -> Iter<Self> {
+        let first = Self::from_bits_retain(self.bits());
+        // bitflags has no other const constructor.
+        Iter::__private_const_new(Self::NAMED, first, first)
     }
 
-    pub fn iter_names(&self) -> IterNames<Self> {
-        Flags::iter_names(self)
+    /// Yields the flags of [`iter`](Self::iter) with their names.
+    pub const fn iter_names(&self) -> IterNames<Self> {
+        let first = Self::from_bits_retain(self.bits());
+        IterNames::__private_const_new(Self::NAMED, first, first)
     }
 }
 
 macro_rules! operator {
     ($name:ident, $plain:ident::$apply:ident, $assigning:ident::$assign:ident, $($symbols:tt)+) => {
         impl EventClasses {
+            #[must_use]
             pub const fn $name(self, other: Self) -> Self {
                 Self(self.0 $($symbols)+ other.0)
             }
@@ -182,3 +222,19 @@ macro_rules! radixes {
     )+};
 }
 radixes!(Binary, Octal, LowerHex, UpperHex);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_trait_has_16_bits_and_keeps_the_other_flags() {
+        let mut classes: EventClasses = Flags::from_name("ARRAY").unwrap();
+        assert!(!Flags::is_empty(&classes));
+        Flags::set(&mut classes, EventClasses::HASH, true);
+        Flags::truncate(&mut classes);
+        assert_eq!(classes.letters(), "ha");
+        assert_eq!(Flags::bits(&classes), 0x40_u16);
+        assert_eq!(Vec::from_iter(classes), [EventClasses::HASH]);
+    }
+}
