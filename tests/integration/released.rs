@@ -3,7 +3,10 @@
 use std::sync::mpsc::{Sender, channel};
 
 use coterie::config::EventClasses;
+use coterie::effect::Effect;
 use coterie::engine::{Notice, Watch, Watcher};
+use coterie::store::{AccessClock, Kind, Partition};
+use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 struct Names(Sender<(u64, Vec<u8>)>);
 
@@ -39,4 +42,29 @@ fn iterators_of_event_classes_are_const() {
     let (flags, names) = const { (EventClasses::WAYS.iter(), EventClasses::HASH.iter_names()) };
     assert!(flags.eq([EventClasses::KEYSPACE, EventClasses::KEYEVENT]));
     assert!(names.eq([("HASH", EventClasses::HASH)]));
+}
+
+#[test]
+fn a_partition_expires_nothing_after_the_time_that_was_set() {
+    let add = |element| Effect::ElementSet {
+        kind: Kind::Set,
+        key: b"key",
+        element,
+        value: b"",
+    };
+    let expire = Effect::ExpireAt {
+        key: b"key",
+        at: Some(2000),
+    };
+    let (database, access) = (DatabaseId::DEFAULT, AccessClock::new(1000, None));
+    // If the last change finds the set expired, it creates one without a deadline.
+    for (now_ms, deadline) in [(1500, Some(2000)), (2500, None)] {
+        let mut partition = Partition::new(PartitionId(0), 1);
+        partition.set_time(now_ms);
+        for (effect, at_ms) in [(&add(b"a"), 1000), (&expire, 1001), (&add(b"b"), 3000)] {
+            partition.apply(database, effect, Version::new(at_ms, 0), &access);
+        }
+        let entry = partition.find(database, b"key", now_ms).unwrap();
+        assert_eq!(entry.expire_at(), deadline);
+    }
 }
