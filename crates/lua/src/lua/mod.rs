@@ -17,6 +17,7 @@ mod random;
 mod request;
 mod sandbox;
 pub mod scripts;
+mod stack;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -424,6 +424,28 @@ fn many_words_leave_room_for_the_reply() {
     }
 }
 
+/// The small stack stands in for the large frames of an unoptimized build.
+#[test]
+fn nested_tables_do_not_overflow_the_stack() {
+    let check = || {
+        for (text, expected) in [
+            ("t[1] = t return t", "reached lua stack limit"),
+            ("t.map = {a = t} return t", "reached lua stack limit"),
+            ("t[1] = t return {pcall(cjson.encode, t)}", "nesting (1001)"),
+            ("return {pcall(cjson.decode, ('['):rep(2000))}", "(1001)"),
+            (
+                r#"return {pcall(cjson.decode, ('{"a":'):rep(2000))}"#,
+                "(1001)",
+            ),
+        ] {
+            let reply = reply(&format!("local t = {{}} {text}"));
+            assert!(reply.contains(expected), "{text}: {reply:.200}");
+        }
+    };
+    let thread = std::thread::Builder::new().stack_size(128 << 10);
+    thread.spawn(check).unwrap().join().unwrap();
+}
+
 #[test]
 fn replies_may_be_as_deep_as_the_stack_of_lua() {
     let mut interpreter = Interpreter::new().expect("there is memory");

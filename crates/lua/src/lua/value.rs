@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::error::is_marked;
 use super::launcher::Returned;
+use super::stack::descend;
 use super::watch::Budget;
 use crate::redis_version::RedisVersion;
 
@@ -77,7 +78,7 @@ impl Results<'_, '_> {
                 (self.failed)(TOO_DEEP, true);
                 self.reply.error(TOO_DEEP);
             }
-            Value::Table(table) => self.table(table, depth)?,
+            Value::Table(table) => descend(|| self.table(table, depth))?,
             _ => self.reply.null(),
         }
         Ok(())

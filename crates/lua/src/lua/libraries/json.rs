@@ -11,6 +11,7 @@ use mlua::{Lua, LuaString, MultiValue, Table, Value};
 use super::super::watch::Budget;
 use super::numbers::format_general;
 use super::{Arguments, Failure, Returned, as_number, define, one, type_name};
+use crate::lua::stack::descend;
 
 #[derive(Clone, Copy)]
 struct Settings {
@@ -214,7 +215,7 @@ impl Encoder {
             Value::Boolean(true) => self.out.extend(b"true"),
             Value::Boolean(false) => self.out.extend(b"false"),
             Value::String(text) => self.string(&text.as_bytes())?,
-            Value::Table(table) => self.table(table, depth + 1)?,
+            Value::Table(table) => descend(|| self.table(table, depth + 1))?,
             other => match as_number(other) {
                 Some(number) => self.number(number)?,
                 None => return Err(refused(type_name(other), "type not supported")),

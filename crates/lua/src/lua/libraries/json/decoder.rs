@@ -5,6 +5,7 @@ use mlua::{Lua, Value};
 use super::{ARRAY_MARK, Settings};
 use crate::lua::libraries::Failure;
 use crate::lua::libraries::numbers::number;
+use crate::lua::stack::descend;
 use crate::lua::watch::Budget;
 
 pub(super) fn decode(lua: &Lua, settings: Settings, text: &[u8]) -> Result<Value, Failure> {
@@ -84,8 +85,8 @@ impl Decoder<'_> {
     fn value(&mut self, depth: usize) -> Result<Value, Failure> {
         self.budget.step(0)?;
         match self.peek() {
-            Some(b'{') => self.object(depth + 1),
-            Some(b'[') => self.array(depth + 1),
+            Some(b'{') => descend(|| self.object(depth + 1)),
+            Some(b'[') => descend(|| self.array(depth + 1)),
             Some(b'"') => {
                 let text = self.string()?;
                 Ok(Value::String(self.lua.create_string(&text)?))
