@@ -20,7 +20,7 @@ fn the_readme_is_a_first_screen() {
     assert!(readme.lines().count() <= 100);
     let lines = blocks(&readme, "sh");
     for command in [
-        "cargo run --features testing",
+        "cargo run",
         "cargo test --workspace",
         "target/debug/coterie-ctl local --nodes 3",
     ] {

@@ -177,10 +177,7 @@ impl Connection {
 
     /// Sends all commands in one write, then reads as many replies.
     pub fn pipeline<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) -> Vec<Reply> {
-        let bytes: Vec<u8> = commands
-            .iter()
-            .flat_map(|args| encode_command(args))
-            .collect();
+        let bytes = Vec::from_iter(commands.iter().map(|args| encode_command(args))).concat();
         self.spiller.iter().for_each(|it| it.spill());
         self.send(&bytes).expect("the server takes a pipeline");
         commands.iter().map(|_| self.read()).collect()
