@@ -8,6 +8,7 @@ use super::{commands, keys};
 use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, Keys};
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
+    crate::commands::table::register();
     commands::all().iter().map(|command| command.spec)
 }
 
