@@ -22,6 +22,7 @@ use std::sync::Once;
 use std::thread;
 
 use coterie_base::seams::simulated::{self, Flaw};
+use coterie_base::seams::unit_tests::quick_or_full;
 
 use super::faults::Fault;
 use super::judge::{Call, Outcome};
@@ -147,7 +148,7 @@ fn seeds(by_default: u64) -> Range<u64> {
 
 #[test]
 fn every_history_has_one_order() {
-    sweep(run, seeds(SEEDS));
+    sweep(run, seeds(quick_or_full(SINGLE_FAULT_EVERY, SEEDS)));
 }
 
 /// With this seed, a candidate gets a new actor between its request for votes and their arrival.
@@ -158,7 +159,7 @@ fn a_term_of_a_former_actor_does_not_begin() {
 
 #[test]
 fn transactions_are_strictly_serializable() {
-    sweep(run_transactions, seeds(SEEDS / 4));
+    sweep(run_transactions, seeds(quick_or_full(6, SEEDS / 4)));
 }
 
 /// Runs seeds on all cores, and fails with those that go wrong.
@@ -214,7 +215,8 @@ fn a_seed_gives_the_same_history_twice() {
 
 /// Returns the seeds of tests that run each of them several times.
 fn few_seeds() -> Range<u64> {
-    0..(number_in("SIMULATION_SEEDS").unwrap_or(SEEDS) / 50).max(3)
+    let first = number_in("SIMULATION_SEED").unwrap_or(0);
+    first..first + (number_in("SIMULATION_SEEDS").unwrap_or(SEEDS) / 50).max(3)
 }
 
 #[test]
@@ -234,7 +236,8 @@ fn a_pause_below_the_failure_timeout_causes_no_failover_and_no_error() {
 #[test]
 fn a_longer_failure_timeout_delays_only_the_failover_of_a_silent_node() {
     const TIMEOUT: Ms = 2000;
-    for (seed, (fault, limit)) in few_seeds().flat_map(|seed| WAITS.map(|wait| (seed, wait))) {
+    let seeds = few_seeds().take(quick_or_full(1, usize::MAX));
+    for (seed, (fault, limit)) in seeds.flat_map(|seed| WAITS.map(|wait| (seed, wait))) {
         let limit = match fault {
             Fault::Stop | Fault::Kill => limit,
             _ => limit + TIMEOUT - DEFAULT_TIMEOUT,
@@ -371,7 +374,7 @@ fn planted_promises_during_lease() {
 
 #[test]
 fn planted_forgets_operation() {
-    is_found(Flaw::ForgetsOperation, 2, &["surplus"]);
+    is_found(Flaw::ForgetsOperation, 8, &["surplus"]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use coterie::store::effect::Effect;
 use coterie::store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use proptest::prelude::*;
 
@@ -122,7 +123,7 @@ fn score() -> impl Strategy<Value = f64> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(64, 256)) })]
 
     #[test]
     fn collections_are_maps_on_both_sides_of_the_limits(
@@ -229,7 +230,7 @@ fn values(key: &Key) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(64, 256)) })]
 
     /// Mostly at the ends, where a list without gaps or long values takes a shorter way.
     #[test]

@@ -1,4 +1,4 @@
-//! Public test suites, which are kept outside the project. Run them with `--ignored`.
+//! Public test suites, which are kept outside the project. `tests/run json-suites` downloads and runs them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ fn folder(variable: &str) -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs the folder test_parsing of nst/JSONTestSuite in COTERIE_TEST_JSON_SUITE"]
+#[ignore = "needs a download: tests/run json-suites"]
 fn json_test_suite() {
     let mut count = 0;
     for file in std::fs::read_dir(folder("COTERIE_TEST_JSON_SUITE")).unwrap() {
@@ -92,7 +92,7 @@ fn conforms(case: &Value) -> bool {
 }
 
 #[test]
-#[ignore = "needs jsonpath-standard/jsonpath-compliance-test-suite in COTERIE_TEST_JSONPATH_SUITE"]
+#[ignore = "needs a download: tests/run json-suites"]
 fn jsonpath_compliance_suite() {
     let suite = std::fs::read(folder("COTERIE_TEST_JSONPATH_SUITE").join("cts.json")).unwrap();
     let suite: Value = serde_json::from_slice(&suite).unwrap();

@@ -66,7 +66,7 @@ fn a_frozen_leader_is_replaced_without_any_request() {
 
 #[test]
 fn faults_of_an_idle_cluster_leave_a_linearizable_history() {
-    for seed in 0..few_seeds().end * 2 {
+    for seed in few_seeds().start * 2..few_seeds().end * 2 {
         let verdict = simulate(seed, None, || {
             World::new(DEFAULT_TIMEOUT).run_faults_while_idle()
         });

@@ -1,5 +1,6 @@
 //! A scan of the model explains every query, and each of the rules Q1 to Q10 is needed.
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_config::config::Layout;
 
 use super::{
@@ -48,14 +49,14 @@ fn group() -> World {
 
 #[test]
 fn queries_agree_with_a_scan() {
-    sweep(random_faults, seeds(24));
+    sweep(random_faults, seeds(quick_or_full(4, 24)));
     sweep(lost_writes, 0..2);
     sweep(stalled_intents, 0..2);
 }
 
 #[test]
 fn a_standby_answers_from_a_prefix_of_the_history() {
-    sweep(standby, seeds(4));
+    sweep(standby, seeds(quick_or_full(2, 4)));
 }
 
 #[test]

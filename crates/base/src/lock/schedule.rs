@@ -51,24 +51,35 @@ pub fn is_planted(flaw: Flaw) -> bool {
     with(|it| it.flaw) == Some(Some(flaw))
 }
 
-/// Runs a scenario in many schedules, the same ones each time. Returns the message of the first panic or deadlock.
+/// Runs a scenario in many schedules, the same ones for each `COTERIE_TEST_SEED`. Returns the message of the first panic or deadlock.
 pub fn explore(
     flaw: Option<Flaw>,
     scenario: impl Fn() + Clone + Send + Sync + 'static,
 ) -> Result<(), String> {
     // The search for an injected bug ends at its first finding.
     let usual = if flaw.is_some() { 1000 } else { 100 };
-    let count =
-        std::env::var("COTERIE_SCHEDULES").map_or(usual, |count| count.parse().expect("a number"));
+    let number = |variable| {
+        Some(
+            std::env::var(variable)
+                .ok()?
+                .parse::<usize>()
+                .expect("a number"),
+        )
+    };
+    let count = number("COTERIE_SCHEDULES").unwrap_or(usual);
+    let seed = number("COTERIE_TEST_SEED").unwrap_or(0) as u64;
     let mut config = Config::new();
     config.stack_size = 1 << 20;
     config.failure_persistence = FailurePersistence::None;
     let sleepers = VecDeque::new();
     CURRENT.set(Some(Exploration { flaw, sleepers }));
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        Runner::new(RandomScheduler::new_from_seed(0, count / 2), config.clone())
-            .run(scenario.clone());
-        Runner::new(PctScheduler::new_from_seed(0, DEPTH, count / 2), config).run(scenario);
+        Runner::new(
+            RandomScheduler::new_from_seed(seed, count / 2),
+            config.clone(),
+        )
+        .run(scenario.clone());
+        Runner::new(PctScheduler::new_from_seed(seed, DEPTH, count / 2), config).run(scenario);
     }));
     // Dropping the sleepers of a failed run would wake tasks of an execution that is over.
     std::mem::forget(CURRENT.take());

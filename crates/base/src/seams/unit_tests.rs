@@ -15,6 +15,24 @@ pub extern "C" fn begin() {
     IS_UNIT_TEST.store(true, Relaxed);
 }
 
+/// Returns a test's number of seeds or cases, or its size: `quick` in the default suite, and `full` in `tests/run full`.
+///
+/// # Panics
+///
+/// If `tests/scaled.txt` does not list the calling test, since its full size would never run.
+pub fn quick_or_full<T>(quick: T, full: T) -> T {
+    let list = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/scaled.txt");
+    let list = std::fs::read_to_string(list).expect("the list of scaled tests");
+    let thread = std::thread::current();
+    let test = thread.name().expect("the thread of a test");
+    let is_listed = list.lines().any(|filter| test.contains(filter));
+    assert!(is_listed, "add {test} to tests/scaled.txt");
+    match std::env::var_os("COTERIE_TEST_FULL").is_some_and(|value| value == "1") {
+        true => full,
+        false => quick,
+    }
+}
+
 /// Makes [`is_unit_test`] true before the first test of the crate that has this line.
 #[macro_export]
 macro_rules! unit_tests {

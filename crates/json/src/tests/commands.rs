@@ -1,5 +1,6 @@
 //! The limits of the commands, and their changes. The server's tests compare their replies with those of Redis.
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::RespVersion;
 use coterie_types::{DataType, Event, Value};
 use proptest::prelude::*;
@@ -167,6 +168,8 @@ fn operands() -> BoxedStrategy<String> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(32, 256)))]
+
     #[test]
     fn fuzz_a_replica_that_gets_commands_agrees(
         model in models(),

@@ -1,5 +1,6 @@
 //! Edits, against a model.
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_types::{Change, DataType, Value};
 use proptest::prelude::*;
 
@@ -136,7 +137,7 @@ fn check_lookups(node: Node<'_>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 500, ..ProptestConfig::with_cases(quick_or_full(32, 256)) })]
 
     #[test]
     fn fuzz_edits_against_a_model(

@@ -116,7 +116,7 @@ fn difference(store: &Store, case: &Json) -> Option<String> {
 }
 
 #[test]
-#[ignore = "needs the recorded answers"]
+#[ignore = "needs the recorded answers: tests/run search-answers"]
 fn answers_as_redis_did() {
     let folder = std::env::var_os("COTERIE_TEST_SEARCH_ANSWERS")
         .expect("COTERIE_TEST_SEARCH_ANSWERS is set");

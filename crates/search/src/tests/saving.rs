@@ -1,5 +1,6 @@
 //! An index that was saved while it changed gives the same answers after it is loaded and confirmed.
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use proptest::prelude::*;
 use proptest::sample::Index as Position;
 
@@ -111,6 +112,8 @@ fn the_blocks_of_a_format_never_change() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(32, 256)))]
+
     #[test]
     fn fuzz_an_index_changes_while_it_is_saved(before in writes(60), during in writes(40), after in writes(30), size in 1..400usize) {
         let mut store = filled(before.clone());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use coterie_base::compaction::Aggregator;
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_types::command::Write;
 use coterie_types::testing::Database;
 use coterie_types::{Change, DataType, RdbPlace};
@@ -165,6 +166,8 @@ fn aggregator() -> impl Strategy<Value = &'static str> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(32, 256)))]
+
     #[test]
     fn all_copies_and_destinations_follow_any_writes(
         actions in vec(action(), 1..40),

@@ -2,6 +2,7 @@
 
 use std::os::unix::ffi::OsStringExt as _;
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use proptest::prelude::*;
 
 use super::file::HAND_WRITTEN;
@@ -20,6 +21,8 @@ fn value() -> impl Strategy<Value = String> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(16, 256)))]
+
     #[test]
     fn arbitrary_bytes_as_a_file_do_not_panic(bytes in any::<Vec<u8>>()) {
         let _ = from_file(&bytes);

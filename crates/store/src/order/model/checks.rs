@@ -3,6 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::hash::BuildHasher;
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use hashbrown::DefaultHashBuilder;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -110,14 +111,14 @@ fn deep(fault: Fault) -> Partition {
 
 #[test]
 fn nothing_goes_wrong_in_long_runs() {
-    let mut told = 0;
-    for seed in 0..2000 {
+    let (runs, mut told) = (quick_or_full(200, 2000), 0);
+    for seed in 0..runs {
         match run_at_random(&deep(Fault::None), seed, 400) {
             Ok(world) => told += world.told.len(),
             Err(steps) => panic!("seed {seed}:\n{}", lines(&steps)),
         }
     }
-    assert!(told > 2000, "too little happens: {told}");
+    assert!(told as u64 > runs, "too little happens: {told}");
 }
 
 /// A world that has come about step by step.
@@ -251,6 +252,7 @@ fn nothing_goes_wrong_within_bounds() {
 
 #[test]
 fn reads_at_followers_are_right_in_long_runs() {
+    let runs = quick_or_full(200, 1000);
     for nodes in [3, 5] {
         let model = Partition {
             follower_reads: 100,
@@ -269,14 +271,17 @@ fn reads_at_followers_are_right_in_long_runs() {
             it.follow(node, 0)
         });
         let answered =
-            (0..1000).map(
+            (0..runs).map(
                 |seed| match run_from(&scene.model, scene.world.clone(), seed, 300) {
                     Ok(world) => usize::from(world.reads.answered),
                     Err(steps) => panic!("seed {seed}:\n{}", lines(&steps)),
                 },
             );
         let answered: usize = answered.sum();
-        assert!(answered > 100, "too little happens: {answered}");
+        assert!(
+            answered as u64 > runs / 10,
+            "too little happens: {answered}"
+        );
     }
 }
 
