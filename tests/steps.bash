@@ -1,4 +1,4 @@
-# Shared by tests/run and .ci/run: timed steps, and the installation of tools.
+# Shared by tests/run, tests/soak and .ci/run: timed steps, and the installation of tools.
 
 times=()
 
@@ -7,16 +7,40 @@ step() {
     local name=$1 began=$SECONDS
     shift
     printf '\n=== %s\n' "$name"
-    trap print_times EXIT
+    trap end_steps EXIT
     times+=(" FAILED  $name")
     "$@"
     times[-1]=$(printf '%5d s  %s' $((SECONDS - began)) "$name")
 }
 
-print_times() {
+end_steps() {
+    [[ ! -v idle_job ]] || kill -- "-$idle_job" 2>/dev/null || true
     printf '\n'
     printf '%s\n' "${times[@]}"
     printf '%5d s  in all\n' "$SECONDS"
+}
+
+at_lowest_priority() {
+    renice -n 19 -p $BASHPID >/dev/null
+    times=() SECONDS=0
+    "$1"
+}
+
+# start_in_idle_time FUNCTION: runs its steps beside the following ones, at the lowest priority.
+start_in_idle_time() {
+    idle_log=$target/tmp/$1.log
+    printf '\n=== meanwhile: %s, with output in %s\n' "$1" "$idle_log"
+    # In a process group of its own, all of it can be ended when another step fails.
+    set -m
+    at_lowest_priority "$1" </dev/null &>"$idle_log" &
+    idle_job=$!
+    set +m
+}
+
+finish_in_idle_time() {
+    tail --lines +1 --follow --pid "$idle_job" "$idle_log"
+    wait "$idle_job"
+    unset idle_job
 }
 
 fail() {

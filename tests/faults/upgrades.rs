@@ -27,7 +27,12 @@ fn a_cluster_of_the_last_release_is_upgraded() {
 }
 
 #[test]
-fn a_cluster_of_the_release_before_is_upgraded() {
+fn a_cluster_of_data_format_8_is_upgraded() {
+    upgrade_under_load("COTERIE_TEST_FORMAT_8");
+}
+
+#[test]
+fn a_cluster_of_data_format_4_is_upgraded() {
     upgrade_under_load("COTERIE_TEST_OLDER");
 }
 
