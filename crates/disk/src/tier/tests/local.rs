@@ -22,12 +22,24 @@ fn on_worker(work: impl Future<Output = ()> + Send + 'static) {
     thread.join().unwrap();
 }
 
+fn has_ring() -> bool {
+    let directory = tempfile::tempdir().unwrap();
+    SystemFiles.has_direct_io(directory.path()) && io_uring::IoUring::new(1).is_ok()
+}
+
+/// By themselves, these tests cover only the thread pool on a machine without a ring.
+#[test]
+#[ignore = "needs ext4 and io_uring: tests/run faults"]
+fn the_ring_reads_on_a_real_disk() {
+    assert!(has_ring(), "TMPDIR must be on ext4, and io_uring allowed");
+    small_values_need_no_other_thread_where_there_is_a_ring();
+    reads_can_be_cancelled_in_flight_and_outlive_their_thread();
+}
+
 #[test]
 fn small_values_need_no_other_thread_where_there_is_a_ring() {
     on_worker(async {
         let directory = tempfile::tempdir().unwrap();
-        let has_ring =
-            SystemFiles.has_direct_io(directory.path()) && io_uring::IoUring::new(1).is_ok();
         let store = Arc::new(LocalFiles::new(directory.path().into(), 4));
         let tier = Tier::open(store.clone()).unwrap();
         let values = [noise(300, 700), noise(1, 200_000), vec![vec![7; 200_000]]].concat();
@@ -39,7 +51,7 @@ fn small_values_need_no_other_thread_where_there_is_a_ring() {
             let loaded = tier.load_all(&addresses).await.into_iter();
             assert!(tier.memory_bytes() < 300 * 1000 + 2 * 210_000);
             assert!(Vec::from_iter(loaded.map(|it| it.unwrap().to_vec())) == values);
-            let expected = if has_ring && direct_io && io_uring {
+            let expected = if has_ring() && direct_io && io_uring {
                 2
             } else {
                 302
