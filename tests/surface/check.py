@@ -126,6 +126,12 @@ class Item:
     def is_hidden(self) -> bool:
         return any(it.startswith("#[doc(") and "hidden" in it for it in values_of("other", self.json["attrs"]))
 
+    def is_exhaustive(self) -> bool:
+        """Returns whether a match or a literal can name all its variants or fields, so that even a hidden new one breaks it."""
+        shape = self.inner.get("kind")
+        fields = [self.crate.items[key] for keys in (*values_of("fields", shape), *values_of("tuple", shape)) for key in keys]
+        return "non_exhaustive" not in self.json["attrs"] and all(it.json["visibility"] in ("public", "default") for it in fields)
+
     def parts(self) -> Iterator["Item"]:
         """Yields the public items, variants, fields and impl blocks that are declared for this item."""
         shape = self.inner.get("kind")
@@ -175,7 +181,8 @@ class Surface:
         self.visited.add(item)
         self.mentioned.update(item.mentions())
         for name, (member, is_hidden) in item.members().items():
-            if not (is_hidden or is_internal) or (path, name) in self.recorded:
+            is_breaking = member.kind in ("variant", "struct_field") and not path.startswith("_::") and item.is_exhaustive()
+            if is_breaking or not (is_hidden or is_internal) or (path, name) in self.recorded:
                 self.entries.add((path, name))
                 self.visit(f"{path}::{name}", member)
 
@@ -230,6 +237,7 @@ def main() -> int:
     report(
         current - recorded,
         "These items are newly public. Make them private, or #[doc(hidden)] if another crate needs them.\n"
+        "A new variant or field of an exhaustive type breaks released programs even if it is hidden.\n"
         "To support them in all future releases, run tests/surface/check.py --record:",
     )
     return int(current != recorded)
