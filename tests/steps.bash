@@ -14,7 +14,10 @@ step() {
 }
 
 end_steps() {
-    [[ ! -v idle_job ]] || kill -- "-$idle_job" 2>/dev/null || true
+    if [[ -v idle_job ]]; then
+        kill -- "-$idle_job" 2>/dev/null || true
+        times+=("stopped  the steps in $idle_log")
+    fi
     printf '\n'
     printf '%s\n' "${times[@]}"
     printf '%5d s  in all\n' "$SECONDS"
@@ -39,8 +42,21 @@ start_in_idle_time() {
 
 finish_in_idle_time() {
     tail --lines +1 --follow --pid "$idle_job" "$idle_log"
-    wait "$idle_job"
+    local job=$idle_job
     unset idle_job
+    wait "$job"
+}
+
+# some_tests ARGUMENT...: runs `cargo test`, and fails if its filters select nothing.
+some_tests() {
+    local line status=1
+    cargo test --workspace "$@" | {
+        while IFS= read -r line; do
+            printf '%s\n' "$line"
+            [[ $line != "running "[1-9]* ]] || status=0
+        done
+        ((status == 0)) || fail "No test has run with: $*"
+    }
 }
 
 fail() {
