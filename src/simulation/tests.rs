@@ -344,7 +344,7 @@ fn planted_start_without_changes() {
 
 #[test]
 fn planted_counts_copy_apart() {
-    is_found(Flaw::CountsCopyApart, 2, &["miscounted"]);
+    is_found(Flaw::CountsCopyApart, 3, &["miscounted"]);
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn planted_ignores_higher_term() {
 
 #[test]
 fn planted_filled_without_pieces() {
-    is_found(Flaw::FilledWithoutPieces, 3, &["lost", "unequal"]);
+    is_found(Flaw::FilledWithoutPieces, 4, &["lost", "unequal"]);
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn planted_keeps_leading() {
 
 #[test]
 fn planted_follower_expires() {
-    is_found(Flaw::FollowerExpires, 0, &["unequal"]);
+    is_found(Flaw::FollowerExpires, 1, &["unequal"]);
 }
 
 #[test]
@@ -422,7 +422,7 @@ fn planted_takes_earlier_move() {
     is_found_by(
         repeated_move,
         Flaw::TakesEarlierMove,
-        6,
+        0,
         &["unequal", "lost"],
     );
 }
