@@ -1,8 +1,6 @@
 //! A Redis replica of a sharded cluster gets the results of distributed transactions, and nothing of their steps.
 
-use coterie_harness::{
-    Cluster, Connection, Link, Program, Reply, Setup, encode_command, wait_until,
-};
+use coterie_harness::{Cluster, Connection, Link, Program, Setup};
 
 use super::churn::{info, run};
 use super::replicas::Replica;
@@ -77,10 +75,9 @@ fn copies_in_other_partitions_leave_no_trace() {
 
 #[test]
 fn keys_that_expire_in_an_aborted_attempt_stay() {
-    // The expiry of `b` aborts the first attempt, and the next one changes nothing.
-    const ABORTED: &str = "if redis.call('exists', 'b') == 0 then return 'second' end \
-        redis.call('pexpire', 'a', 1) redis.call('hpexpire', 'c', 1, 'fields', 1, 'f') \
-        while redis.call('hlen', 'a') + redis.call('hlen', 'c') > 0 do end return 'first'";
+    // Only once both keys have expired does it ask for too much memory, which aborts it.
+    const ABORTED: &str = "redis.call('pexpire', 'a', 1) redis.call('hpexpire', 'c', 1, 'fields', 1, 'f') \
+        while redis.call('hlen', 'a') + redis.call('hlen', 'c') > 0 do end return string.rep('x', 6e8)";
     let cluster = sharded();
     let client = &mut cluster.client(0);
     let mut replica = Replica::of(Program::Redis8, cluster.address(0).port());
@@ -89,21 +86,11 @@ fn keys_that_expire_in_an_aborted_attempt_stay() {
     let others = String::from_iter((0..2000).map(|it| format!(" {it}")));
     let (grow, shrink) = (format!("HSET c f v{others}"), format!("HDEL c{others}"));
     run(client, &["HSET a f v", &grow, &shrink]);
-    run(client, &["SET b 1 EX 1000", "SET {b}clock 1 EX 1000"]);
-
-    let mut debugger = cluster.client(0);
-    debugger.expect_ok("DEBUG BREAKPOINT EXECUTED");
-    let request = encode_command(&["EVAL", ABORTED, "3", "a", "b", "c"]);
-    client.send(&request).unwrap();
-    wait_until("the first attempt has expired both keys", || {
-        cluster.log(0).contains("has reached the breakpoint")
-    });
-    (0..3).for_each(|node| cluster.client(node).expect_ok("DEBUG CLOCK-OFFSET 2000000"));
-    wait_until("the time has passed", || {
-        cluster.client(1).run("GET {b}clock") == Reply::Null
-    });
-    drop(debugger);
-    assert_eq!(client.read().text(), "second");
+    let reply = client.call(&["EVAL", ABORTED, "2", "a", "c"]).text();
+    assert!(
+        reply.contains("memory; its changes were rolled back"),
+        "{reply}"
+    );
     assert_eq!(client.run("EXISTS a c").integer(), Some(2));
     assert_alike(&mut replica, client);
 }
