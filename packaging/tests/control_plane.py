@@ -70,7 +70,8 @@ class ControlPlane:
         )
         eventually("the API server is ready", self.is_ready)
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-        self.spawn("kube-scheduler", *common)
+        # The scheduler can miss that a pod's claim was bound. By default it looks again after five minutes, longer than tests wait.
+        self.spawn("kube-scheduler", *common, "--pod-max-in-unschedulable-pods-duration=5s")
         controllers = [f"--controllers={CONTROLLERS}", f"--root-ca-file={folder}/ca.crt", "--pvclaimbinder-sync-period=1s"]
         self.spawn("kube-controller-manager", *common, *controllers)
 
