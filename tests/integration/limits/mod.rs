@@ -7,6 +7,7 @@ mod dormant;
 mod eviction;
 mod keyspace;
 mod listeners;
+mod nesting;
 mod progress;
 mod replies;
 mod rounds;
