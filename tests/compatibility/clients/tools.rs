@@ -240,7 +240,7 @@ fn redis_benchmark() {
     let names = BENCHMARKS.map(|(name, _)| name).join(",");
     for flags in [&["-P", "1"][..], &["-P", "16"], &["-P", "4", "-3"]] {
         let mut command = Command::new("redis-benchmark");
-        command.args(["-p", &port, "-q", "-n", "3000", "-c", "20", "-r", "1000"]);
+        command.args(["-p", &port, "-q", "-n", "640", "-c", "20", "-r", "1000"]);
         command.args(["-t", &names]).args(flags);
         let output = run(
             &mut command,

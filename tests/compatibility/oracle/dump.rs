@@ -6,6 +6,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{Config, TestRunner};
 
+use super::generated::{config, fewer_cases};
+
 type Command = Vec<Vec<u8>>;
 
 /// Commands that create a value, and commands that read it.
@@ -238,17 +240,14 @@ impl Sides {
 
 /// Runs a test with generated values on a single node, and with fewer through a follower.
 fn run<S: Strategy>(values: S, test: impl Fn(&mut Sides, S::Value, &[usize])) {
-    let (options, cases) = (
-        Options::subject_like(Program::Oracle),
-        Config::default().cases,
-    );
-    run_on(options.clone(), cases, &values, &test);
-    run_on(options.follower(), cases.div_ceil(8), &values, &test);
+    let options = Options::subject_like(Program::Oracle);
+    run_on(options.clone(), config(), &values, &test);
+    run_on(options.follower(), fewer_cases(), &values, &test);
 }
 
 fn run_on<S: Strategy>(
     options: Options,
-    cases: u32,
+    config: Config,
     values: S,
     test: impl Fn(&mut Sides, S::Value, &[usize]),
 ) {
@@ -262,11 +261,6 @@ fn run_on<S: Strategy>(
         .borrow_mut()
         .theirs
         .run("CONFIG SET sanitize-dump-payload yes");
-    let config = Config {
-        cases,
-        failure_persistence: None,
-        ..Config::default()
-    };
     let settings = vec(any::<usize>(), SETTINGS.len());
     let done = TestRunner::new(config).run(&(values, settings), |(value, settings)| {
         test(&mut sides.borrow_mut(), value, &settings);

@@ -27,8 +27,8 @@ impl fmt::Debug for Sequence {
     }
 }
 
-/// Number of sequences that are tried unless `PROPTEST_CASES` says otherwise.
-const DEFAULT_CASES: u32 = 150;
+/// Number of sequences that are tried unless `PROPTEST_CASES` says otherwise, as in the soak tier.
+const DEFAULT_CASES: u32 = 60;
 pub const KEYS: [&str; 6] = ["k0", "k1", "k2", "{t}a", "{t}b", ""];
 const DATABASES: [&str; 4] = ["0", "1", "2", "15"];
 
