@@ -2,7 +2,6 @@
 
 use std::{fmt, ops};
 
-use bitflags::iter::{Iter, IterNames};
 use bitflags::{Flag, Flags};
 
 use super::EventClasses;
@@ -32,7 +31,7 @@ macro_rules! delegate {
     )+};
 }
 
-/// Bits and iterators cover the first 16 flags. `FLAGS` and the set operations cover all.
+/// `Bits`, and the trait's own iterators, cover the first 16 flags. `FLAGS` and the set operations cover all.
 impl Flags for EventClasses {
     const FLAGS: &'static [Flag<Self>] = Self::NAMED;
     type Bits = u16;
@@ -133,19 +132,6 @@ impl EventClasses {
     pub fn set(&mut self, other: Self, value: bool) {
         Flags::set(self, other, value);
     }
-
-    /// Yields those of the first 16 flags that are set. [`letters`](Self::letters) covers all flags.
-    pub const fn iter(&self) -> Iter<Self> {
-        let first = Self::from_bits_retain(self.bits());
-        // bitflags has no other const constructor.
-        Iter::__private_const_new(Self::NAMED, first, first)
-    }
-
-    /// Yields the flags of [`iter`](Self::iter) with their names.
-    pub const fn iter_names(&self) -> IterNames<Self> {
-        let first = Self::from_bits_retain(self.bits());
-        IterNames::__private_const_new(Self::NAMED, first, first)
-    }
 }
 
 macro_rules! operator {
@@ -197,15 +183,6 @@ impl FromIterator<Self> for EventClasses {
     }
 }
 
-impl IntoIterator for EventClasses {
-    type Item = Self;
-    type IntoIter = Iter<Self>;
-
-    fn into_iter(self) -> Iter<Self> {
-        self.iter()
-    }
-}
-
 impl fmt::Debug for EventClasses {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "EventClasses({})", self.letters())
@@ -235,6 +212,5 @@ mod tests {
         Flags::truncate(&mut classes);
         assert_eq!(classes.letters(), "ha");
         assert_eq!(Flags::bits(&classes), 0x40_u16);
-        assert_eq!(Vec::from_iter(classes), [EventClasses::HASH]);
     }
 }

@@ -1,6 +1,7 @@
 //! Classes of keyspace events (<https://redis.io/docs/latest/develop/use/keyspace-notifications/>).
 
 mod flags;
+mod iter;
 mod subkeys;
 
 pub use subkeys::Subkeys;
