@@ -3,4 +3,5 @@
 //! When a released item moves or changes, its former path or signature goes here. `.ci/api` compiles released programs.
 
 pub mod executor;
+mod functions;
 pub mod paths;

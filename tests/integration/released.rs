@@ -3,10 +3,10 @@
 use std::sync::mpsc::{Sender, channel};
 
 use coterie::config::EventClasses;
-use coterie::effect::Effect;
-use coterie::engine::{Notice, Watch, Watcher};
+use coterie::effect::{self, Effect, OperationId, OperationKind};
+use coterie::engine::{self, Notice, Watch, Watcher};
 use coterie::store::{AccessClock, Kind, Partition};
-use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
 struct Names(Sender<(u64, Vec<u8>)>);
 
@@ -45,6 +45,18 @@ fn iterators_of_event_classes_are_const() {
 }
 
 #[test]
+fn iterators_of_event_classes_cover_all_flags() {
+    assert_eq!(
+        EventClasses::from_iter(EventClasses::all()),
+        EventClasses::all()
+    );
+    let mut names = (EventClasses::HASH | EventClasses::ARRAY).iter_names();
+    assert_eq!(names.next(), Some(("HASH", EventClasses::HASH)));
+    assert_eq!(*names.remaining(), EventClasses::ARRAY);
+    assert!(names.eq([("ARRAY", EventClasses::ARRAY)]));
+}
+
+#[test]
 fn a_partition_expires_nothing_after_the_time_that_was_set() {
     let add = |element| Effect::ElementSet {
         kind: Kind::Set,
@@ -67,4 +79,31 @@ fn a_partition_expires_nothing_after_the_time_that_was_set() {
         let entry = partition.find(database, b"key", now_ms).unwrap();
         assert_eq!(entry.expire_at(), deadline);
     }
+}
+
+#[test]
+fn a_record_tells_its_actor_and_its_request_id() {
+    let (origin, mut payload) = (Actor(2), Vec::new());
+    let id = OperationId { origin, number: 7 };
+    let operation = Effect::Operation {
+        key: b"key",
+        id,
+        settled: 0,
+        kind: OperationKind::default(),
+        reply: b"+OK\r\n",
+    };
+    assert!(!operation.is_addition());
+    effect::encode_actor(origin, &mut payload);
+    effect::encode_database(DatabaseId(1), &mut payload);
+    operation.encode(&mut payload);
+    assert_eq!(engine::coordinated_by(&payload, Actor(3)), None);
+    let effects = engine::coordinated_by(&payload, origin).unwrap();
+    assert!(effect::is_state(effects));
+    assert_eq!(engine::operation_of(DatabaseId::DEFAULT, effects), Some(id));
+}
+
+#[test]
+fn a_category_is_found_by_its_name() {
+    assert_eq!(coterie::acl::category(b"KEYSPACE"), Some(1));
+    assert_eq!(coterie::acl::category(b"unknown"), None);
 }

@@ -6,6 +6,8 @@ pub mod acl {
         KnownCommands, PasswordHash, RuleError, Selector, User, has_spaces, merge_selectors,
     };
 
+    pub use crate::compat::functions::category;
+
     pub mod file {
         pub use coterie_config::acl::file::{Users, parse, text};
     }

@@ -13,6 +13,8 @@ pub mod engine {
         check_databases, continues_module, effects_of,
     };
 
+    pub use crate::compat::functions::{coordinated_by, operation_of};
+
     pub mod backup {
         pub use coterie_engine::engine::backup::{
             Base, BasePart, Change, ConsistentCut, Directory, HistoryError, MergedWrite, Position,
@@ -145,7 +147,7 @@ pub mod store {
 
     /// Effects, without those on module values.
     pub mod effect {
-        pub use coterie_store::store::effect::released::{Effect, Effects, Stamped};
+        pub use coterie_store::store::effect::released::{Effect, Effects, Stamped, is_state};
         pub use coterie_store::store::effect::{
             AsEffect, EXPIRY, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding,
             Timing, encode_actor, encode_database, encode_expiry, encode_stamp, is_expiry,

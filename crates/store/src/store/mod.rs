@@ -382,8 +382,7 @@ impl Store {
         self.actor.store(u32::from(actor.0) + 1, Ordering::Release);
     }
 
-    /// Makes the node a replica that merges all databases, or a standalone one with `None`.
-    #[cfg(feature = "testing")]
+    /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests and released programs.
     pub fn set_replicated(&self, actor: Option<Actor>) {
         let number = actor.map_or(0, |actor| u32::from(actor.0) + 1);
         self.actor.store(number, Ordering::Release);

@@ -68,7 +68,20 @@ impl AsEffect for Effect<'_> {
     }
 }
 
+/// Returns whether effects begin with their database, as the state of keys does.
+pub fn is_state(effects: &[u8]) -> bool {
+    effects.first() == Some(&super::codec::DATABASE)
+}
+
 impl<'a> Effect<'a> {
+    /// Returns whether the effect only adds to a counter or a HyperLogLog.
+    pub fn is_addition(&self) -> bool {
+        matches!(
+            self,
+            Self::Count { .. } | Self::HashCount { .. } | Self::Sketch { .. }
+        )
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         self.present().encode(out);
     }
