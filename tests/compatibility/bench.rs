@@ -324,7 +324,7 @@ fn one_command_writes_the_page_and_the_figures_of_the_readme() {
     assert!(page.contains("trial run"), "{page}");
     assert!(!page.contains(dir.path().to_str().unwrap()), "{page}");
     let measured = rows(&page);
-    for title in ["`GET`", "BullMQ job", "killed", "gRPC Put"] {
+    for title in ["`GET`", "BullMQ job", "killed"] {
         let is_measured = |row: &Vec<&str>| row[0] == title && number(row[2]) >= 0.0;
         assert!(measured.iter().any(is_measured), "{title} in {page}");
     }

@@ -57,7 +57,7 @@ struct Args {
     #[arg(long, value_name = "DIR", requires_all = ["valkey_server", "bullmq"])]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject"])]
     write_page: Option<PathBuf>,
-    /// Measure the cases search-*, and write only their section of that page. Each --search-scale has its own.
+    /// Measure JSON and search, and write only their section of that page. Each --search-scale has its own.
     #[arg(long, value_name = "DIR", requires = "search_peers")]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page"])]
     write_search: Option<PathBuf>,

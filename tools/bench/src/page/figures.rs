@@ -108,23 +108,6 @@ impl Run {
         ])
     }
 
-    /// Returns the CPU time of a request and of the same over RESP, and their ratio.
-    pub(super) fn api(&self, case: &str, title: &str) -> Result<Row> {
-        let resp = if case.ends_with("get") {
-            "RESP GET"
-        } else {
-            "RESP SET"
-        };
-        let ours = self.figure(case, title, SERVER_CPU)?;
-        let resp = self.figure(case, resp, SERVER_CPU)?;
-        Ok(vec![
-            title.to_owned(),
-            rounded(ours),
-            rounded(resp),
-            number(ours / resp, 2),
-        ])
-    }
-
     /// Returns the rate and the CPU time of random reads.
     pub(super) fn tier(&self, reader: &str) -> Result<Row> {
         let figure = |metric| self.figure(TIER, reader, metric).map(rounded);

@@ -51,12 +51,6 @@ const FAILOVERS: Rows = &[
     (KILL, "killed"),
     ("failover-freeze", "frozen"),
 ];
-const API: Rows = &[
-    ("api-http-get", "HTTP GET"),
-    ("api-http-set", "HTTP PUT"),
-    ("api-grpc-get", "gRPC Get"),
-    ("api-grpc-set", "gRPC Put"),
-];
 const STOP: &str = "failover-stop";
 const KILL: &str = "failover-kill";
 const ALWAYS: &str = "set-always-50";
@@ -88,7 +82,7 @@ pub struct Run {
 
 /// Returns the names of the page's cases.
 pub fn cases(without: &[Section]) -> Vec<String> {
-    let rows = [ONE_NODE, THREE_NODES, JOBS, LIMITER, FAILOVERS, API].concat();
+    let rows = [ONE_NODE, THREE_NODES, JOBS, LIMITER, FAILOVERS].concat();
     let mut names = vec![ALWAYS, MEMORY, bullmq::NAME];
     names.extend(rows.iter().map(|(case, _)| *case));
     if !without.contains(&Section::DiskTier) {

@@ -1,7 +1,7 @@
 //! The words of the benchmarks page and of the README's figures.
 
 use super::{
-    ALWAYS, API, FAILOVERS, JOBS, KILL, LIMITER, ONE_NODE, PAGE, Run, STOP, Section, THREE_NODES,
+    ALWAYS, FAILOVERS, JOBS, KILL, LIMITER, ONE_NODE, PAGE, Run, STOP, Section, THREE_NODES,
     figures::Row,
 };
 use crate::{
@@ -44,7 +44,7 @@ pub fn page(run: &Run) -> Result<String> {
         three_nodes(run)?,
         failover(run)?,
         memory(run)?,
-        api(run)?,
+        API.to_owned(),
     ];
     if !run.without.contains(&Section::DiskTier) {
         parts.push(disk_tier(run)?);
@@ -184,19 +184,12 @@ fn memory(run: &Run) -> Result<String> {
     Ok(format!("## Memory\n\n{table}"))
 }
 
-fn api(run: &Run) -> Result<String> {
-    let header = ["Request", "CPU µs", "Over RESP", "Ratio to RESP"];
-    let table = table(&header, rows(API, |case, title| run.api(case, title))?);
-    Ok(format!(
-        "\
+const API: &str = "\
 ## HTTP and gRPC
 
-One node serves the same keys over each protocol, without pipelining or TLS. HTTP and gRPC cost more than RESP, but their
-times vary too much between runs to rank these four requests.
-
-{table}"
-    ))
-}
+A request takes more CPU time over HTTP or gRPC than over RESP. The rounds of this page are too short to say how much more, which
+`coterie-bench --case 'api-*'` measures.
+";
 
 fn disk_tier(run: &Run) -> Result<String> {
     let rows = vec![run.tier("Coterie")?, run.tier("fio")?];
