@@ -47,15 +47,31 @@ finish_in_idle_time() {
     wait "$job"
 }
 
-# some_tests ARGUMENT...: runs `cargo test`, and fails if its filters select nothing.
+# check_filters RESULTS ARGUMENT...: fails unless each filter after `--` is in the results of the tests.
+check_filters() {
+    local results=$1
+    shift
+    [[ -n $results ]] || fail "No test has run with: $*"
+    while (($#)) && [[ $1 != -- ]]; do shift; done
+    while (($#)); do
+        case $1 in
+        --skip | --test-threads | --color) shift ;;
+        -*) ;;
+        *) [[ $results == *"$1"* ]] || fail "No test has run for the filter $1" ;;
+        esac
+        shift
+    done
+}
+
+# some_tests ARGUMENT...: runs `cargo test`, and fails if one of its filters selects nothing, as after a renaming.
 some_tests() {
-    local line status=1
+    local line results=
     cargo test --workspace "$@" | {
         while IFS= read -r line; do
             printf '%s\n' "$line"
-            [[ $line != "running "[1-9]* ]] || status=0
+            [[ $line != *"test "*" ... "* || $line == *" ... ignored"* ]] || results+=$line
         done
-        ((status == 0)) || fail "No test has run with: $*"
+        check_filters "$results" "$@"
     }
 }
 

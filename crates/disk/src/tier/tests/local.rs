@@ -34,6 +34,7 @@ fn the_ring_reads_on_a_real_disk() {
     assert!(has_ring(), "TMPDIR must be on ext4, and io_uring allowed");
     small_values_need_no_other_thread_where_there_is_a_ring();
     reads_can_be_cancelled_in_flight_and_outlive_their_thread();
+    the_pool_takes_over_from_a_ring_that_has_ended();
 }
 
 #[test]
