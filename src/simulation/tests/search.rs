@@ -50,8 +50,8 @@ fn group() -> World {
 #[test]
 fn queries_agree_with_a_scan() {
     sweep(random_faults, seeds(quick_or_full(4, 24)));
-    sweep(lost_writes, 0..2);
-    sweep(stalled_intents, 0..2);
+    sweep(lost_writes, seeds(2));
+    sweep(stalled_intents, seeds(2));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn an_eventually_consistent_index_agrees_with_its_keys() {
 fn followers_answer_unless_a_limit_cuts_ties() {
     sweep(
         |seed, flaw| simulate(seed, flaw, || group().run_search_at_followers()),
-        0..2,
+        seeds(2),
     );
 }
 
