@@ -19,6 +19,7 @@ LIST = Path(__file__).with_name("public.txt")
 HEADER = """\
 # Written by check.py --record. Each line has the paths of a module, type or trait, and then its members.
 # _::Name is a type without a public path, which programs reach through a field or a signature.
+# (exhaustive) marks a type that must get neither a private field nor #[non_exhaustive].
 """
 # A function or macro may have the same name as a module or field.
 SUFFIXES = {"function": "()", "macro": "!"}
@@ -132,6 +133,10 @@ class Item:
         fields = [self.crate.items[key] for keys in (*values_of("fields", shape), *values_of("tuple", shape)) for key in keys]
         return "non_exhaustive" not in self.json["attrs"] and all(it.json["visibility"] in ("public", "default") for it in fields)
 
+    def has_default(self) -> bool:
+        """Returns whether implementations of a trait can leave out this item of it."""
+        return bool(self.inner[{"function": "has_body", "assoc_const": "value", "assoc_type": "type"}[self.kind]])
+
     def parts(self) -> Iterator["Item"]:
         """Yields the public items, variants, fields and impl blocks that are declared for this item."""
         shape = self.inner.get("kind")
@@ -181,8 +186,11 @@ class Surface:
         self.visited.add(item)
         self.mentioned.update(item.mentions())
         for name, (member, is_hidden) in item.members().items():
-            is_breaking = member.kind in ("variant", "struct_field") and not path.startswith("_::") and item.is_exhaustive()
-            if is_breaking or not (is_hidden or is_internal) or (path, name) in self.recorded:
+            is_matched = member.kind in ("variant", "struct_field") and not path.startswith("_::") and item.is_exhaustive()
+            if is_matched:
+                self.entries.add((path, "(exhaustive)"))
+            is_required = item.kind == "trait" and not path.startswith("_::") and not member.has_default()
+            if is_matched or is_required or not (is_hidden or is_internal) or (path, name) in self.recorded:
                 self.entries.add((path, name))
                 self.visit(f"{path}::{name}", member)
 
@@ -237,7 +245,7 @@ def main() -> int:
     report(
         current - recorded,
         "These items are newly public. Make them private, or #[doc(hidden)] if another crate needs them.\n"
-        "A new variant or field of an exhaustive type breaks released programs even if it is hidden.\n"
+        "A new variant or field of an exhaustive type, or a required item of a trait, breaks released programs even if it is hidden.\n"
         "To support them in all future releases, run tests/surface/check.py --record:",
     )
     return int(current != recorded)
