@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::programs::built;
 use crate::quoting::encode_command;
 use crate::reply::Reply;
-use crate::wait::{DEADLINE, wait_until};
+use crate::wait::{DEADLINE, back_off, wait_until};
 
 /// Pause between two checks of a condition.
 const POLL: Range<Duration> = Duration::from_millis(20)..Duration::from_millis(200);
@@ -243,8 +243,7 @@ impl Cluster {
         let started = Instant::now();
         while let Err(why) = check() {
             assert!(started.elapsed() < DEADLINE, "gave up waiting: {why}");
-            // Checks cost the nodes time, so they become rarer.
-            std::thread::sleep((started.elapsed() / 10).clamp(POLL.start, POLL.end));
+            back_off(started, POLL);
         }
     }
 
