@@ -221,7 +221,7 @@ fn few_seeds() -> Range<u64> {
 
 #[test]
 fn a_pause_below_the_failure_timeout_causes_no_failover_and_no_error() {
-    for seed in few_seeds() {
+    for seed in few_seeds().take(quick_or_full(1, usize::MAX)) {
         // Longer than every default timeout, that of a broken connection included.
         let pause =
             |timeout| simulate(seed, None, move || three_nodes(timeout).run_pause(2800, 0)).err();
@@ -276,7 +276,8 @@ fn a_pipeline_keeps_its_order_across_a_reconnection() {
 #[test]
 fn a_large_value_excuses_a_pause() {
     let scenarios = [World::run_pause, World::run_read_without_lease];
-    for (seed, scenario) in few_seeds().flat_map(|seed| scenarios.map(|it| (seed, it))) {
+    let seeds = few_seeds().take(quick_or_full(1, usize::MAX));
+    for (seed, scenario) in seeds.flat_map(|seed| scenarios.map(|it| (seed, it))) {
         let after = |bytes| {
             simulate(seed, None, move || {
                 scenario(three_nodes(DEFAULT_TIMEOUT), 750, bytes)
@@ -318,6 +319,7 @@ fn is_found_by(run: Run, flaw: Flaw, known: u64, verdicts: &[&str]) {
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
@@ -328,36 +330,43 @@ fn transactions_reveal_injected_bugs() {
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
     is_found(Flaw::UnsyncedPromise, 52, &["forgotten"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_worse_copy_leads() {
     is_found(Flaw::WorseCopyLeads, 18, &["lost"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_start_without_changes() {
     is_found(Flaw::StartWithoutChanges, 5, &["lost", "unequal"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_counts_copy_apart() {
     is_found(Flaw::CountsCopyApart, 3, &["miscounted"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_ignores_higher_term() {
     is_found(Flaw::IgnoresHigherTerm, 30, &["lost", "miscounted"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_filled_without_pieces() {
     is_found(Flaw::FilledWithoutPieces, 4, &["lost", "unequal"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_reads_without_lease() {
     is_found(Flaw::ReadsWithoutLease, 6, &["stale"]);
 }
@@ -373,16 +382,19 @@ fn planted_promises_during_lease() {
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_forgets_operation() {
     is_found(Flaw::ForgetsOperation, 8, &["surplus"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_hides_lost_tail() {
     is_found(Flaw::HidesLostTail, 30, &["lost"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_takes_crash_for_old_version() {
     is_found(
         Flaw::TakesCrashForOldVersion,
@@ -392,21 +404,25 @@ fn planted_takes_crash_for_old_version() {
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_follower_writes() {
     is_found(Flaw::FollowerWrites, 0, &["unequal", "stuck", "lost"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_new_set_decides_alone() {
     is_found(Flaw::NewSetDecidesAlone, 4, &["forgotten", "miscounted"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_keeps_leading() {
     is_found(Flaw::KeepsLeading, 0, &["misplaced"]);
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn planted_follower_expires() {
     is_found(Flaw::FollowerExpires, 1, &["unequal"]);
 }

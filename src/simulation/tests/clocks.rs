@@ -1,5 +1,7 @@
 //! Keys expire by the true time again once wrong clocks are corrected, and none comes back.
 
+use coterie_base::seams::unit_tests::quick_or_full;
+
 use super::{DEFAULT_TIMEOUT, Flaw, Layouts, SEEDS, Verdict, World, seeds, simulate, sweep};
 
 fn wrong_clocks(seed: u64, flaw: Option<Flaw>) -> Verdict {
@@ -11,5 +13,5 @@ fn wrong_clocks(seed: u64, flaw: Option<Flaw>) -> Verdict {
 
 #[test]
 fn expiry_follows_the_true_time_after_clocks_are_corrected() {
-    sweep(wrong_clocks, seeds(SEEDS / 16));
+    sweep(wrong_clocks, seeds(quick_or_full(2, SEEDS / 16)));
 }

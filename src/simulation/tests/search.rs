@@ -100,6 +100,7 @@ fn a_seed_gives_the_same_history_twice() {
 }
 
 #[test]
+#[ignore = "tests the checkers: tests/run full"]
 fn injected_bugs_are_found() {
     let bugs: [(Run, Flaw, u64, &str); _] = [
         (random_faults, Flaw::SkipsMarks, 0, "stale"),

@@ -1,5 +1,7 @@
 //! Pipeline batching at a leader keeps the guarantees of single requests.
 
+use coterie_base::seams::unit_tests::quick_or_full;
+
 use super::{DEFAULT_TIMEOUT, World, few_seeds, seeds, simulate, sweep, three_nodes};
 
 #[test]
@@ -23,6 +25,6 @@ fn histories_with_series_are_linearizable() {
                 world.with_series().run()
             })
         },
-        seeds(10),
+        seeds(quick_or_full(2, 10)),
     );
 }

@@ -1,6 +1,7 @@
 //! Two nodes that both make changes, exchange records and states, make checkpoints and restart: they converge, and a
 //! restart loses nothing.
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, Epoch};
 use proptest::prelude::*;
 
@@ -10,7 +11,7 @@ use crate::store::Kind;
 proptest! {
     // Every case syncs files dozens of times: a quarter of the usual number of cases is enough.
     #![proptest_config(ProptestConfig {
-        cases: ProptestConfig::default().cases / 4,
+        cases: ProptestConfig::default().cases / quick_or_full(16, 4),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use coterie_base::seams::unit_tests::quick_or_full;
 use proptest::prelude::*;
 use proptest::sample::Index as Position;
 
@@ -163,7 +164,7 @@ fn churn_keeps_recall_and_memory() {
     let mut source = Source::new(Metric::L2);
     let mut index = source.linked(2000);
     let (fresh_recall, fresh_memory) = (source.recall(&index, None), index.memory());
-    for _ in 0..20_000 {
+    for _ in 0..quick_or_full(6000, 20_000) {
         let document = source.below(2000) as u32;
         index.insert(document, vec![source.vector()]);
         settle(&mut index);
