@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_harness::{Connection, Options, Program, Reply, Server, wait_until};
 
 const MEGABYTE: u64 = 1 << 20;
@@ -21,8 +20,7 @@ struct Filled {
 
 /// Starts a server with keys that expire and keys that don't, and 2 MB of free room below `maxmemory`.
 fn fill(policy: &str) -> Filled {
-    let options = Options::new(Program::Subject).flag("partitions", quick_or_full("16", "256"));
-    let server = Server::start(options.flag("maxmemory-policy", policy));
+    let server = Server::start(Options::new(Program::Subject).flag("maxmemory-policy", policy));
     let mut client = server.connect();
     let value = "x".repeat(VALUE);
     let set = |key: String| vec!["SET".to_owned(), key, value.clone()];

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_harness::{Connection, Reply, Server, wait_until};
 
 const STABLE: usize = 3000;
@@ -34,8 +33,7 @@ fn scan_while_the_table_grows_and_shrinks() {
     let server = Server::subject();
     let mut c = server.connect();
     let mut other = server.connect();
-    let scans = [(10, true), (100, false), (10, false), (1, true)];
-    for (count, grows_first) in scans.into_iter().take(quick_or_full(2, scans.len())) {
+    for (count, grows_first) in [(10, true), (10, false), (1, true), (100, false)] {
         assert!(c.run("FLUSHALL").is_ok());
         set(&mut c, (0..STABLE).map(|n| format!("stable:{n}")));
         set(&mut c, (0..100).map(|n| format!("gone:{n}")));
@@ -155,8 +153,7 @@ fn keys_expire_in_time_among_many_others() {
     c.run("SELECT 15");
     set(&mut c, (0..5000).map(|n| format!("key:{n}")));
     c.run("SELECT 0");
-    let others = quick_or_full(40_000, 200_000);
-    let many: Vec<_> = (0..others)
+    let many: Vec<_> = (0..200_000)
         .map(|n| {
             vec![
                 "SET".to_owned(),
@@ -183,7 +180,7 @@ fn keys_expire_in_time_among_many_others() {
         .collect();
     c.pipeline(&timers);
     wait_until("the timers are over", || {
-        c.run("DBSIZE").integer() == Some(others)
+        c.run("DBSIZE").integer() == Some(200_000)
     });
 }
 

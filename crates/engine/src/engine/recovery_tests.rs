@@ -11,7 +11,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{DatabaseId, Partitions, Version};
 use proptest::prelude::*;
 
@@ -539,7 +538,7 @@ fn checkpoints_hold_the_largest_values() {
 proptest! {
     // Every case syncs files dozens of times: a quarter of the usual number of cases is enough.
     #![proptest_config(ProptestConfig {
-        cases: ProptestConfig::default().cases / quick_or_full(16, 4),
+        cases: ProptestConfig::default().cases / 4,
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
