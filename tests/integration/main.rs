@@ -8,6 +8,7 @@ mod conformance;
 mod crash;
 mod ctl_data;
 mod disk_tier;
+mod drills;
 mod embedded_cluster;
 mod front_ends;
 mod http;

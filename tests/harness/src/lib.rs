@@ -19,6 +19,7 @@ pub mod scripts;
 mod seed;
 mod server;
 pub mod site;
+pub mod visible;
 mod wait;
 
 pub use authority::{Authority, Identity};

@@ -1,0 +1,1 @@
+//! Drills for a bad day, with the commands of the manual. Each compares all that a client can see before and after.
