@@ -32,6 +32,7 @@ impl FromRequestParts<Arc<Site>> for Visitor {
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Refusal> {
         let ends = parts.extensions.get::<Ends>().ok_or(Refusal::Protected)?;
+        site.node.await_users().await;
         let mut visitor = Visitor::arrive(site.node.clone(), *ends)?;
         if let Some(header) = parts.headers.get(header::AUTHORIZATION) {
             visitor.log_in(header).ok_or(Refusal::Login)?;

@@ -1,5 +1,6 @@
 //! A member's part in the agreement on users, libraries and settings: it begins, amends and follows it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +10,14 @@ use coterie_cluster::transport::Service;
 use coterie_commands::commands::agreement;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
+use coterie_executor::node::metadata_lease::LEASE_NS;
+use coterie_protocol::NodeId;
 use coterie_protocol::internal::COMMON_VERSION;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ClusterNode;
+use super::metadata_lease::{ENTRIES, LEASE, Remaining};
 use super::upkeep::Upkeep;
 
 /// Longest time that a node is given to put an agreed revision in force.
@@ -31,11 +35,16 @@ pub(super) async fn put_in_force(node: &Arc<Node>, common: Arc<Common>) {
 
 /// Puts each new revision in force. This is a task of its own, so that no work on partitions delays a lost right.
 pub(super) async fn follow(upkeep: Upkeep) {
-    let mut watch = upkeep.topology.watch();
+    let (cluster, leases) = (&upkeep.cluster, &upkeep.cluster.metadata_leases);
+    let (mut logged, mut fetched) = (upkeep.topology.watch(), leases.fetched.subscribe());
     loop {
-        let common = watch.borrow_and_update().common.clone();
-        put_in_force(&upkeep.cluster.node(), common).await;
-        if watch.changed().await.is_err() {
+        put_in_force(&cluster.node(), cluster.latest_common()).await;
+        leases.news.notify_one();
+        let changed = tokio::select! {
+            changed = logged.changed() => changed,
+            changed = fetched.changed() => changed,
+        };
+        if changed.is_err() {
             return;
         }
     }
@@ -56,20 +65,16 @@ pub(super) async fn begin(upkeep: Upkeep) {
 }
 
 /// Answers a call of [`Service::Common`].
-pub(super) async fn answer(cluster: &ClusterNode, body: &[u8]) {
-    let Ok(revision) = body.try_into().map(u64::from_le_bytes) else {
-        return;
-    };
-    let unwritable = async {
-        while cluster.topology.write_failure().is_none() {
-            sleep(PAUSE).await;
+pub(super) async fn answer(cluster: &ClusterNode, from: NodeId, body: &[u8]) -> Vec<u8> {
+    match (body, body.try_into().map(u64::from_le_bytes)) {
+        (LEASE, _) => cluster.grant_lease(from),
+        (ENTRIES, _) => cluster.encode_entries().await,
+        (_, Ok(revision)) => {
+            // The caller gives up after the same time.
+            let _late = timeout(IN_FORCE_WITHIN, cluster.node().agreed.reached(revision)).await;
+            postcard::to_stdvec(&cluster.granted_leases()).expect("a vector takes everything")
         }
-    };
-    let node = cluster.node();
-    tokio::select! {
-        _late = timeout(IN_FORCE_WITHIN, node.agreed.reached(revision)) => {}
-        // The caller's client would wait in vain.
-        () = unwritable => {}
+        _ => Vec::new(),
     }
 }
 
@@ -119,7 +124,7 @@ impl ClusterNode {
 
     pub(super) async fn amend(&self, amendment: Amendment) -> Result<bool, ProposalError> {
         let common = self.topology.current().common.clone();
-        if common.revision > amendment.base {
+        if common.revision != amendment.base {
             return Ok(false);
         }
         let refused = |refusal: Refusal| ProposalError::Refused(refusal.to_string());
@@ -137,20 +142,40 @@ impl ClusterNode {
                 }
             }
         }
-        // The change is agreed, so a node that is late gets it all the same.
+        // The change is agreed, so a node that is late gets it all the same. Its lease has run out by then.
         let _late = timeout(IN_FORCE_WITHIN, self.reached_everywhere(revision)).await;
         Ok(true)
     }
 
-    /// Waits until this node and all that it is connected to have a revision in force.
+    /// Waits until each member has a revision in force, or has lost its lease on the earlier ones.
     async fn reached_everywhere(&self, revision: u64) {
         let mut calls = JoinSet::new();
         for link in self.transport.links() {
             // The call fails at once without a connection, and when that to a silent node is given up.
-            calls.spawn(async move { link.call(Service::Common, &revision.to_le_bytes()).await });
+            calls.spawn(async move {
+                let answer = link.call(Service::Common, &revision.to_le_bytes()).await;
+                // Earlier versions answer with nothing.
+                let granted: Remaining = postcard::from_bytes(&answer.ok()?).unwrap_or_default();
+                Some((link.peer(), (Instant::now(), granted)))
+            });
         }
         self.node().agreed.reached(revision).await;
-        while calls.join_next().await.is_some() {}
+        let granted = self.granted_leases();
+        let mut reached = BTreeMap::from([(self.own, (Instant::now(), granted))]);
+        while let Some(answer) = calls.join_next().await {
+            reached.extend(answer.ok().flatten());
+        }
+        // Only a majority is sure to include a grantor of every lease.
+        if !self.of_majority(|id| reached.contains_key(&id)) {
+            return sleep(Duration::from_nanos(LEASE_NS)).await;
+        }
+        for (reported, granted) in reached.values() {
+            for (id, left) in granted {
+                if !reached.contains_key(id) {
+                    sleep_until(*reported + *left).await;
+                }
+            }
+        }
     }
 }
 

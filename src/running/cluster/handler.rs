@@ -149,8 +149,7 @@ impl Handler for Dispatch {
             (Service::Common, Some(call), Some(cluster)) => {
                 let (cluster, from) = (cluster.clone(), from.clone());
                 tokio::spawn(async move {
-                    agreement::answer(&cluster, &body).await;
-                    from.reply(call, &[]);
+                    from.reply(call, &agreement::answer(&cluster, from.node(), &body).await);
                 });
             }
             (Service::Client, Some(call), _) => {
@@ -190,6 +189,7 @@ impl Handler for Dispatch {
 
     fn link_changed(&self, peer: NodeId, up: bool) {
         if let Some(cluster) = self.cluster.get() {
+            cluster.metadata_leases.news.notify_one();
             cluster.membership.link_changed(peer, up);
             cluster.replication.link_changed(peer, up);
             self.node.remote.steer(&cluster.replication);

@@ -9,6 +9,7 @@ mod handler;
 mod healing;
 mod introduction;
 mod layout;
+mod metadata_lease;
 mod namesakes;
 pub(crate) mod plane;
 mod ports;
@@ -63,6 +64,7 @@ pub struct ClusterNode {
     /// For each partition, how many more checks may find its replica out of sync before the node is not ready. 0 at the start.
     in_sync_credit: Arc<[AtomicU8]>,
     healing_blocked: Arc<Mutex<Option<Blocked>>>,
+    metadata_leases: Arc<metadata_lease::MetadataLeases>,
 }
 
 impl ClusterNode {

@@ -401,6 +401,7 @@ impl Begin {
         self.compare_policy(&topology.current());
         agreement::put_in_force(node, topology.current().common.clone()).await;
         commands::agreement::compare_with_own(node);
+        node.agreed.lease.expire();
         replication.configure(&node.config.load());
         let members = topology.current();
         let membership = Membership::resume(
@@ -420,6 +421,7 @@ impl Begin {
             is_successor: Arc::new(TopologyHandle::is_successor(&self.directory).into()),
             in_sync_credit: members.placements.iter().map(|_| 0.into()).collect(),
             healing_blocked: Arc::default(),
+            metadata_leases: Arc::default(),
         });
         // From here on the node replicates what it executes: for other nodes at once, and for clients, which are
         // accepted later.

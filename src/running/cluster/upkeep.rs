@@ -12,8 +12,8 @@ use coterie_executor::node::messages;
 use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
-    ClusterNode, agreement, filling, healing, introduction, layout, ports, removal, search,
-    secrets, sharding, stretch,
+    ClusterNode, agreement, filling, healing, introduction, layout, metadata_lease, ports, removal,
+    search, secrets, sharding, stretch,
 };
 use crate::running::background;
 
@@ -37,6 +37,7 @@ impl Upkeep {
         self.keep("topology", follow);
         self.keep("topology-consensus", watch_consensus);
         self.keep("agreement", agreement::follow);
+        self.keep("metadata-lease", metadata_lease::renew);
         self.keep("first-agreement", agreement::begin);
         self.keep("first-layout", layout::store_after_upgrade);
         self.keep("room", sharding::watch_room);

@@ -1,6 +1,6 @@
-//! A node can't write the topology's log, while its write-ahead log has room left.
+//! A node can't write the topology's log, while its write-ahead log has room left, or can't reach the metadata leader.
 
-use coterie_harness::{Cluster, Connection, Detection, Link, Setup};
+use coterie_harness::{Cluster, Connection, Detection, Link, Path, Setup};
 use rustix::process::Resource;
 
 /// Enough for some in each partition.
@@ -67,7 +67,8 @@ fn the_node_hands_over_says_why_and_recovers() {
     count_to(&mut healthy, 2);
     count_to(&mut cluster.client(1), 3);
     count_in_merging_database(cluster.client(2));
-    assert!(healthy.run("ACL SETUSER late").is_ok());
+    healthy.expect_ok("ACL SETUSER late on >word");
+    cluster.client(1).expect_ok("AUTH late word");
 
     let reason = "the topology's log can't be written: File too large";
     let info = cluster.client(1).run("INFO persistence").text();
@@ -88,4 +89,32 @@ fn the_node_hands_over_says_why_and_recovers() {
     cluster.wait_until_all_lead();
     count_to(&mut healthy, 4);
     cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn a_node_that_was_cut_off_learns_of_changes_from_any_peer() {
+    let setup = Setup::new(3, Link::Network).flag("partitions", "2");
+    let cluster = Cluster::start(setup.flag("layout", "single"));
+    cluster.wait_for_log(0, &["3 nodes vote on the topology"]);
+    let (mut admin, mut client) = (cluster.client(0), cluster.client(2));
+    admin.expect_ok("FT.CREATE dropped SCHEMA n NUMERIC");
+    admin.expect_ok("ACL SETUSER app on >word ~* +@all");
+    client.expect_ok("AUTH app word");
+
+    cluster.network().set_between(&[2], &[0, 1], Path::CUT);
+    admin.expect_ok("FT.DROPINDEX dropped");
+    admin.expect_ok("ACL SETUSER app -get");
+    let listed = client.run("FT._LIST");
+    assert!(listed.is_error("CLUSTERDOWN"), "{listed}");
+
+    cluster.network().set_between(&[2], &[1], Path::default());
+    cluster.eventually(|| {
+        let reply = client.run("GET key");
+        assert!(reply.is_error(""), "{reply}");
+        reply
+            .is_error("NOPERM")
+            .then_some(())
+            .ok_or(reply.to_string())
+    });
+    assert!(client.run("FT._LIST").items().is_empty());
 }

@@ -24,6 +24,7 @@ mod restarts;
 pub(crate) mod resync;
 mod secrets;
 mod siblings;
+mod stale_metadata;
 mod status;
 mod streams;
 mod stretch;

@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::engine::Moment;
 use crate::node::Node;
 use crate::node::long_commands::Running;
+use crate::node::metadata_lease::MetadataState;
 use crate::node::statistics::Tally;
 use crate::order::Term;
 use crate::replication::ordered::ReadIndex;
@@ -35,6 +36,8 @@ pub struct Batch {
     pub(crate) unsure: Option<Term>,
     /// In a cluster: when it began, by the clock of leases. All its requests were received before.
     pub(crate) began_ns: u64,
+    /// The state of the node's metadata at that time.
+    pub(crate) metadata: MetadataState,
     /// The read index that a follower has used last.
     pub(crate) read_index: Option<Arc<ReadIndex>>,
     /// Partition of the current request's only key, if that is known.
@@ -50,6 +53,7 @@ impl Batch {
     pub fn begin(node: &Node) -> Self {
         let config = node.config.load_full();
         let replication = node.replication().filter(|it| it.is_clustered());
+        let began_ns = replication.map(|_| crate::clock::now_ns());
         Batch {
             moment: node.moment(&config),
             reply_limit: reply_limit::of_clients(&config),
@@ -57,7 +61,8 @@ impl Batch {
             ticks: node.ticks.raw(),
             tally: Tally::default(),
             routes: replication.map(|it| it.enter()),
-            began_ns: replication.map_or(u64::MAX, |_| crate::clock::now_ns()),
+            began_ns: began_ns.unwrap_or(u64::MAX),
+            metadata: began_ns.map_or(MetadataState::Current, |now| node.agreed.lease.state(now)),
             seen: Vec::new(),
             unsure: None,
             read_index: None,

@@ -39,7 +39,7 @@ pub enum Delay {
     ReadIndex(Arc<Peer>, Ticket),
     /// A long command must end, or a distributed transaction that has locked a key, or a load of cold values.
     Behind(End),
-    /// A large record is being appended, or an index lags far behind its keys.
+    /// A large record is being appended, an index lags far behind its keys, or the node catches up on metadata.
     Append,
     /// The request must move to another thread; with its partitions if it holds them for long.
     Aside(Option<Needs>),

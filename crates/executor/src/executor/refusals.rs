@@ -12,6 +12,7 @@ use super::table;
 const REFUSALS: &[&str] = &[
     "BUSY Redis is busy",
     "CLUSTERDOWN No majority of the replicas",
+    "CLUSTERDOWN No majority of the voting nodes confirms",
     "CLUSTERDOWN Not enough replicas can be reached",
     "CLUSTERDOWN The key is locked by a transaction",
     "CLUSTERDOWN This member of a cluster",
@@ -37,6 +38,7 @@ const REFUSALS: &[&str] = &[
     "TRYAGAIN The partition is migrating",
     "TRYAGAIN The transaction lost its locks",
     "TRYAGAIN This node can't confirm",
+    "TRYAGAIN This node has not applied",
 ];
 
 /// Returns whether the error that a script's request got is one of the server's.

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::{Semaphore, watch};
 
+use super::metadata_lease::MetadataLease;
 use crate::acl::{Acl, User};
 use crate::config::Config;
 use crate::topology::Common;
@@ -26,6 +27,8 @@ pub struct Agreed {
     pub turn: Semaphore,
     /// Id of the client that has the turn. If it deletes its own user, it gets its reply before it is disconnected.
     pub amending: AtomicU64,
+    #[doc(hidden)]
+    pub lease: MetadataLease,
 }
 
 impl Default for Agreed {
@@ -35,6 +38,7 @@ impl Default for Agreed {
             own: OnceLock::new(),
             turn: Semaphore::new(1),
             amending: AtomicU64::new(Agreed::NOBODY),
+            lease: MetadataLease::default(),
         }
     }
 }

@@ -24,6 +24,7 @@ pub mod load;
 pub mod maintenance;
 pub mod memory;
 pub mod messages;
+pub mod metadata_lease;
 pub mod monitor;
 mod notify;
 pub mod origin;

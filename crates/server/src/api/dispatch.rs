@@ -75,6 +75,7 @@ async fn route(
     if grpc::serves(head) {
         return Err(grpc::unsupported());
     }
+    connection.node.await_users().await;
     if rest::serves(head.uri.path()) {
         return rest::answer(connection, head, body).await;
     }

@@ -128,6 +128,8 @@ pub async fn admit(mut stream: Socket, node: Arc<Node>, arrival: Arrival) {
             .await;
         return;
     };
+    // A client stays logged in if the default user needs no password now.
+    registered.node.await_users().await;
     let mut dormant = Dormant::new(stream, registered.session());
     // A task keeps room for all that it ever holds, so this one holds little.
     tokio::spawn(async move {

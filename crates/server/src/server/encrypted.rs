@@ -79,6 +79,7 @@ impl Encryption {
         if is_denied {
             let _ = timeout(FAREWELL_WITHIN, stream.write_all(PROTECTED.as_bytes())).await;
         } else {
+            node.await_users().await;
             let user = certified_user(&node, &stream);
             let mut connection = registered.connection(stream, user);
             connection.serve().await;

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod denial;
+mod metadata;
 pub mod permissions;
 pub mod region;
 mod replica;
@@ -20,6 +21,7 @@ use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
+use crate::node::metadata_lease::MetadataState;
 use crate::wal::NoRoom;
 use resources::{check_resources, surely_fits};
 
@@ -58,6 +60,12 @@ pub fn admit(
     source: Source,
 ) -> Result<Option<Delay>, CommandError> {
     let spec = command.spec;
+    if batch.metadata != MetadataState::Current
+        && !matches!(source, Source::Queued | Source::Script)
+        && let delay @ Some(_) = metadata::check(node, session, spec, batch)?
+    {
+        return Ok(delay);
+    }
     match source {
         Source::Request | Source::Pipelined(_) => {
             state::check_client(node, session, spec)?;

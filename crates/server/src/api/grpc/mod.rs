@@ -94,6 +94,7 @@ async fn data(
     request: Request,
 ) -> Result<hyper::Response<Body>, Status> {
     let (mut head, mut body) = request.into_parts();
+    connection.node.await_users().await;
     let caller = Caller::authenticate(connection, &head.headers, &head.uri)?;
     let message = message::read(connection, &mut head.headers, &mut body).await?;
     // tonic works on a copy.

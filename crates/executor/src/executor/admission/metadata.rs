@@ -1,0 +1,62 @@
+//! Decides what a node serves while it may have missed a change of users, functions or indexes.
+
+use crate::executor::CommandError;
+use crate::executor::batch::Batch;
+use crate::executor::delay::Delay;
+use crate::executor::session::{Origin, Session, multi};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::node::Node;
+use crate::node::metadata_lease::{Contact, MetadataState};
+use crate::topology::Quorum;
+
+const STALE: CommandError = CommandError::line(
+    "TRYAGAIN This node has not applied the latest users, functions and indexes yet",
+);
+const UNCONFIRMED: CommandError = CommandError::line(
+    "CLUSTERDOWN No majority of the voting nodes confirms this node's functions and indexes",
+);
+
+/// Returns what a request must wait for on a node without a metadata lease.
+#[cold]
+pub(super) fn check(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    batch: &Batch,
+) -> Result<Option<Delay>, CommandError> {
+    let (origin, flags) = (&session.origin, multi::flags(session, spec));
+    let runs_commands = flags.contains(Flags::CALLS_FUNCTION)
+        || matches!(spec.handler, Handler::Script(_) | Handler::Unit(_));
+    // The client's node has checked the user, but functions and aliases are looked up where they are used.
+    let looks_up = origin.forwarded && runs_commands && !flags.contains(Flags::TWO_PHASE);
+    if origin.internal && !looks_up || origin.is_link || node.is_removed() {
+        return Ok(None);
+    }
+    let uses_data = runs_commands || flags.may_write() || flags.contains(Flags::READONLY);
+    let uses_definitions = flags.contains(Flags::CALLS_FUNCTION)
+        || spec.categories.contains(Categories::SEARCH) && flags.contains(Flags::READONLY);
+    let waits = match batch.metadata {
+        MetadataState::Current => false,
+        MetadataState::CatchingUp => true,
+        // Operators must be able to log in and repair the cluster.
+        _ if !uses_data => false,
+        MetadataState::Stale => return Err(STALE),
+        _ if accepts_stale_data(origin, flags, batch) => false,
+        MetadataState::Unconfirmed(Contact::Reconnecting) => true,
+        // These have a quorum of their own, which may outlast that of the voters.
+        _ if !uses_definitions => false,
+        MetadataState::Unconfirmed(Contact::Majority) => true,
+        MetadataState::Unconfirmed(Contact::Minority) => return Err(UNCONFIRMED),
+    };
+    Ok(waits.then_some(Delay::Append))
+}
+
+/// Returns whether the database or the client has chosen availability over consistency.
+fn accepts_stale_data(origin: &Origin, flags: Flags, batch: &Batch) -> bool {
+    batch.routes.as_ref().is_some_and(|(routes, _)| {
+        let (policy, chosen) = (routes.policy(origin.database), origin.consistency);
+        let reads_one =
+            chosen.local_reads || chosen.read.unwrap_or(policy.read_quorum) == Quorum::Count(1);
+        policy.merges() || reads_one && flags.contains(Flags::READONLY)
+    })
+}
