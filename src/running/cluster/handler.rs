@@ -23,7 +23,7 @@ use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
 use coterie_server::server::native::NativeClients;
 
-use super::{ClusterNode, agreement, healing, ports, recovery, restore, search};
+use super::{ClusterNode, agreement, healing, ports, recovery, restore, search, sharding};
 use crate::http::answer_survey;
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
@@ -108,6 +108,9 @@ impl Handler for Dispatch {
                 let (node, from) = (self.node.clone(), from.clone());
                 let answer = healing::answer(node, cluster.is_some_and(|it| it.is_successor()));
                 tokio::spawn(async move { from.reply(call, &answer.await) });
+            }
+            (Service::Membership, Some(call), Some(_)) if body == sharding::QUESTION => {
+                from.reply(call, &sharding::answer(&self.node));
             }
             (Service::Join, Some(call), _) if let Some(answer) = self.answer_bootstrap(&body) => {
                 from.reply(call, &answer.encode());

@@ -1,15 +1,24 @@
-//! Has `layout auto` shard once the data needs the room of the spares, and logs each change of the layout.
+//! Has `layout auto` shard if the data needs the room of the spares and no client would suffer, and logs each change of the layout.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coterie_cluster::topology::{Entries, Topology, layout};
+use coterie_cluster::membership::Liveness;
+use coterie_cluster::topology::{Entries, MemberState, Topology, layout};
+use coterie_cluster::transport::Service;
 use coterie_config::config::Layout;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
+use coterie_protocol::NodeId;
+use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use super::upkeep::Upkeep;
 
+/// Body of the call that asks a node what speaks against sharding, and start of the answer.
+pub(super) const QUESTION: &[u8] = b"sharding";
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Number of checks in a row that must find the node full. Sharding is not undone, and a burst of replies takes room too.
 const FULL_CHECKS: u32 = 3;
@@ -23,38 +32,117 @@ pub(super) async fn watch_room(upkeep: Upkeep) {
         upkeep.cluster.node(),
         coterie_base::clock::ticks(CHECK_EVERY),
     );
-    let mut full_for = 0;
+    let (mut full_for, mut logged) = (0, None);
     for check in 1u64.. {
         ticks.tick().await;
         if check.is_multiple_of(PERIOD_CHECKS) {
             node.begin_sharding_period();
+            logged = None;
         }
-        let draft = || draft(&upkeep, &node, &upkeep.topology.current());
-        full_for = if draft().is_empty() { 0 } else { full_for + 1 };
-        if full_for >= FULL_CHECKS {
-            let _tried_again = agree_for_node(&node, |_| Ok((draft(), ()))).await;
+        let topology = upkeep.topology.current();
+        if has_failure(&upkeep, &topology) {
+            node.sharding.note_failure();
         }
+        amend(&node, || withdrawal(&upkeep)).await;
+        let Some(reason) = need(&upkeep, &node) else {
+            full_for = 0;
+            continue;
+        };
+        full_for += 1;
+        if full_for < FULL_CHECKS {
+            continue;
+        }
+        let obstacle = obstacle(&upkeep, &topology).await;
+        match &obstacle {
+            None => {
+                amend(&node, || {
+                    Some(layout::outgrown_entries(Some(&need(&upkeep, &node)?)))
+                })
+                .await
+            }
+            Some(_) if obstacle == logged => {}
+            Some(obstacle) => tracing::warn!(
+                "{reason}, but the cluster does not shard, because {obstacle}. {}",
+                layout::CHOICES
+            ),
+        }
+        logged = obstacle;
     }
 }
 
-/// Returns the entry that has to change, if any.
-fn draft(upkeep: &Upkeep, node: &Node, topology: &Topology) -> Entries {
-    let none_down = BTreeSet::new();
-    let may_shard = topology.configured_layout() == Layout::Auto && topology.has_spares(&none_down);
-    if !may_shard && topology.outgrown().is_some() {
-        return layout::outgrown_entries(None);
+/// Has the cluster agree on entries, if there are any. After a failure, the next check tries again.
+async fn amend(node: &Node, draft: impl Fn() -> Option<Entries>) {
+    if draft().is_some() {
+        let _ = agree_for_node(node, |_| Ok((draft().unwrap_or_default(), ()))).await;
     }
-    let own = upkeep.cluster.own;
-    if !may_shard || !topology.aims_at_single(&none_down) || topology.holds(own) == 0 {
-        return Entries::new();
+}
+
+/// Returns whether a member is down and still counted on, or has returned after it was healed.
+fn has_failure(upkeep: &Upkeep, topology: &Topology) -> bool {
+    topology
+        .members
+        .iter()
+        .any(|(id, member)| match upkeep.membership.state(*id) {
+            Liveness::Down => member.state == MemberState::Normal || topology.holds(*id) > 0,
+            _ => topology.healed_nodes().any(|it| it == *id),
+        })
+}
+
+fn may_shard(topology: &Topology) -> bool {
+    topology.configured_layout() == Layout::Auto && topology.has_spares(&BTreeSet::new())
+}
+
+/// Returns why this node needs the room of the spares, if it does.
+fn need(upkeep: &Upkeep, node: &Node) -> Option<String> {
+    let (topology, own) = (upkeep.topology.current(), upkeep.cluster.own);
+    if !may_shard(&topology)
+        || !topology.aims_at_single(&BTreeSet::new())
+        || topology.holds(own) == 0
+    {
+        return None;
     }
     let fullness = node.fullness();
-    if fullness.percent < layout::OUTGROWN_PERCENT {
-        return Entries::new();
-    }
     let (percent, limit) = (fullness.percent, fullness.limit);
-    let reason = format!("the data of node {own} has reached {percent} % of {limit}");
-    layout::outgrown_entries(Some(&reason))
+    (percent >= layout::OUTGROWN_PERCENT)
+        .then(|| format!("the data of node {own} has reached {percent} % of {limit}"))
+}
+
+/// Returns the entries that withdraw a decision to shard which can't be carried out now. Later, the need may be gone.
+fn withdrawal(upkeep: &Upkeep) -> Option<Entries> {
+    let topology = upkeep.topology.current();
+    topology.outgrown()?;
+    let is_held_up = topology.wants_group() && has_failure(upkeep, &topology);
+    (is_held_up || !may_shard(&topology)).then(|| layout::outgrown_entries(None))
+}
+
+/// Returns what speaks against sharding on any member. Followers execute reads, and any replica may have led.
+async fn obstacle(upkeep: &Upkeep, topology: &Topology) -> Option<String> {
+    let members = topology.members.iter();
+    let asked =
+        members.filter(|(id, it)| it.state == MemberState::Normal || upkeep.cluster.is_live(**id));
+    let answers = join_all(Vec::from_iter(asked.map(|(id, _)| ask(upkeep, *id)))).await;
+    answers.into_iter().flatten().next()
+}
+
+async fn ask(upkeep: &Upkeep, id: NodeId) -> Option<String> {
+    if id == upkeep.cluster.own {
+        return upkeep.cluster.node().sharding_obstacle();
+    }
+    let asked = async {
+        let link = upkeep.cluster.transport.link(id)?;
+        let answer = link.call(Service::Membership, QUESTION).await.ok()?;
+        postcard::from_bytes::<Option<String>>(answer.strip_prefix(QUESTION)?).ok()
+    };
+    match timeout(ANSWER_WITHIN, asked).await {
+        Ok(Some(obstacle)) => obstacle,
+        _ => Some(format!("node {id} is down or runs an older version")),
+    }
+}
+
+/// Answers a call with [`QUESTION`].
+pub(super) fn answer(node: &Node) -> Vec<u8> {
+    postcard::to_extend(&node.sharding_obstacle(), QUESTION.to_vec())
+        .expect("a vector takes everything")
 }
 
 /// Logs the layout whenever it changes, or a spare joins.

@@ -124,45 +124,64 @@ fn auto_stays_single_when_a_running_node_is_replaced() {
     cluster.wait_until_replicas_agree(3);
 }
 
-#[test]
-fn auto_announces_that_it_shards_and_does_so_when_the_data_needs_the_room() {
+/// Starts three replicas and a spare, all with little memory.
+fn with_spare() -> Cluster {
     let cluster = Cluster::start(setup(4, "auto").flag("maxmemory", "64mb"));
     cluster.wait_for_layout("single");
     cluster.wait_for_log(0, &["further nodes are spares, because the data fits"]);
+    cluster
+}
+
+/// Adds keys until they take this share of the first node's room. Returns their number.
+fn fill_to(cluster: &Cluster, percent: u64) -> i64 {
+    let (mut client, value, mut keys) = (cluster.client(0), "x".repeat(100_000), 0);
+    let used = || cluster.cluster_info(0, "coterie_data_percent").unwrap();
+    while used().parse::<u64>().unwrap() < percent {
+        keys += 1;
+        assert!(
+            client
+                .call(&["SET", &format!("{percent}:{keys}"), &value])
+                .is_ok()
+        );
+    }
+    keys
+}
+
+/// Checks that the log and the doctor give this reason for staying single, and the choices.
+fn expect_no_sharding(cluster: &Cluster, reason: &str) {
+    let words = [
+        "does not shard",
+        reason,
+        "cluster layout single",
+        "cluster layout sharded",
+    ];
+    cluster.wait_for_log(0, &words);
+    let findings = report(cluster, "doctor")["findings"]
+        .to_string()
+        .to_lowercase();
+    assert!(words.iter().all(|it| findings.contains(it)), "{findings}");
+    assert!(cluster.is_single(0));
+}
+
+#[test]
+fn auto_announces_that_it_shards_and_does_so_when_the_data_needs_the_room() {
+    let cluster = with_spare();
     let mut client = cluster.client(3);
+    // Neither monitoring nor an occasional request across partitions is in the way.
+    client.expect_ok("FLUSHALL");
     client.expect_ok("MSET a 1 b 2");
-    let listed = client.call(&["EVAL", "return #redis.call('KEYS', '*')", "0"]);
-    assert_eq!(listed.integer(), Some(2));
-    assert!(
-        !report(&cluster, "doctor")
+    for line in ["DBSIZE", "SCAN 0", "INFO keyspace", "EVAL return(1) 1 a"].repeat(100) {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    let is_announced = || {
+        report(&cluster, "doctor")
             .to_string()
             .contains("will-shard")
-    );
-
-    let (leader, value, mut keys) = (cluster.only_leader(), "x".repeat(100_000), 0);
-    let mut fill_to = |percent: u64| {
-        let used = || {
-            cluster
-                .cluster_info(leader, "coterie_data_percent")
-                .unwrap()
-        };
-        while used().parse::<u64>().unwrap() < percent {
-            keys += 1;
-            assert!(
-                client
-                    .call(&["SET", &format!("large:{keys}"), &value])
-                    .is_ok()
-            );
-        }
     };
-    fill_to(64);
-    let findings = report(&cluster, "doctor")["findings"].to_string();
-    assert!(
-        findings.contains("will-shard") && findings.contains("KEYS"),
-        "{findings}"
-    );
-    assert!(cluster.is_single(0));
-    fill_to(84);
+    assert!(!is_announced());
+    let mut keys = 2 + fill_to(&cluster, 64);
+    assert!(is_announced() && cluster.is_single(0));
+    keys += fill_to(&cluster, 84);
     cluster.wait_for_layout("sharded");
     cluster.wait_for_log(
         3,
@@ -172,7 +191,51 @@ fn auto_announces_that_it_shards_and_does_so_when_the_data_needs_the_room() {
         ],
     );
     cluster.wait_until_replicas_agree(4);
-    assert_eq!(client.run("DBSIZE").integer(), Some(keys + 2));
+    assert_eq!(client.run("DBSIZE").integer(), Some(keys));
+}
+
+#[test]
+fn auto_warns_instead_of_sharding_while_clients_need_one_leader() {
+    let cluster = with_spare();
+    let mut reader = cluster.client(1);
+    for _ in 0..200 {
+        assert_eq!(reader.run("MGET a b").items().len(), 2);
+    }
+    let keys = fill_to(&cluster, 84);
+    expect_no_sharding(&cluster, "requests across partitions");
+
+    let script = ["EVAL", "return #redis.call('KEYS', '*')", "0"];
+    assert_eq!(cluster.client(3).call(&script).integer(), Some(keys));
+    (0..4).for_each(|node| cluster.client(node).expect_ok("CONFIG RESETSTAT"));
+    expect_no_sharding(&cluster, "clients use keys");
+}
+
+#[test]
+fn a_spare_that_returns_does_not_shard_the_cluster() {
+    let mut cluster = with_spare();
+    let holders = cluster.try_holders(0).unwrap();
+    let spare = (0..4).find(|it| !holders[0].contains(it)).unwrap();
+    cluster.terminate(spare);
+    fill_to(&cluster, 84);
+    cluster.wait_for_log(0, &["does not shard"]);
+    cluster.restart(spare);
+    cluster.wait_until_settled(4);
+    expect_no_sharding(&cluster, "has restarted");
+}
+
+#[test]
+fn healing_leaves_a_sharded_cluster_sharded() {
+    let mut cluster = Cluster::start(setup(4, "sharded").flag("heal-after", "1"));
+    cluster.operate(0, &["cluster", "layout", "auto"]);
+    cluster.terminate(3);
+    wait_until("the others have its partitions", || {
+        let holders = cluster.try_holders(0);
+        holders.is_ok_and(|all| all.iter().all(|it| !it.contains(&3)))
+    });
+    assert!(!cluster.is_single(0));
+    cluster.restart(3);
+    cluster.wait_for_log(0, &["a node has returned"]);
+    cluster.wait_for_layout("sharded");
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! The doctor's checks of the layout, and of the clients that depend on it.
 
+use std::collections::BTreeSet;
+
 use super::cluster::Heard;
 use super::finding::Finding;
 use super::finding::Severity::{Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use crate::topology::layout::OUTGROWN_PERCENT;
+use crate::topology::layout::{CHOICES, OUTGROWN_PERCENT};
 
 /// Share of a node's room, in percent, from which sharding is announced.
 const NEAR_PERCENT: usize = 60;
@@ -21,7 +23,7 @@ pub fn examine(topology: &Topology, heard: &Heard<'_>) -> impl Iterator<Item = F
     findings.into_iter().flatten()
 }
 
-/// Warns before `auto` puts the spares to use.
+/// Warns before `auto` puts the spares to use, or that it will not.
 fn will_shard(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
     let holders = heard.iter().filter(|(member, facts)| {
         topology.held_by(&member.id) > 0
@@ -31,28 +33,22 @@ fn will_shard(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
         holders.max_by_key(|(_, it)| it.cluster.number("coterie_data_percent"))?;
     let percent =
         Some(facts.cluster.number("coterie_data_percent")).filter(|it| *it >= NEAR_PERCENT)?;
-    let (_, leader) = heard
+    let fullness = format!(
+        "The data of node {} takes {percent} % of {}.",
+        short(&member.id),
+        escaped(facts.cluster.text("coterie_data_limit").as_bytes()),
+    );
+    let obstacles = heard
         .iter()
-        .max_by_key(|(_, it)| it.server.number("led_partitions"))?;
-    let [commands, spanning] = ["commands", "spanning_requests"]
-        .map(|it| leader.cluster.number(&format!("coterie_recent_{it}")));
-    let refused = match leader.cluster.text("coterie_recent_unshardable_commands") {
-        "" => String::new(),
-        names => format!(
-            ", and it may refuse these commands as they were used: {}",
-            escaped(names.as_bytes())
-        ),
-    };
-    Some(Warning.of(
-        "will-shard",
-        format!(
-            "The data of node {} takes {percent} % of {}. At {OUTGROWN_PERCENT} %, the cluster shards. Then {spanning} of the \
-             leader's {commands} recent commands would be slower distributed transactions{refused}.",
-            short(&member.id),
-            escaped(facts.cluster.text("coterie_data_limit").as_bytes()),
-        ),
-        "Give keys that belong together a hash tag. To keep one leader, give the nodes more room and run: coterie-ctl cluster layout single",
-    ))
+        .map(|(_, it)| it.cluster.text("coterie_sharding_obstacle"));
+    let obstacles = BTreeSet::from_iter(obstacles.filter(|it| !it.is_empty()));
+    if obstacles.is_empty() {
+        let text = format!("{fullness} At {OUTGROWN_PERCENT} %, the cluster shards.");
+        return Some(Warning.of("will-shard", text, CHOICES));
+    }
+    let reasons = Vec::from_iter(obstacles.iter().map(|it| escaped(it.as_bytes()))).join(", and ");
+    let text = format!("{fullness} The cluster does not shard by itself, because {reasons}.");
+    Some(Warning.of("will-not-shard", text, CHOICES))
 }
 
 fn restricted_library(heard: &Heard<'_>) -> Option<Finding> {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::NodeId;
 
-use super::{Entries, Topic, Topology};
+use super::{Entries, MemberState, Topic, Topology};
 use crate::config::{Layout, Redirect};
 
 /// Name of the entry.
@@ -20,6 +20,9 @@ pub const REDIRECT: &[u8] = b"redirect";
 pub const OUTGROWN: &[u8] = b"layout-outgrown";
 /// Share of a node's room, in percent, from which `auto` shards.
 pub const OUTGROWN_PERCENT: u64 = 80;
+/// What an operator can do about a full cluster that does not shard by itself.
+pub const CHOICES: &str = "To keep one leader, give the nodes more room and run 'coterie-ctl cluster layout single'. \
+    To use the spares, give related keys a hash tag and run 'coterie-ctl cluster layout sharded'.";
 
 /// Returns the entries of an amendment that says why the data has outgrown the single layout; `None` if it has not.
 pub fn outgrown_entries(reason: Option<&str>) -> Entries {
@@ -89,11 +92,21 @@ impl Topology {
     pub fn has_spares(&self, down: &BTreeSet<NodeId>) -> bool {
         let mut nodes = self.candidates();
         nodes.retain(|it| it.weight > 0);
-        // A node that joins while another is down is taken for its replacement. But a failure never gathers partitions.
-        if self.wants_group() {
-            nodes.retain(|it| !down.contains(&it.node));
-        }
-        self.replica_counts().iter().any(|it| nodes.len() > *it)
+        let count = match self.wants_group() {
+            // A node that joins while another is down is taken for its replacement.
+            true => nodes.iter().filter(|it| !down.contains(&it.node)).count(),
+            // Neither a failure nor its healing gathers partitions.
+            false => nodes.len() + self.drained_by_healing(),
+        };
+        self.replica_counts().iter().any(|it| count > *it)
+    }
+
+    /// Returns the number of members that will be used again if they return.
+    fn drained_by_healing(&self) -> usize {
+        let members = self.healed_nodes().filter_map(|id| self.members.get(&id));
+        members
+            .filter(|it| it.state == MemberState::Draining)
+            .count()
     }
 
     /// Returns why the data has outgrown the single layout, if it has.

@@ -57,8 +57,16 @@ impl RecoveryPlan {
             member.state = MemberState::Normal;
         }
         let mut remains = Vec::new();
+        // Spreading the lost partitions of a group would shard it.
+        let spread = if before.wants_group() {
+            1
+        } else {
+            survivors.len()
+        };
         let placements = topology.placements.iter_mut().enumerate();
-        for ((partition, placement), fallback) in placements.zip(survivors.keys().cycle()) {
+        for ((partition, placement), fallback) in
+            placements.zip(survivors.keys().take(spread).cycle())
+        {
             let (mut replicas, left) = Replicas::of(placement, partition, survivors).remaining();
             if replicas.is_empty() {
                 replicas.push(*fallback);

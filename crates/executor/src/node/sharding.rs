@@ -7,7 +7,10 @@ use super::Node;
 use super::memory::total_system_bytes;
 use crate::lock::Mutex;
 
-/// Requests at the leader of a group. They cover the present period and the one before.
+/// Number of recent requests across partitions from which they count as an application's, and not as typed by a person.
+const SPANNING_MIN: u64 = 100;
+
+/// The requests that this node has executed in a group. They cover the present period and the one before.
 #[derive(Default)]
 pub struct Sharding(Mutex<[Period; 2]>);
 
@@ -17,6 +20,7 @@ struct Period {
     began_at: (u64, u64),
     /// Commands that may have used any key.
     refusable: BTreeSet<&'static str>,
+    has_failure: bool,
 }
 
 /// The share of its room that a node's data takes.
@@ -30,6 +34,12 @@ pub struct Fullness {
 }
 
 impl Sharding {
+    /// Notes that a node is down or has returned. Its counts of requests are lost, and its load is on the others.
+    #[doc(hidden)]
+    pub fn note_failure(&self) {
+        self.0.lock()[1].has_failure = true;
+    }
+
     /// Notes a command that a sharded cluster may refuse.
     #[cold]
     pub(crate) fn note_refusable(&self, command: &'static str) {
@@ -68,6 +78,22 @@ impl Node {
             true => (now.0 - before.0, now.1 - before.1),
             false => now,
         }
+    }
+
+    /// Returns why the cluster must not shard unasked, as far as this node knows. The text has no colon, for `CLUSTER INFO`.
+    #[doc(hidden)]
+    pub fn sharding_obstacle(&self) -> Option<String> {
+        let (refusable, (_, spanning)) = (self.sharding.refusable(), self.recent_requests());
+        if !refusable.is_empty() {
+            return Some(format!(
+                "clients use {refusable} in ways that a sharded cluster may refuse"
+            ));
+        }
+        if spanning >= SPANNING_MIN {
+            return Some("clients send requests across partitions, which would become much slower distributed transactions".into());
+        }
+        let has_failure = self.sharding.0.lock().iter().any(|it| it.has_failure);
+        has_failure.then(|| "a node was down or has restarted in the last 10 to 20 minutes".into())
     }
 
     /// Measures the data against the memory, or with the disk tier against the disk.

@@ -85,6 +85,10 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
             &node.sharding.refusable(),
         );
         field(
+            "coterie_sharding_obstacle",
+            &node.sharding_obstacle().unwrap_or_default(),
+        );
+        field(
             "coterie_restricted_library",
             &node.restricted_library().unwrap_or_default(),
         );

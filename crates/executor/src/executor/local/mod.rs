@@ -340,7 +340,8 @@ fn run_locked(
     if levels.is_some_and(|it| it.term.is_some()) && transaction.has_key_locks() {
         distributed::check_locks(&mut transaction, spec, request)?;
     }
-    if transaction.has_sections() {
+    // A sharded cluster executes `DBSIZE` and its like in parts, without a distributed transaction.
+    if transaction.has_sections() && (!spec.locks.is_all() || spec.parts == Parts::Refused) {
         batch.tally.spanning += 1;
         if spec.locks.covers_everything(request) && spec.parts == Parts::Refused {
             node.sharding.note_refusable(spec.name);

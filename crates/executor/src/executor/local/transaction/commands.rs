@@ -238,7 +238,10 @@ impl Unit<'_> {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Deferred>, CommandError> {
-        if self.transaction.has_sections() && spec.locks.covers_everything(request) {
+        if self.transaction.has_sections()
+            && spec.locks.covers_everything(request)
+            && !matches!(spec.handler, Handler::Control(_) | Handler::Agreed(_))
+        {
             self.node.sharding.note_refusable(spec.name);
         }
         if let Some(remote) = &mut self.remote
