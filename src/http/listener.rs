@@ -10,6 +10,7 @@ use coterie_config::config::Config;
 use coterie_config::config::descriptors::HTTP_CONNECTIONS_MAX;
 use coterie_config::config::doors::{self, Door};
 use coterie_config::tls::Certificates;
+use coterie_executor::node::Node;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -28,12 +29,51 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const HEAD_WITHIN: Duration = Duration::from_secs(30);
 /// Largest head of a request. Browsers send the cookies of all ports of a host.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// The first byte of a TLS handshake, with which no HTTP request begins.
+const HANDSHAKE: u8 = 22;
 
 /// The addresses of a connection, which each of its requests carries.
 #[derive(Clone, Copy)]
 pub(super) struct Ends {
     pub peer: SocketAddr,
     pub local: SocketAddr,
+    pub is_tls: bool,
+}
+
+/// The port's use of TLS.
+#[derive(Clone)]
+pub(super) enum Tls {
+    Off,
+    /// Each client chooses, because the console needs TLS, and probes have no certificate.
+    Offered(Arc<Certificates>),
+    Required(Arc<Certificates>),
+}
+
+impl Tls {
+    pub fn of(node: &Node) -> Tls {
+        let config = node.config.load();
+        match node.certificates.get().cloned() {
+            Some(certificates) if config.tls_http => Tls::Required(certificates),
+            Some(certificates) if config.is_tls_only() => Tls::Offered(certificates),
+            _ => Tls::Off,
+        }
+    }
+
+    async fn serve(self, stream: TcpStream, ends: Ends, routes: Router) {
+        match self {
+            Tls::Off => serve(stream, ends, routes).await,
+            Tls::Required(certificates) => serve_tls(stream, ends, routes, certificates).await,
+            Tls::Offered(certificates) => {
+                let mut first = [0];
+                let peeked = tokio::time::timeout(HEAD_WITHIN, stream.peek(&mut first)).await;
+                match (peeked, first) {
+                    (Ok(Ok(1)), [HANDSHAKE]) => serve_tls(stream, ends, routes, certificates).await,
+                    (Ok(Ok(1)), _) => serve(stream, ends, routes).await,
+                    _ => tracing::debug!(peer = %ends.peer, "an HTTP client sent nothing"),
+                }
+            }
+        }
+    }
 }
 
 /// Opens the configured sockets; none if there is no `http-port`.
@@ -56,16 +96,19 @@ pub fn bind(config: &Config) -> Result<Vec<std::net::TcpListener>, HttpError> {
 
 /// Accepts connections for ever. At the limit the oldest one is closed, so that idle clients can't lock a health check
 /// out.
-pub(super) async fn accept(
-    listener: Arc<TcpListener>,
-    routes: Router,
-    certificates: Option<Arc<Certificates>>,
-) {
+pub(super) async fn accept(listener: Arc<TcpListener>, routes: Router, tls: Tls) {
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let accepted = listener.accept().await.and_then(|(stream, peer)| {
             let local = stream.local_addr()?;
-            Ok((stream, Ends { peer, local }))
+            Ok((
+                stream,
+                Ends {
+                    peer,
+                    local,
+                    is_tls: false,
+                },
+            ))
         });
         let (stream, ends) = match accepted {
             Ok(accepted) => accepted,
@@ -83,15 +126,21 @@ pub(super) async fn accept(
             // Its descriptor is free only once the task has ended.
             let _aborted = oldest.await;
         }
-        let routes = routes.clone();
-        open.push_back(match certificates.clone() {
-            Some(certificates) => tokio::spawn(serve_tls(stream, ends, routes, certificates)),
-            None => tokio::spawn(serve(stream, ends, routes)),
-        });
+        open.push_back(tokio::spawn(tls.clone().serve(
+            stream,
+            ends,
+            routes.clone(),
+        )));
     }
 }
 
-async fn serve_tls(stream: TcpStream, ends: Ends, routes: Router, certificates: Arc<Certificates>) {
+async fn serve_tls(
+    stream: TcpStream,
+    mut ends: Ends,
+    routes: Router,
+    certificates: Arc<Certificates>,
+) {
+    ends.is_tls = true;
     let shaken = tokio::time::timeout(HEAD_WITHIN, certificates.acceptor().accept(stream)).await;
     match shaken.unwrap_or_else(|late| Err(late.into())) {
         Ok(stream) => serve(stream, ends, routes).await,

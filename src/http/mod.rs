@@ -26,6 +26,7 @@ use coterie_base::lock::Mutex;
 use coterie_executor::node::Node;
 use coterie_server::server::workers::Worker;
 use data_thread::DataThread;
+use listener::Tls;
 pub use listener::bind;
 pub(crate) use page::answer as answer_survey;
 use page::{History, Watches};
@@ -106,15 +107,14 @@ fn accept_all(
     listeners: Vec<TcpListener>,
     routes: &Router,
 ) -> io::Result<()> {
-    let certificates = node.certificates.get();
-    let certificates = certificates.filter(|_| node.config.load().tls_http);
+    let tls = Tls::of(node);
     // The sockets belong to the runtime that they are registered in.
     let _entered = worker.handle().enter();
     for listener in listeners {
         let listener = Arc::new(tokio::net::TcpListener::from_std(listener)?);
-        let (routes, certificates) = (routes.clone(), certificates.cloned());
+        let (routes, tls) = (routes.clone(), tls.clone());
         tokio::spawn(lasting("accept-http", move || {
-            listener::accept(listener.clone(), routes.clone(), certificates.clone())
+            listener::accept(listener.clone(), routes.clone(), tls.clone())
         }));
     }
     Ok(())

@@ -22,10 +22,12 @@ pub enum Refusal {
     )]
     ForeignHost,
     #[error(
-        "Clients of this node need a certificate, which plain HTTP can't present. Set 'tls-http', or log in as a \
+        "Clients of this node need a certificate, which plain HTTP can't present. Use https:// at this port, or log in as a \
          user with a password."
     )]
     Unproven,
+    #[error("This node serves its console and data only over TLS. Use https:// at this port.")]
+    Unencrypted,
     #[error("This needs permission to run {0}, which this user lacks.")]
     Rights(String),
     #[error("The parameter '{0}' is not valid.")]
@@ -68,6 +70,7 @@ impl IntoResponse for Refusal {
             }
             Refusal::Protected
             | Refusal::Unproven
+            | Refusal::Unencrypted
             | Refusal::ForeignHost
             | Refusal::ForeignSite
             | Refusal::Rights(_) => StatusCode::FORBIDDEN,

@@ -6,7 +6,6 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
 use coterie_config::acl::Account;
-use coterie_config::config::ClientCertificates;
 use coterie_executor::executor::admission::permissions::{self, log_in};
 use coterie_executor::executor::session::Session;
 use coterie_executor::executor::{execute_one, table};
@@ -40,9 +39,8 @@ impl FromRequestParts<Arc<Site>> for Visitor {
         if visitor.session.needs_password() {
             return Err(Refusal::Login);
         }
-        let config = site.node.config.load();
-        let is_guarded = config.port == 0 && config.tls_auth_clients == ClientCertificates::Yes;
-        match config.tls_port != 0 && is_guarded && !config.tls_http && !visitor.has_password() {
+        let lacks_certificate = site.node.config.load().requires_certificates() && !ends.is_tls;
+        match lacks_certificate && !visitor.has_password() {
             true => Err(Refusal::Unproven),
             false => Ok(visitor),
         }
@@ -152,7 +150,14 @@ mod tests {
         let node = Node::made_up(directory.path(), Config::default(), known_commands());
         let from = |peer: &str| {
             let (peer, local) = (peer.parse().unwrap(), "192.0.2.1:80".parse().unwrap());
-            Visitor::arrive(node.clone(), Ends { peer, local })
+            Visitor::arrive(
+                node.clone(),
+                Ends {
+                    peer,
+                    local,
+                    is_tls: false,
+                },
+            )
         };
         assert!(matches!(from("192.0.2.2:1"), Err(Refusal::Protected)));
         for peer in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {

@@ -21,7 +21,7 @@ auth:
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. With it, clients, the API port and the nodes use only TLS.
-  # The monitoring port, 9121, does not: its console serves data in clear text to anyone who has a password.
+  # So does the console. Its port, 9121, still answers probes and Prometheus without TLS.
   existingSecret: ""
   requireClientCertificates: true
 

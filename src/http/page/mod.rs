@@ -20,12 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header;
 use axum::middleware::map_request_with_state;
 use axum::routing::{get, post};
 
 use super::Site;
+use super::listener::Ends;
 use super::refusal::Refusal;
 use super::visitor::Visitor;
 pub use commands::Watches;
@@ -37,6 +38,15 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Largest body of a request.
 const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// The routes that show no keys, values or commands, and change nothing. Like metrics, they need no TLS.
+const WITHOUT_DATA: [&str; 5] = [
+    "/api/cluster",
+    "/api/nodes",
+    "/api/load",
+    "/api/cluster-load",
+    "/api/graphs",
+];
 
 /// Returns the routes of the page.
 pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
@@ -60,7 +70,23 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
         let file = move || async move { ([(header::CONTENT_TYPE, media_type)], content) };
         routes = routes.route(path, get(file));
     }
-    routes.route_layer(map_request_with_state(site.clone(), admit))
+    routes
+        .route_layer(map_request_with_state(site.clone(), admit))
+        .route_layer(map_request_with_state(site.clone(), require_tls))
+}
+
+/// Comes before the login, so that no browser asks for a password that it would send in clear text.
+async fn require_tls(State(site): State<Arc<Site>>, request: Request) -> Result<Request, Refusal> {
+    let is_tls = request
+        .extensions()
+        .get::<Ends>()
+        .is_some_and(|it| it.is_tls);
+    let needs_tls =
+        site.node.config.load().is_tls_only() && !WITHOUT_DATA.contains(&request.uri().path());
+    match needs_tls && !is_tls {
+        true => Err(Refusal::Unencrypted),
+        false => Ok(request),
+    }
 }
 
 /// Guards the files too, so that a browser asks for the password when the page is opened.

@@ -171,6 +171,7 @@ impl Handler for Dispatch {
     fn has_password(&self) -> bool {
         let anyone = self.node.acl.default_account();
         !(anyone.is_open() && anyone.is_unrestricted())
+            || self.node.config.load().requires_certificates()
     }
 
     fn pushed(&self, from: NodeId, service: Service, body: Bytes) {

@@ -12,9 +12,13 @@ const REQUEST: &[u8] = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection:
 
 /// Returns what arrives until the connection ends, however it does.
 fn answer(stream: &mut (impl Read + Write)) -> String {
+    answer_to(REQUEST, stream)
+}
+
+fn answer_to(request: &[u8], stream: &mut (impl Read + Write)) -> String {
     let mut answer = Vec::new();
     let _ = stream
-        .write_all(REQUEST)
+        .write_all(request)
         .and_then(|()| stream.read_to_end(&mut answer));
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -47,6 +51,89 @@ fn plain_http_is_no_way_around_certificates() {
     let mut client = Client::new(server.port, &identity);
     assert!(client.run("CONFIG SET tls-auth-clients optional").is_ok());
     assert!(plain(port).contains("redis_up 1"));
+}
+
+/// Returns a request of the user `default` with the password `secret`, whose body asks for `GET note`.
+fn logged_in(route: &str) -> Vec<u8> {
+    let body = r#"{"commands":[["R0VU","bm90ZQ=="]]}"#;
+    let head = "Host: localhost\r\nConnection: close\r\nAuthorization: Basic ZGVmYXVsdDpzZWNyZXQ=\r\nContent-Type: application/json";
+    format!(
+        "{route} HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .into()
+}
+
+#[test]
+fn a_node_without_a_plain_port_gives_data_only_over_tls() {
+    let authority = Authority::new("ours");
+    let (identity, port) = (authority.issue("node"), free_port());
+    let flags = format!(
+        "--http-port {port} --requirepass secret --console-writes yes --slowlog-log-slower-than 0"
+    );
+    let server = without_plain_port(&identity, &flags);
+    let mut client = Client::new(server.port, &identity);
+    assert!(client.run("AUTH secret").is_ok() && client.run("SET note confidential").is_ok());
+    let plain = |route: &str| {
+        answer_to(
+            &logged_in(route),
+            &mut TcpStream::connect(("127.0.0.1", port)).unwrap(),
+        )
+    };
+    let encrypted = |own| {
+        answer_to(
+            &logged_in("POST /api/commands"),
+            &mut Client::open(port, &identity.authority, own).stream,
+        )
+    };
+    wait_until("it is ready", || {
+        plain("GET /health/ready").starts_with("HTTP/1.1 200")
+    });
+    for certificates in ["yes", "no"] {
+        assert!(
+            client
+                .run(&format!("CONFIG SET tls-auth-clients {certificates}"))
+                .is_ok()
+        );
+        for route in [
+            "POST /api/commands",
+            "POST /api/node-command",
+            "POST /api/try",
+            "GET /",
+            "GET /api/keys",
+            "GET /api/value?key=note",
+            "GET /api/slow-log",
+            "GET /api/findings",
+            "GET /api/events",
+            "GET /api/session",
+        ] {
+            let text = plain(route);
+            assert!(
+                text.starts_with("HTTP/1.1 403") && text.contains("only over TLS"),
+                "{route}: {text}"
+            );
+        }
+        for path in [
+            "health/live",
+            "metrics",
+            "api/cluster",
+            "api/nodes",
+            "api/load",
+            "api/cluster-load",
+            "api/graphs",
+        ] {
+            let text = plain(&format!("GET /{path}"));
+            assert!(
+                text.starts_with("HTTP/1.1 200") && !text.contains("confidential"),
+                "{path}: {text}"
+            );
+        }
+        assert!(encrypted(Some(&identity)).contains("confidential"));
+        assert_eq!(
+            encrypted(None).contains("confidential"),
+            certificates == "no"
+        );
+    }
 }
 
 #[test]

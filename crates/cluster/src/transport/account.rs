@@ -14,9 +14,11 @@ pub(super) async fn check_peer(own: SocketAddr, peer: SocketAddr) -> Result<(), 
     let message = match aside(move || calls().socket_owner(peer, own)).await {
         Ok(Some(owner)) if owner == rustix::process::geteuid().as_raw() => return Ok(()),
         Ok(_) => {
-            "without a cluster-secret, a node with a password speaks only to nodes of its own account"
+            "without a cluster-secret, a node with client certificates or a password speaks only to nodes of its own account"
         }
-        Err(_) => "on this operating system, nodes with a password need a cluster-secret",
+        Err(_) => {
+            "on this operating system, nodes with client certificates or a password need a cluster-secret"
+        }
     };
     Err(Refusal::new(Reason::Secret, message))
 }

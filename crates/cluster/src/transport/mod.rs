@@ -85,7 +85,7 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
 
-    /// Whether clients need a password for anything. Without a cluster secret, other accounts of the machine are then refused as nodes.
+    /// Whether clients need a password or a certificate. Without a cluster secret, other accounts of the machine are then refused as nodes.
     fn has_password(&self) -> bool {
         false
     }

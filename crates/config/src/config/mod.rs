@@ -322,6 +322,20 @@ impl Config {
         self.tls_port != 0 || self.tls_cluster || self.tls_http || self.tls_api
     }
 
+    /// Returns whether Redis clients must use TLS. No other port may then be a way around it.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_tls_only(&self) -> bool {
+        self.port == 0 && self.tls_port != 0
+    }
+
+    /// Returns whether they must present a certificate, too.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn requires_certificates(&self) -> bool {
+        self.is_tls_only() && self.tls_auth_clients == ClientCertificates::Yes
+    }
+
     /// Returns the port for clients that a cluster knows this node by: `port`, or `tls-port` if that is the only one or
     /// `tls-cluster` is set. 0 if there is none.
     #[must_use]

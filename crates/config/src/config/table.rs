@@ -184,7 +184,8 @@ parameters! {
         tls_protocols: String = "", Kind::Text, Live;
         /// Use mutual TLS between nodes. All nodes must have the same value.
         tls_cluster: bool = "no", Kind::Bool, Settled;
-        /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients.
+        /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients. A node with a tls-port and
+        /// port 0 always does for the console, but needs this setting to require TLS for health checks and metrics.
         tls_http: bool = "no", Kind::Bool, Settled;
         /// Use TLS on the api-port, with the same certificates and the same tls-auth-clients. A node with a tls-port and
         /// port 0 always does.

@@ -35,7 +35,7 @@ impl PortKind {
 
     /// Returns the kind of `api-port`, which must not be a way around TLS either.
     pub fn api(config: &Config) -> PortKind {
-        match config.tls_api || config.port == 0 && config.tls_port != 0 {
+        match config.tls_api || config.is_tls_only() {
             true => PortKind::TLS,
             false => PortKind::PLAIN,
         }
