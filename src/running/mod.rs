@@ -171,8 +171,9 @@ impl Prepared {
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
         }
-        if !node.engine.store().has_keys() {
-            redis_files::warn_of_unread(&node.config.load());
+        match node.engine.store().has_keys() {
+            true => redis_files::warn_of_stale_snapshot(&node.config.load()),
+            false => redis_files::warn_of_unread(&node.config.load()),
         }
         redis_replication::inbound::open(&node)?;
         // A port that is taken stops the start before the node has joined a cluster.

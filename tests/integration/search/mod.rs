@@ -14,6 +14,7 @@ mod limits;
 mod queued;
 mod restart;
 mod series;
+mod skipped;
 mod temporary;
 mod transactions;
 mod writes;

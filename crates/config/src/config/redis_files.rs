@@ -68,6 +68,19 @@ pub fn warn_of_unread(config: &Config) {
     }
 }
 
+/// Warns of Redis' RDB file in the data directory, which a backup script may go on copying after `BGSAVE`.
+#[doc(hidden)]
+pub fn warn_of_stale_snapshot(config: &Config) {
+    let path = config.dir.join(setting(config, "dbfilename"));
+    if path.is_file() {
+        tracing::warn!(
+            "{} is not updated by 'save', SAVE or BGSAVE, so a copy of it is no backup. Move it away, and use \
+             'coterie-ctl backup' or 'coterie-ctl export'",
+            path.display()
+        );
+    }
+}
+
 /// Returns the files in both directories that have the names from the settings and are not empty.
 fn unread(config: &Config, working: PathBuf) -> Vec<PathBuf> {
     let name = |setting: &[u8]| config.get(setting).pop().map(|(_, name)| name);

@@ -8,7 +8,7 @@ use coterie_search::{Definition, InfoValue, Source};
 use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
-use super::{defer, find, items, no_such_index, parse_stored, refusal};
+use super::{defer, find, items, no_such_index, parse_stored, refusal, skipped};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
@@ -25,6 +25,10 @@ const DELETED_TOGETHER: usize = 1024;
 const EXISTS: CommandError = CommandError::line("Index already exists");
 const NOT_UPGRADED: CommandError =
     CommandError::line("ERR Indexes can be created once all nodes of the cluster are upgraded");
+const HAS_SKIPPED_KEYS: CommandError = CommandError::line(
+    "ERR This index also has the keys that SKIPINITIALSCAN was to leave out, so its documents can't be deleted with it. \
+     Use FT.DROPINDEX without DD, and delete the keys yourself",
+);
 
 /// A command's response to a change that has been made already. Redis sends its replicas the forms that ignore that.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +74,7 @@ impl Change {
     async fn make(
         self,
         node: &Arc<Node>,
-        edit: fn(&mut Draft<'_>) -> CommandResult,
+        edit: impl Fn(&mut Draft<'_>) -> CommandResult + Send + Sync + 'static,
     ) -> Result<Vec<u8>, CommandError> {
         let edit = move |node: &Node, catalog: &mut Catalog| {
             check_primary(node)?;
@@ -132,10 +136,21 @@ impl<'d> Draft<'d> {
 
 /// `FT.CREATE index … SCHEMA …`
 pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
-    change(call, if_done, |draft| {
-        let arguments = Vec::from_iter(draft.request().iter().skip(1));
-        add(draft, &Definition::parse(&arguments).map_err(refusal)?)
-    })
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let change = Change::of(call, if_done);
+    // In a replication, a restore or a transaction, older keys may arrive after the index.
+    let sees_older_keys = if_done == IfDone::Fail && call.session.queue.is_none();
+    Ok(Some(defer(call, async move {
+        let arguments = Vec::from_iter(change.request.request().iter().skip(1));
+        let mut definition = Definition::parse(&arguments).map_err(refusal)?;
+        if definition.skips_initial_scan && sees_older_keys {
+            definition.skips_initial_scan =
+                skipped::may_have_keys(&node, &origin, &definition).await;
+        }
+        change
+            .make(&node, move |draft| add(draft, &definition))
+            .await
+    })))
 }
 
 /// Creates an index that a replication source has described, in place of a different one with its name.
@@ -157,8 +172,15 @@ pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
             .first()
             .and_then(|it| it.first())
             .ok_or(CommandError::Syntax)?;
-        let definition = Definition::from_info(info).map_err(refusal)?;
+        let mut definition = Definition::from_info(info).map_err(refusal)?;
         let name = (draft.change.database, definition.name().to_vec());
+        // The source's stream has this option, but its description does not.
+        let known = draft
+            .catalog
+            .indexes
+            .get(&name)
+            .and_then(|it| parse_stored(it).ok());
+        definition.skips_initial_scan |= known.is_some_and(|it| it.skips_initial_scan);
         (draft.catalog.indexes)
             .retain(|other, it| *other != name || it.arguments == definition.to_args());
         add(draft, &definition)
@@ -207,17 +229,17 @@ pub fn drop_with_documents(call: &mut Control<'_, '_>, if_done: IfDone) -> Outco
 }
 
 fn deletes_documents(request: Request<'_>, by_default: bool) -> Result<bool, CommandError> {
-    let mut deletes = by_default;
+    let (mut deletes, mut keeps) = (by_default, false);
     for option in request.iter().skip(2) {
         match &option.to_ascii_uppercase()[..] {
             b"DD" => deletes = true,
-            b"KEEPDOCS" | b"_FORCEKEEPDOCS" => deletes = false,
+            b"KEEPDOCS" | b"_FORCEKEEPDOCS" => keeps = true,
             // Some clients send this in place of no option.
             b"" => {}
             _ => return Err(CommandError::quoting("ERR Unknown argument `", option, "`")),
         }
     }
-    Ok(deletes)
+    Ok(deletes && !keeps)
 }
 
 fn drop_with(call: &Control<'_, '_>, if_done: IfDone, deletes: bool) -> Outcome {
@@ -252,6 +274,9 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
         Err(error) => return change.if_done.refuse(error),
     };
     (change.permissions).admit(node, &index.definition, Access::FULL)?;
+    if index.definition.skips_initial_scan {
+        return Err(HAS_SKIPPED_KEYS);
+    }
     let names = list_documents(node, &origin, index.clone()).await?;
     delete_all(node, origin, &index, &names).await
 }

@@ -24,6 +24,7 @@ mod pace;
 pub mod query;
 mod question;
 pub mod settings;
+mod skipped;
 pub mod temporary;
 mod usage;
 

@@ -106,6 +106,13 @@ async fn expire(
     index: Arc<LiveIndex>,
     counters: &Vec<u64>,
 ) -> CommandResult {
+    if index.definition.skips_initial_scan {
+        tracing::warn!(
+            index = %index.definition.name().escape_ascii(),
+            "a temporary index leaves its documents behind, since they include keys that SKIPINITIALSCAN was to leave out"
+        );
+        return manage::drop_by_id(node, &index).await;
+    }
     origin.database = index.database;
     let names = manage::list_documents(node, &origin, index.clone()).await?;
     // The list can take long, and have documents that were written meanwhile.

@@ -68,6 +68,9 @@ pub struct Definition {
     source: Source,
     prefixes: Vec<Vec<u8>>,
     max_idle: Option<Duration>,
+    /// Whether `SKIPINITIALSCAN` was to leave keys out. They are indexed all the same, because all replicas must find the same
+    /// documents, so the documents must not be deleted with the index.
+    pub skips_initial_scan: bool,
     places: HashMap<Vec<u8>, usize>,
     pub(crate) fields: Vec<Field>,
     pub(crate) filter: Option<Arc<Filter>>,
@@ -105,6 +108,7 @@ impl Definition {
             source: Source::Hash,
             prefixes: Vec::new(),
             max_idle: None,
+            skips_initial_scan: false,
             places: HashMap::new(),
             fields: Vec::new(),
             filter: None,
@@ -170,8 +174,7 @@ impl Definition {
             "PAYLOAD_FIELD" => deferred.payload_field = Some(args.value(&option)?),
             "STOPWORDS" => self.stop_words = StopWords::listed(args.list(&option)?),
             "NOSTOPWORDS" => self.stop_words = StopWords::listed(&[]),
-            // All replicas must find the same documents.
-            "SKIPINITIALSCAN" => {}
+            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
             "TEMPORARY" => match args.count(&option)? {
                 0 => return Err(invalid!("TEMPORARY needs a positive number of seconds")),
                 seconds => self.max_idle = Some(Duration::from_secs(seconds as u64)),
@@ -258,10 +261,11 @@ impl Definition {
         let list = |name: &str, items: &[Vec<u8>]| {
             [&[name.into(), items.len().to_string().into()], items].concat()
         };
-        // The feed to Redis looks for it in this place.
+        // The feed to Redis looks for these two in this place.
         if let Some(time) = self.max_idle {
             args.extend(["TEMPORARY".into(), time.as_secs().to_string().into()]);
         }
+        args.extend(self.skips_initial_scan.then(|| "SKIPINITIALSCAN".into()));
         args.extend(list("PREFIX", &self.prefixes));
         for (option, _, value) in self.options() {
             args.extend([option.into(), value]);

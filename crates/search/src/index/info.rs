@@ -101,11 +101,12 @@ impl Index {
             .as_ref()
             .map_or(("N/A", "N/A"), |(key, error)| (key, error));
         let failures = self.failures.count as usize;
+        let skipping = definition.skips_initial_scan.then_some("SKIPINITIALSCAN");
         let mut pairs = vec![
             ("index_name", text(definition.name())),
             (
                 "index_options",
-                List(definition.hints.iter().map(text).collect()),
+                List(definition.hints.iter().chain(&skipping).map(text).collect()),
             ),
             ("index_definition", rule(definition)),
             (

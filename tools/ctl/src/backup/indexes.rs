@@ -49,6 +49,11 @@ pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), B
             if words[0] == b"FT.CREATE" {
                 call(client, &[b"FT._DROPINDEXIFX", name])?;
             }
+            let mut words = words.clone();
+            if words[0] == b"FT.CREATE" && words.contains(&&b"SKIPINITIALSCAN"[..]) {
+                // This form keeps the option although the keys that it protects have yet to arrive.
+                words[0] = b"FT._CREATEIFNX";
+            }
             call(client, &words)
         })?;
         created.map_err(|error| BackupError::Index {

@@ -24,6 +24,10 @@ pub fn portable(catalog: &Catalog) -> Catalog {
         if matches!(&arguments[..], [_, _, _, option, _, ..] if option == b"TEMPORARY") {
             arguments.drain(3..5);
         }
+        // Redis gets the index after the keys, and would skip them all.
+        if arguments.get(3).is_some_and(|it| it == b"SKIPINITIALSCAN") {
+            arguments.remove(3);
+        }
     }
     portable
 }
