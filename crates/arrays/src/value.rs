@@ -142,6 +142,10 @@ impl Value for Array {
         })
     }
 
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        Some((8, 8))
+    }
+
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>> {
         let mut commands = Vec::<Command>::new();
         let add = |step| {

@@ -85,6 +85,11 @@ impl Value for Document {
         vec![RdbField::Text(Cow::Owned(self.root().to_json()))]
     }
 
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        // Redis parses one level less.
+        (self.root().levels() < LEVELS_MAX).then_some((7, 0))
+    }
+
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>> {
         let mut commands = Vec::new();
         for operation in edit::decode(edit).ok()? {

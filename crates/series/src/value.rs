@@ -154,6 +154,14 @@ impl Value for Series {
         rdb::write(self, place)
     }
 
+    fn rdb_version(&self, place: RdbPlace<'_>) -> u16 {
+        rdb::version(self, place)
+    }
+
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        Some(rdb::oldest_redis(self))
+    }
+
     fn commands_for(&self, edit: &[u8]) -> Option<Vec<Command>> {
         translate::commands(self, edit)
     }

@@ -53,7 +53,7 @@ pub trait DataType: Sync {
         None
     }
 
-    /// Returns the version of the encoding in [`Value::to_rdb`], or the first RDB version that has a native type.
+    /// Returns the latest version of the encoding in [`Value::to_rdb`], or the first RDB version that has a native type.
     fn rdb_version(&self) -> u16;
 
     /// Reads a value as Redis' module has saved it.
@@ -138,6 +138,18 @@ pub trait Value: Any + Send + Sync {
     /// Returns it as Redis' module would save it.
     fn to_rdb(&self, _place: RdbPlace<'_>) -> Vec<RdbField<'_>> {
         Vec::new()
+    }
+
+    /// Returns the version of the encoding that [`Value::to_rdb`] uses for this value: the oldest that holds it.
+    #[doc(hidden)]
+    fn rdb_version(&self, _place: RdbPlace<'_>) -> u16 {
+        self.data_type().rdb_version()
+    }
+
+    /// Returns the major and minor version of the oldest Redis that loads it, given its module; `None` if none does.
+    #[doc(hidden)]
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        Some((7, 0))
     }
 
     /// Estimates the nanoseconds that Redis' encoding takes, with any derived state that it includes. It takes constant time.

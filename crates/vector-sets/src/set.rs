@@ -222,6 +222,10 @@ impl Value for VectorSet {
         rdb::write(self)
     }
 
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        Some((8, 0))
+    }
+
     fn rdb_work(&self) -> usize {
         // A small set gets a new graph. That of a large one may have to catch up, and its links are made mutual.
         let count = self.elements.len();

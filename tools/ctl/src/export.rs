@@ -11,8 +11,9 @@ use coterie_commands::commands::report::human_bytes;
 use coterie_engine::engine::backup::SNAPSHOT_FAILED;
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_store::rdb::export::Tally as ExportTally;
-use coterie_store::rdb::export::{has_ambiguous_streams, has_arrays};
+use coterie_store::rdb::export::{has_ambiguous_streams, has_arrays, strictest_requirement};
 use coterie_store::rdb::file::{FileError, ModuleFilter};
+use coterie_store::rdb::requirement::Requirement;
 
 use crate::backup::indexes;
 use crate::client::{Client, ClientError, Target};
@@ -45,13 +46,19 @@ pub struct Arguments {
 #[derive(Clone, Copy, ValueEnum)]
 enum Reader {
     /// Redis from 7.0 on, and Valkey; fields of hashes lose their expiry
-    #[value(name = "7")]
+    #[value(name = "7", alias = "7.0", alias = "7.2")]
     Redis7,
-    /// Redis 7.4 to 8.6; differs from 8 only if the export warns of a stream
+    /// Redis 7.4 to 8.6
     #[value(name = "7.4")]
     Redis74,
-    /// Redis 8.8, and from 7.4 on unless the export warns of a stream
-    #[value(name = "8")]
+    /// Redis 8.0 to 8.6; allows vector sets
+    #[value(name = "8.0", alias = "8.2", alias = "8.4")]
+    Redis80,
+    /// Redis 8.6; also allows time series with NaN
+    #[value(name = "8.6")]
+    Redis86,
+    /// Redis 8.8, and from 7.4 on unless the export warns of a stream or a key
+    #[value(name = "8", alias = "8.8")]
     Redis8,
     /// Valkey 9.0; differs from valkey9 only if the export warns of a stream
     #[value(name = "valkey9.0")]
@@ -62,11 +69,22 @@ enum Reader {
 }
 
 impl Reader {
+    /// Returns the version of Redis whose module values it loads.
+    fn version(self) -> (u8, u8) {
+        match self {
+            Reader::Redis7 | Reader::Valkey90 | Reader::Valkey9 => (7, 0),
+            Reader::Redis74 => (7, 4),
+            Reader::Redis80 => (8, 0),
+            Reader::Redis86 => (8, 6),
+            Reader::Redis8 => (8, 8),
+        }
+    }
+
     /// Warns of a file with a stream that has no encoding for all servers.
     fn warn_of_streams(self) {
         let (others, option) = match self {
             Reader::Redis7 => ("Redis 8.8 and Valkey 9.1", "8 or --for valkey9"),
-            Reader::Redis74 => ("Redis 8.8", "8"),
+            Reader::Redis74 | Reader::Redis80 | Reader::Redis86 => ("Redis 8.8", "8"),
             Reader::Redis8 => ("Redis before 8.8", "7.4"),
             Reader::Valkey90 => ("Valkey 9.1", "valkey9"),
             Reader::Valkey9 => ("Valkey 9.0", "valkey9.0"),
@@ -101,6 +119,10 @@ pub enum ExportError {
         "there are arrays, which need Redis 8.8; nothing was written. Use --for 8, or leave them out with --skip"
     )]
     Arrays,
+    #[error(
+        "{0}; nothing was written. Change the key, name another server with --for, or leave out all keys of module types with --skip"
+    )]
+    Unloadable(Requirement),
     #[error("--skip can't read the snapshot, and nothing was written: {0}")]
     Unreadable(#[from] FileError),
 }
@@ -208,13 +230,8 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
         let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
         reader.warn_of_streams();
     }
-    if has_arrays(&end) && !takes_arrays && !arguments.skip {
-        match arguments.reader {
-            Some(_) => return Err(ExportError::Arrays),
-            None => eprintln!(
-                "The file has arrays, so Valkey and Redis before 8.8 refuse it. --skip leaves them out."
-            ),
-        }
+    if !arguments.skip {
+        check_module_values(arguments.reader, &end)?;
     }
     let (length, skipped) = match filter {
         Some(filter) => (file.metadata().map_err(failed)?.len(), filter.finish()?),
@@ -227,6 +244,28 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
     Ok((length, tally, skipped))
+}
+
+/// Refuses a file that the named server can't load, and warns of one that earlier servers can't.
+fn check_module_values(reader: Option<Reader>, end: &[u8]) -> Result<(), ExportError> {
+    match reader {
+        Some(Reader::Redis8) => {}
+        _ if !has_arrays(end) => {}
+        Some(_) => return Err(ExportError::Arrays),
+        None => eprintln!(
+            "The file has arrays, so Valkey and Redis before 8.8 refuse it. --skip leaves them out."
+        ),
+    }
+    let Some(requirement) = strictest_requirement(end) else {
+        return Ok(());
+    };
+    if reader.is_some_and(|it| !requirement.is_met_by(it.version())) {
+        return Err(ExportError::Unloadable(requirement));
+    }
+    if !requirement.is_met_by(Reader::Redis7.version()) {
+        eprintln!("Not every server can load the file: {requirement}.");
+    }
+    Ok(())
 }
 
 fn broken_off(length: u64, end: &[u8], error: io::Error) -> ExportError {
@@ -258,7 +297,9 @@ fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientE
     let reader = arguments.reader.unwrap_or(Reader::Redis7);
     match reader {
         Reader::Redis7 => {}
-        Reader::Redis74 | Reader::Redis8 => options.extend(["capa", "field-expiry"]),
+        Reader::Redis74 | Reader::Redis80 | Reader::Redis86 | Reader::Redis8 => {
+            options.extend(["capa", "field-expiry"])
+        }
         Reader::Valkey90 | Reader::Valkey9 => options.extend(["version", "9.0.0"]),
     }
     if matches!(reader, Reader::Redis8 | Reader::Valkey9) {

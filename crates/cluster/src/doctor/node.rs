@@ -71,7 +71,7 @@ fn replica_modules(name: &str, facts: &Facts) -> Option<Finding> {
         format!(
             "{name} has a Redis replica that is incomplete, because it lacks modules: {modules}."
         ),
-        "INFO replication names the replica. Restart it with the modules.",
+        "INFO replication names the replica. Restart it with the modules, and update replica-modules and replica-version.",
     ))
 }
 

@@ -6,7 +6,7 @@ use coterie_base::compaction::Aggregator;
 use coterie_types::chunks::Chunks;
 use coterie_types::{Malformed, RdbField};
 
-use super::{NO_BUCKET, VERSION};
+use super::{NO_BUCKET, OLDEST_VERSION, VERSION, VERSION_WITH_IGNORE, VERSION_WITH_NAN};
 use crate::accumulator::{Accumulator, State};
 use crate::chunk::{Samples, unordered_samples};
 use crate::options::{CHUNK_SIZES, Encoding, Policy, Tolerance};
@@ -14,9 +14,6 @@ use crate::rule::{Grid, Key, Rule};
 use crate::sample::{Interval, Sample, TIME_MAX};
 use crate::{Series, rows};
 
-const OLDEST_VERSION: u16 = 7;
-const VERSION_WITH_IGNORE: u16 = 8;
-const VERSION_WITH_NAN: u16 = 9;
 /// A sample that is out of order takes far more memory while it is sorted in than its two bits in a dump.
 const STRAYS_MAX: usize = 1 << 16;
 

@@ -1,17 +1,48 @@
-//! Writes the fields of a series.
+//! Writes the fields of a series, in the oldest encoding that holds it: Redis exits on loading one that it does not know.
 
+use coterie_base::compaction::Aggregator;
 use coterie_types::RdbField::{self, Double, Text, Unsigned};
 use coterie_types::RdbPlace;
 
-use super::NO_BUCKET;
+use super::{NO_BUCKET, OLDEST_VERSION, VERSION_WITH_IGNORE, VERSION_WITH_NAN};
 use crate::Series;
 use crate::accumulator::{Accumulator, State};
 use crate::chunk::{OpenChunk, Samples};
-use crate::options::{CHUNK_SIZES, Encoding};
+use crate::options::{CHUNK_SIZES, Encoding, Tolerance};
 use crate::rule::Rule;
 use crate::sample::{Interval, Sample};
 
+pub fn version(series: &Series, place: RdbPlace<'_>) -> u16 {
+    // Earlier modules lack these aggregators, and take every open bucket to have an aggregate.
+    let is_about_nan = |rule: &Rule| {
+        matches!(
+            rule.aggregator(),
+            Aggregator::CountNan | Aggregator::CountAll
+        ) || rule.open.start.is_some() && rule.open.accumulator.count == 0
+    };
+    // They would load a NaN, but not leave it out of aggregates.
+    let sealed = series.sealed.overlapping(Interval::ALL.range());
+    let mut samples = sealed.flat_map(Samples::of).chain(series.head_samples());
+    if !place.is_alone && series.rules.iter().any(is_about_nan) || samples.any(|it| !it.is_number())
+    {
+        VERSION_WITH_NAN
+    } else if series.options.tolerance != Tolerance::default() {
+        VERSION_WITH_IGNORE
+    } else {
+        OLDEST_VERSION
+    }
+}
+
+pub fn oldest_redis(series: &Series) -> (u8, u8) {
+    match version(series, RdbPlace::default()) {
+        OLDEST_VERSION => (7, 0),
+        VERSION_WITH_IGNORE => (7, 4),
+        _ => (8, 6),
+    }
+}
+
 pub fn write<'s>(series: &'s Series, place: RdbPlace<'_>) -> Vec<RdbField<'s>> {
+    let version = version(series, place);
     let (options, last) = (series.options, series.last.unwrap_or_default());
     let (source, rules) = match place.is_alone {
         true => (None, &[][..]),
@@ -29,10 +60,12 @@ pub fn write<'s>(series: &'s Series, place: RdbPlace<'_>) -> Vec<RdbField<'s>> {
         Unsigned(source.is_some().into()),
     ];
     out.extend(source.map(|it| Text(it.into())));
-    out.extend([
-        Unsigned(options.tolerance.time),
-        Double(options.tolerance.value),
-    ]);
+    if version >= VERSION_WITH_IGNORE {
+        out.extend([
+            Unsigned(options.tolerance.time),
+            Double(options.tolerance.value),
+        ]);
+    }
     out.push(Unsigned(series.labels().count() as u64));
     out.extend(
         series
@@ -41,7 +74,10 @@ pub fn write<'s>(series: &'s Series, place: RdbPlace<'_>) -> Vec<RdbField<'s>> {
     );
     out.push(Unsigned(rules.len() as u64));
     // Redis reverses them when it loads them.
-    rules.iter().rev().for_each(|it| rule(it, &mut out));
+    rules
+        .iter()
+        .rev()
+        .for_each(|it| rule(it, version, &mut out));
     // An empty series has an empty chunk.
     out.push(Unsigned(series.sealed.len() as u64 + 1));
     for sealed in series.sealed.overlapping(Interval::ALL.range()) {
@@ -51,7 +87,7 @@ pub fn write<'s>(series: &'s Series, place: RdbPlace<'_>) -> Vec<RdbField<'s>> {
     out
 }
 
-fn rule<'s>(rule: &'s Rule, out: &mut Vec<RdbField<'s>>) {
+fn rule<'s>(rule: &'s Rule, version: u16, out: &mut Vec<RdbField<'s>>) {
     let Accumulator {
         aggregator,
         count,
@@ -65,10 +101,10 @@ fn rule<'s>(rule: &'s Rule, out: &mut Vec<RdbField<'s>>) {
             rule.grid.alignment,
             aggregator as u64,
             start,
-            (count > 0).into(),
         ]
         .map(Unsigned),
     );
+    out.extend((version >= VERSION_WITH_NAN).then_some(Unsigned((count > 0).into())));
     match state {
         State::Count => out.push(Double(count as f64)),
         State::Sum(value) | State::Last(value) => out.push(Double(value)),

@@ -118,13 +118,14 @@ proptest! {
         damage in damage(),
     ) {
         let database = &mut database();
+        let version = rdb::version(series(database, "s"), RdbPlace::default());
         let mut fields = rdb::write(series(database, "s"), RdbPlace { key: b"s", is_alone: false });
         match at.get_mut(&mut fields) {
             RdbField::Text(text) => *text = damaged(text.to_vec(), damage).into(),
             RdbField::Double(value) => *value = f64::from_bits(number),
             field => *field = RdbField::Unsigned(number),
         }
-        if let Ok(value) = SeriesType.read_rdb(rdb::VERSION, &fields) {
+        if let Ok(value) = SeriesType.read_rdb(version, &fields) {
             exercise(database, value);
         }
     }

@@ -144,8 +144,9 @@ fn check_migration(samples: BTreeMap<u64, i16>, encoding: &str, aggregator: &str
     );
     for (time, value) in &samples {
         for key in ["s", "d"] {
+            let version = rdb::version(series(database, key), RdbPlace::default());
             let fields = rdb::write(series(database, key), RdbPlace::default());
-            let value = SeriesType.read_rdb(rdb::VERSION, &fields).unwrap();
+            let value = SeriesType.read_rdb(version, &fields).unwrap();
             database.values.insert(key.into(), value);
         }
         run(database, &format!("TS.ADD s {time} {value}"));

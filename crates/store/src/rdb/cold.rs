@@ -16,7 +16,7 @@ use crate::store::{Entry, Kind, Store};
 pub struct Output {
     pub bytes: Vec<u8>,
     pub tally: Tally,
-    /// Streams that were written without their entries, and must be sent as commands.
+    /// The keys that must be sent as commands: streams that were written without their entries, and arrays.
     pub emptied: Vec<Vec<u8>>,
 }
 
@@ -80,7 +80,10 @@ impl ColdKeys {
             loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
             put_database(database, &mut out.bytes);
             if !encoder.put_key(&entry, &mut out.tally, &mut out.bytes) {
-                put_emptied(encoder, &entry, out);
+                match entry.module_tag() {
+                    Some(_) => out.emptied.push(entry.key().to_vec()),
+                    None => put_emptied(encoder, &entry, out),
+                }
             }
         }
         Ok(())

@@ -4,8 +4,9 @@ use coterie_protocol::DatabaseId;
 use crc::{Digest, Table};
 use serde::{Deserialize, Serialize};
 
+use super::requirement::Requirement;
 use super::write::{put_number, put_string, put_value};
-use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, kinds};
+use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, Reader, kinds};
 pub use crate::store::tap::Tally;
 use crate::store::{AccessClock, Entry};
 
@@ -23,6 +24,8 @@ pub(super) const TALLY: &str = "coterie-tally";
 const AMBIGUOUS: &str = "coterie-ambiguous-streams";
 /// Name of the note for [`has_arrays`].
 const ARRAYS: &str = "coterie-arrays";
+/// Name of the note for [`strictest_requirement`].
+const REQUIREMENT: &str = "coterie-requirement";
 
 /// The servers that a file is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -60,6 +63,13 @@ pub fn has_ambiguous_streams(end: &[u8]) -> bool {
 /// Reads from the last bytes of a file whether it has arrays, and so needs Redis 8.8.
 pub fn has_arrays(end: &[u8]) -> bool {
     has_note(ARRAYS, end)
+}
+
+/// Reads from the last bytes of a file which of its module values needs the latest Redis.
+#[doc(hidden)]
+pub fn strictest_requirement(end: &[u8]) -> Option<Requirement> {
+    let rest = &end[memchr::memmem::rfind(end, REQUIREMENT.as_bytes())? + REQUIREMENT.len()..];
+    postcard::from_bytes(&Reader::new(rest, rest.len()).string().ok()?).ok()
 }
 
 fn has_note(name: &str, end: &[u8]) -> bool {
@@ -171,11 +181,11 @@ pub fn put_database(database: DatabaseId, out: &mut Vec<u8>) {
     put_number(database.0.into(), out);
 }
 
-fn put_note(name: &str, text: &str, out: &mut Vec<u8>) {
+fn put_note(name: &str, text: impl AsRef<[u8]>, out: &mut Vec<u8>) {
     out.push(NOTE);
-    for part in [name, text] {
+    for part in [name.as_bytes(), text.as_ref()] {
         put_number(part.len() as u64, out);
-        out.extend_from_slice(part.as_bytes());
+        out.extend_from_slice(part);
     }
 }
 
@@ -187,6 +197,7 @@ pub struct Envelope {
     pub has_ambiguous_streams: bool,
     /// See [`has_arrays`].
     pub has_arrays: bool,
+    strictest: Option<Requirement>,
 }
 
 impl Envelope {
@@ -201,7 +212,7 @@ impl Envelope {
             Format::Redis8 => b"REDIS0012".to_vec(),
             Format::Valkey9 => b"VALKEY080".to_vec(),
         };
-        put_note("ctime", &(now_ms / 1000).to_string(), &mut out);
+        put_note("ctime", (now_ms / 1000).to_string(), &mut out);
         for code in libraries {
             out.push(LIBRARY);
             put_string(code, &mut out);
@@ -211,6 +222,7 @@ impl Envelope {
             tally: Tally::default(),
             has_ambiguous_streams: false,
             has_arrays: false,
+            strictest: None,
         };
         envelope.add(&out, Tally::default());
         (envelope, out)
@@ -222,6 +234,13 @@ impl Envelope {
         self.tally.add(tally);
     }
 
+    /// Notes the requirements of some of its keys.
+    #[doc(hidden)]
+    pub fn require(&mut self, requirements: Vec<Requirement>) {
+        let all = requirements.into_iter().chain(self.strictest.take());
+        self.strictest = all.max_by_key(|it| (it.oldest_redis.is_none(), it.oldest_redis));
+    }
+
     /// Returns the last bytes of the file, and its tally.
     pub fn end(mut self) -> (Vec<u8>, Tally) {
         let (mut out, tally) = (Vec::new(), self.tally);
@@ -229,13 +248,16 @@ impl Envelope {
             "{} {} {}",
             tally.keys, tally.dropped_expiries, tally.unheard
         );
+        if let Some(Ok(encoded)) = self.strictest.as_ref().map(postcard::to_stdvec) {
+            put_note(REQUIREMENT, encoded, &mut out);
+        }
         if self.has_ambiguous_streams {
             put_note(AMBIGUOUS, "yes", &mut out);
         }
         if self.has_arrays {
             put_note(ARRAYS, "yes", &mut out);
         }
-        put_note(TALLY, &text, &mut out);
+        put_note(TALLY, text, &mut out);
         out.push(END);
         self.checksum.update(&out);
         out.extend_from_slice(&self.checksum.finalize().to_le_bytes());

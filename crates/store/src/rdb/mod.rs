@@ -22,6 +22,8 @@ mod module;
 mod native;
 mod older;
 mod reader;
+#[doc(hidden)]
+pub mod requirement;
 mod stream;
 pub mod tap;
 mod template;
@@ -36,7 +38,7 @@ use crate::store::effect::Kind;
 pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use long::Payloads;
-pub use module::{AnyValue, decode_any, module_type};
+pub use module::{AnyValue, decode_any, module_type, module_version};
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};
 pub use write::{encode, encode_exact, put_number};

@@ -40,8 +40,23 @@ pub fn module_type(payload: &[u8]) -> Option<String> {
     if payload.first() == Some(&kinds::ARRAY) {
         return Some("array".into());
     }
-    let mut value = Reader::new(payload.strip_prefix(&[kinds::MODULE])?, 0);
-    Some(module_name(value.number().ok()?, 9))
+    Some(module_name(id_in(payload)?, 9))
+}
+
+/// Returns the version of the encoding of a module's payload.
+#[doc(hidden)]
+pub fn module_version(payload: &[u8]) -> Option<u16> {
+    id_in(payload).map(version_of)
+}
+
+fn id_in(payload: &[u8]) -> Option<u64> {
+    Reader::new(payload.strip_prefix(&[kinds::MODULE])?, 0)
+        .number()
+        .ok()
+}
+
+fn version_of(id: u64) -> u16 {
+    (id % (1 << VERSION_BITS)) as u16
 }
 
 /// Like [`decode_any`] for a value whose RDB type has been read.
@@ -71,9 +86,8 @@ fn read_module(reader: &mut Reader<'_>) -> Read<Arc<dyn module::Value>> {
         reader.charge(size_of::<RdbField<'_>>())?;
         fields.push(field);
     }
-    let version = (id % (1 << VERSION_BITS)) as u16;
     data_type
-        .read_rdb(version, &fields)
+        .read_rdb(version_of(id), &fields)
         .map_err(|_| DecodeError::Malformed)
 }
 
@@ -96,7 +110,7 @@ pub(super) fn put_module(value: &dyn module::Value, place: RdbPlace<'_>, out: &m
         return (native.write)(value, &mut native::Writer(out));
     }
     out.push(kinds::MODULE);
-    put_number(id_of(value.data_type()), out);
+    put_number(id_with(value.data_type(), value.rdb_version(place)), out);
     for field in value.to_rdb(place) {
         match field {
             RdbField::Signed(number) => [SIGNED, number.cast_unsigned()]
@@ -123,10 +137,14 @@ pub(super) fn put_module(value: &dyn module::Value, place: RdbPlace<'_>, out: &m
 }
 
 pub(super) fn id_of(data_type: &dyn DataType) -> u64 {
+    id_with(data_type, data_type.rdb_version())
+}
+
+fn id_with(data_type: &dyn DataType, version: u16) -> u64 {
     let place = |character| ALPHABET.iter().position(|it| *it == character);
     let digits = data_type.name().bytes().filter_map(place);
     let name = digits.fold(0, |id, digit| id << 6 | digit as u64);
-    name << VERSION_BITS | u64::from(data_type.rdb_version())
+    name << VERSION_BITS | u64::from(version)
 }
 
 /// Returns the type that an ID names, if this program has it.

@@ -7,7 +7,9 @@ use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
 use super::export::{Style, Tally, put_database};
+use super::requirement::Requirement;
 use super::{Backlen, encode, encode_groups, is_ambiguous};
+use crate::lock::Mutex;
 use crate::store::Entry;
 use crate::store::tap::{KeyEncoder, Payload};
 
@@ -19,7 +21,7 @@ pub enum AmbiguousStreams {
     Padded,
     /// In the file, with [`Backlen::Minimal`].
     Minimal,
-    /// As commands, which come before any change of the key.
+    /// As commands, which come before any change of the key. So do arrays, since the reader may be older than Redis 8.8.
     Commands,
 }
 
@@ -29,6 +31,7 @@ pub struct FileEncoder {
     streams: AmbiguousStreams,
     has_ambiguous_streams: AtomicBool,
     has_arrays: AtomicBool,
+    requirements: Mutex<Vec<Requirement>>,
 }
 
 impl FileEncoder {
@@ -38,6 +41,7 @@ impl FileEncoder {
             streams,
             has_ambiguous_streams: AtomicBool::new(false),
             has_arrays: AtomicBool::new(false),
+            requirements: Mutex::default(),
         }
     }
 
@@ -49,6 +53,19 @@ impl FileEncoder {
     /// Returns whether it has come across arrays so far.
     pub fn has_arrays(&self) -> bool {
         self.has_arrays.load(Relaxed)
+    }
+
+    /// Returns the different requirements of the keys that it has written so far.
+    #[doc(hidden)]
+    pub fn requirements(&self) -> Vec<Requirement> {
+        self.requirements.lock().clone()
+    }
+
+    fn require(&self, requirement: Requirement) {
+        let mut known = self.requirements.lock();
+        if !known.iter().any(|it| it.is_like(&requirement)) {
+            known.push(requirement);
+        }
     }
 
     /// Returns the encoding of a value; `None` if it must be sent as commands.
@@ -76,6 +93,14 @@ impl KeyEncoder for FileEncoder {
         };
         if super::native::version_for(entry).is_some() {
             self.has_arrays.store(true, Relaxed);
+            if self.streams == AmbiguousStreams::Commands {
+                return false;
+            }
+        }
+        if !entry.is_expired(self.style.now_ms)
+            && let Some(requirement) = Requirement::of(entry)
+        {
+            self.require(requirement);
         }
         self.style.put_key_with(entry, backlen, tally, out);
         true

@@ -10,7 +10,7 @@ use coterie_protocol::text::parse_i64;
 use super::acl;
 use crate::executor::admission::region::check_complete;
 use crate::executor::session::ReplyMode;
-use crate::executor::session::replica::Handshake;
+use crate::executor::session::replica::{Handshake, Server};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::feed::Replica;
 use crate::rdb::export::Format;
@@ -75,10 +75,12 @@ fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandRe
             handshake.wanted.streams = Some(AmbiguousStreams::Padded)
         }
         b"capa" if is(b"psync2") => handshake.wanted.takes_id = true,
-        // Redis tells no version. It has the first of these from 8.0 on.
-        b"capa" if is(b"rdb-channel-repl") || is(b"field-expiry") => {
-            handshake.format = Format::Redis8
+        // Redis tells no version. It has this from 8.0 on.
+        b"capa" if is(b"rdb-channel-repl") => {
+            (handshake.format, handshake.wanted.server) = (Format::Redis8, Server::Redis8)
         }
+        b"capa" if is(b"field-expiry") => handshake.format = Format::Redis8,
+        b"capa" if is(b"coterie") => handshake.wanted.server = Server::Coterie,
         b"capa" => {}
         // Only Valkey tells its version.
         b"version" => {
@@ -152,6 +154,11 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let peer = client.address.rsplit_once(':').map_or("", |(host, _)| host);
     let host = (handshake.host.take()).unwrap_or_else(|| peer.trim_matches(['[', ']']).to_owned());
     client.details.lock().is_replica = true;
+    // The handshake of Redis 7.4, which has the expiry of fields, is that of 7.0.
+    let has_field_expiry = call.node.config.load().replica_version.is_at_least(7, 4);
+    if has_field_expiry && history.is_some() && handshake.format == Format::Redis7 {
+        handshake.format = Format::Redis8;
+    }
     let address = (host, handshake.port);
     let mut replica = Replica::new(client, address, handshake.format, !wanted.is_copy_only);
     replica.acknowledges = replica.follows && history.is_some();

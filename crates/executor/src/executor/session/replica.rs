@@ -49,4 +49,18 @@ pub struct Wanted {
     pub lacks_libraries: bool,
     /// The encoding that the reader of a file needs. Only `coterie-ctl export` names it.
     pub streams: Option<AmbiguousStreams>,
+    #[doc(hidden)]
+    pub server: Server,
+}
+
+/// What the handshake proves about a replica.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Server {
+    #[default]
+    Unknown,
+    /// Redis 8.0 or later.
+    Redis8,
+    /// It loads every value.
+    Coterie,
 }

@@ -8,7 +8,6 @@ use coterie_protocol::text::parse_u64;
 
 use super::{Module, Replica};
 use crate::rdb::export::Format;
-use crate::rdb::module_type;
 use crate::store::tap::{Told, put_argument};
 
 /// A part of the stream.
@@ -154,9 +153,11 @@ impl Writer {
         match words.next() {
             Some(b"FLUSHDB" | b"SWAPDB") => self.has_flush = true,
             Some(b"RESTORE") => {
-                let name = words.nth(2).and_then(module_type);
-                self.modules
-                    .extend(name.as_deref().and_then(Module::of_type));
+                let payload = words.nth(2).unwrap_or_default();
+                self.modules.extend(Module::of_payload(payload));
+            }
+            Some(b"TS.ADD") if words.nth(2).is_some_and(|it| it == b"NaN") => {
+                self.modules.insert(Module::SERIES_WITH_NAN);
             }
             _ => {}
         }

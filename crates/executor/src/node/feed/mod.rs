@@ -179,22 +179,22 @@ impl Feed {
         chunk
     }
 
-    /// Notes whether the next acknowledgement of a replica shows that it has failed a probe.
-    fn check_probes(&self, replica: &Replica, offset: u64) {
+    /// Notes whether the next acknowledgement of a replica shows that it has failed a probe, and returns its module.
+    fn check_probes(&self, replica: &Replica, offset: u64) -> Option<Module> {
         let answers = replica.offset().map(|before| [before, offset]);
         let mut state = self.state.lock();
         let failed = state.probes.iter().find(|it| Some(it.failure) == answers);
-        if let Some(module) = failed.map(|it| it.module)
-            && state.missing.insert((replica.address(), module))
-        {
+        let module = failed?.module;
+        if state.missing.insert((replica.address(), module)) {
             drop(state);
             tracing::warn!(
                 replica = replica.client.address,
-                "a Redis replica has no {} module, and so lacks the {}. Restart it with the module",
+                "a Redis replica has no {} module, and so lacks the {}. Restart it with the module, and update replica-modules and replica-version",
                 module.name(),
                 module.contents()
             );
         }
+        Some(module)
     }
 
     /// Returns the modules that a replica has needed and lacks.
@@ -270,6 +270,8 @@ pub struct Feeds {
     /// Random; the end of the present feed's id, or of the next one's.
     unique: Mutex<u128>,
     pub sources: Sources,
+    /// The addresses of replicas with the modules whose probes they have failed, in any feed.
+    failed_probes: Mutex<BTreeSet<((String, u16), Module)>>,
     /// Changes when a replica acknowledges an offset, or leaves.
     pub acknowledged: watch::Sender<()>,
     /// Numbers of full copies, of replicas that went on from the backlog, and of those that wanted to and could not.
@@ -282,6 +284,7 @@ impl Default for Feeds {
             current: Mutex::new(None),
             unique: Mutex::new(rand::random()),
             sources: Sources::default(),
+            failed_probes: Mutex::default(),
             acknowledged: watch::Sender::default(),
             syncs: Default::default(),
         }
@@ -306,11 +309,24 @@ impl Feeds {
 
     /// Notes the offset that a replica has applied.
     pub fn acknowledge(&self, replica: &Replica, offset: u64, now_ms: u64) {
-        if let Some(feed) = self.current() {
-            feed.check_probes(replica, offset);
+        if let Some(module) = self
+            .current()
+            .and_then(|it| it.check_probes(replica, offset))
+        {
+            self.failed_probes
+                .lock()
+                .insert((replica.address(), module));
         }
         *replica.acknowledged.lock() = Some((offset, now_ms));
         self.acknowledged.send_replace(());
+    }
+
+    /// Returns whether a replica at the same address was ever found to lack a module.
+    #[doc(hidden)]
+    pub fn has_lacked(&self, replica: &Replica, module: Module) -> bool {
+        self.failed_probes
+            .lock()
+            .contains(&(replica.address(), module))
     }
 
     pub fn reset_counters(&self) {

@@ -4,6 +4,10 @@
 //! not know the command discards the transaction, and so acknowledges the first and third offsets with none between.
 
 use super::{Chunk, Writer};
+use crate::rdb::{module_type, module_version};
+
+/// Stands for the name of a missing key in the command of a probe.
+const KEY: &[u8] = b"<key>";
 
 /// A module that replicas may need.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -12,26 +16,24 @@ pub struct Module {
     contents: &'static str,
     /// One of its commands that changes nothing, and never fails.
     command: &'static [&'static [u8]],
-    /// How often the name of a missing key follows that command.
-    keys: usize,
     /// The names of its data types.
     types: &'static [&'static str],
 }
 
-const MODULES: [Module; 6] = [
+const MODULES: [Module; 8] = [
     Module::SEARCH,
+    Module::SERIES_WITH_IGNORE,
+    Module::SERIES_WITH_NAN,
     Module {
         name: "json",
         contents: "JSON documents",
-        command: &[b"JSON.TYPE"],
-        keys: 1,
+        command: &[b"JSON.TYPE", KEY],
         types: &["ReJSON-RL"],
     },
     Module {
         name: "bf",
         contents: "filters and sketches",
-        command: &[b"CF.EXISTS"],
-        keys: 2,
+        command: &[b"CF.EXISTS", KEY, KEY],
         types: &[
             "MBbloom--",
             "MBbloomCF",
@@ -44,22 +46,19 @@ const MODULES: [Module; 6] = [
         name: "timeseries",
         contents: "time series",
         command: &[b"TS.QUERYINDEX", b"coterie=probe"],
-        keys: 0,
         types: &["TSDB-TYPE"],
     },
     Module {
         name: "vectorset",
         contents: "vector sets",
-        command: &[b"VCARD"],
-        keys: 1,
+        command: &[b"VCARD", KEY],
         types: &["vectorset"],
     },
     // They are built into Redis 8.8, but any other server lacks them in the same way.
     Module {
         name: "array",
         contents: "arrays",
-        command: &[b"ARLEN"],
-        keys: 1,
+        command: &[b"ARLEN", KEY],
         types: &["array"],
     },
 ];
@@ -69,13 +68,41 @@ impl Module {
         name: "search",
         contents: "indexes",
         command: &[b"FT._LIST"],
-        keys: 0,
+        types: &[],
+    };
+
+    // These versions of the module brought no command, so the probes use one of the Redis that they came with.
+    const SERIES_WITH_IGNORE: Module = Module {
+        name: "timeseries-1.12",
+        contents: "time series with IGNORE",
+        command: &[b"HTTL", KEY, b"FIELDS", b"1", b"field"],
+        types: &[],
+    };
+    pub(super) const SERIES_WITH_NAN: Module = Module {
+        name: "timeseries-8.6",
+        contents: "time series with NaN, countnan or countall",
+        command: &[b"HOTKEYS", b"GET"],
         types: &[],
     };
 
     /// Returns the one that has a data type.
-    pub(super) fn of_type(name: &str) -> Option<Module> {
+    #[doc(hidden)]
+    pub fn of_type(name: &str) -> Option<Module> {
         MODULES.into_iter().find(|it| it.types.contains(&name))
+    }
+
+    /// Returns those that the `RESTORE` of a payload needs.
+    pub(super) fn of_payload(payload: &[u8]) -> impl Iterator<Item = Module> {
+        let name = module_type(payload);
+        let version = match name.as_deref().zip(module_version(payload)) {
+            Some(("TSDB-TYPE", 8)) => Some(Module::SERIES_WITH_IGNORE),
+            Some(("TSDB-TYPE", 9)) => Some(Module::SERIES_WITH_NAN),
+            _ => None,
+        };
+        name.as_deref()
+            .and_then(Module::of_type)
+            .into_iter()
+            .chain(version)
     }
 
     pub fn name(self) -> &'static str {
@@ -84,7 +111,7 @@ impl Module {
 
     /// Returns whether a replica without it lacks keys.
     pub fn has_types(self) -> bool {
-        !self.types.is_empty()
+        self != Module::SEARCH
     }
 
     /// Returns whether a command of a master's stream only belongs to a probe.
@@ -122,9 +149,11 @@ impl Probe {
             "coterie:probe:{:016x}",
             crate::seams::random_range(0..u64::MAX)
         );
-        let mut command = module.command.to_vec();
-        command.extend(std::iter::repeat_n(key.as_bytes(), module.keys));
-        writer.command(&command);
+        let words = module
+            .command
+            .iter()
+            .map(|&it| if it == KEY { key.as_bytes() } else { it });
+        writer.command(&Vec::from_iter(words));
         ask(&mut writer);
         writer.command(&[b"EXEC"]);
         let failure = [first, ask(&mut writer)];

@@ -19,6 +19,7 @@ use crate::node::cluster_view::ClusterView;
 use crate::node::{Node, usable_memory};
 use crate::order::Term;
 use crate::rdb::export::{Format, Style, Tally};
+use crate::rdb::requirement::Requirement;
 use crate::rdb::tap::{AmbiguousStreams, FileEncoder, payload};
 use crate::replication::Replication;
 use crate::replication::ordered::Leader;
@@ -146,6 +147,17 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
         Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
     }
     Ok(Answer::default())
+}
+
+/// Returns the requirements of a copy's keys so far, which go with the [`Answer`] to an [`Ask::Piece`].
+#[doc(hidden)]
+pub fn requirements(node: &Node, feed: u64, copy: u64) -> Result<Vec<Requirement>, SourceError> {
+    let source = node.feeds.sources.0.lock().get(&feed).cloned();
+    Ok(source
+        .ok_or(Broken::Closed)?
+        .walk(copy)?
+        .encoder
+        .requirements())
 }
 
 fn clustered(node: &Node) -> Option<&Arc<Replication>> {

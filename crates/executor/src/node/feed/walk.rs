@@ -20,7 +20,7 @@ const PIECE_WITHIN: Duration = Duration::from_millis(500);
 
 pub(super) struct Walk {
     snapshot: Arc<Snapshot>,
-    encoder: Arc<FileEncoder>,
+    pub encoder: Arc<FileEncoder>,
     /// See [`Tally::unheard`].
     unheard: u64,
     /// Taken while a piece is made, and gone if that fails.

@@ -100,6 +100,7 @@ impl Link {
             ["listening-port", &port],
             ["capa", "eof"],
             ["capa", "psync2"],
+            ["capa", "coterie"],
             ["version", "9.0.0"],
         ] {
             let _ = connection.ask(&["REPLCONF", option[0], option[1]]).await?;

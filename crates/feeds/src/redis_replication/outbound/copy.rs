@@ -43,7 +43,9 @@ impl Pieces<'_> {
             return self.end().await;
         };
         let ask = Ask::Piece(self.copy.number);
-        let answer = leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
+        let (answer, requirements) =
+            leaders::ask_fully(&link.node, &leader, link.feed.number, ask).await?;
+        requirements.iter().try_for_each(|it| link.check(it))?;
         if answer.has_ambiguous_streams && self.refuses_ambiguous {
             return Err(FeedError::AmbiguousStream);
         }
@@ -56,6 +58,7 @@ impl Pieces<'_> {
             envelope.add(&answer.bytes, answer.tally);
             envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
             envelope.has_arrays |= answer.has_arrays;
+            envelope.require(requirements);
         }
         Ok(Some(answer.bytes))
     }
@@ -66,7 +69,9 @@ impl Pieces<'_> {
             return Ok(None);
         };
         // A wait for replicas that began during the copy must not end before they have these keys.
-        if envelope.has_ambiguous_streams && self.copy.streams == AmbiguousStreams::Commands {
+        if (envelope.has_ambiguous_streams || envelope.has_arrays)
+            && self.copy.streams == AmbiguousStreams::Commands
+        {
             let offset = link.feed.catch_up().await.ok_or_else(|| link.ended())?;
             link.replica.complete_at.store(offset, Relaxed);
         }

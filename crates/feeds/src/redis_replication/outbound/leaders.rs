@@ -10,8 +10,9 @@ use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, Control, Deferred, forward};
 use crate::node::Node;
 use crate::node::clients::Client;
-use crate::node::feed::source::{self, Answer, Ask};
+use crate::node::feed::source::{self, Answer, Ask, SourceError};
 use crate::rdb::export::Tally;
+use crate::rdb::requirement::Requirement;
 use crate::replication::Peer;
 
 /// The command between nodes. Its argument is the number of a feed with an [`Ask`], and its reply an [`Answer`] or a reason.
@@ -22,12 +23,23 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(40);
 /// Another node; `None` for this one.
 pub type Leader = Option<Arc<Peer>>;
 
+/// An answer, with the requirements of a copy's keys if it is a piece of that.
+type FullAnswer = (Answer, Vec<Requirement>);
+
+async fn answer_fully(node: &Arc<Node>, feed: u64, ask: Ask) -> Result<FullAnswer, SourceError> {
+    let answer = source::answer(Arc::clone(node), feed, ask).await?;
+    match ask {
+        Ask::Piece(copy) => Ok((answer, source::requirements(node, feed, copy)?)),
+        _ => Ok((answer, Vec::new())),
+    }
+}
+
 /// Answers another node.
 pub fn answer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (feed, ask) = decode_ask(call.request.arg(1)).map_err(|_| CommandError::Syntax)?;
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
-        let answer = source::answer(node, feed, ask).await;
+        let answer = answer_fully(&node, feed, ask).await;
         let encoded = encode(answer.map_err(|error| error.to_string()));
         let mut out = Vec::new();
         ReplyWriter::new(&mut out, resp).bulk(&encoded);
@@ -42,8 +54,17 @@ pub async fn ask(
     feed: u64,
     ask: Ask,
 ) -> Result<Answer, FeedError> {
+    Ok(ask_fully(node, leader, feed, ask).await?.0)
+}
+
+pub(super) async fn ask_fully(
+    node: &Arc<Node>,
+    leader: &Leader,
+    feed: u64,
+    ask: Ask,
+) -> Result<FullAnswer, FeedError> {
     let Some((peer, replication)) = leader.as_ref().zip(node.replication()) else {
-        let answer = source::answer(node.clone(), feed, ask).await;
+        let answer = answer_fully(node, feed, ask).await;
         return answer.map_err(|error| FeedError::Source(error.to_string()));
     };
     let reply = {
@@ -85,25 +106,35 @@ fn decode_ask(bytes: &[u8]) -> postcard::Result<(u64, Ask)> {
     })
 }
 
-fn encode(answer: Result<Answer, String>) -> Vec<u8> {
-    let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
-    let is_split = answer.as_ref().is_ok_and(|it| it.is_split);
-    let is_ambiguous = answer.as_ref().is_ok_and(|it| it.has_ambiguous_streams);
-    let has_arrays = answer.as_ref().is_ok_and(|it| it.has_arrays);
-    postcard::to_stdvec(&(answer, is_copy_refused, is_split, is_ambiguous, has_arrays))
-        .unwrap_or_default()
+fn encode(answer: Result<FullAnswer, String>) -> Vec<u8> {
+    let encoded = match answer {
+        Ok((it, requirements)) => {
+            let flags = [
+                it.is_copy_refused,
+                it.is_split,
+                it.has_ambiguous_streams,
+                it.has_arrays,
+            ];
+            postcard::to_stdvec(&(Ok::<_, String>(it), flags, requirements))
+        }
+        Err(reason) => postcard::to_stdvec(&Err::<Answer, _>(reason)),
+    };
+    encoded.unwrap_or_default()
 }
 
-fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
+fn decode(bytes: &[u8]) -> Result<FullAnswer, FeedError> {
     let (answer, rest): (Result<Answer, String>, _) =
         postcard::take_from_bytes(bytes).map_err(|_| FeedError::Malformed)?;
-    Ok(Answer {
+    let answer = Answer {
         is_copy_refused: rest.first() == Some(&1),
         is_split: rest.get(1) == Some(&1),
         has_ambiguous_streams: rest.get(2) == Some(&1),
         has_arrays: rest.get(3) == Some(&1),
         ..answer.map_err(FeedError::Source)?
-    })
+    };
+    // Earlier versions send none.
+    let requirements = rest.get(4..).and_then(|it| postcard::from_bytes(it).ok());
+    Ok((answer, requirements.unwrap_or_default()))
 }
 
 /// Has every node that leads partitions begin to collect changes, and adds it to `leaders`.
@@ -162,13 +193,16 @@ mod tests {
     #[test]
     fn answers_are_understood_with_and_without_the_refusal_of_a_copy() {
         for is_copy_refused in [false, true] {
-            let encoded = encode(Ok(Answer {
-                is_copy_refused,
-                ..Answer::default()
-            }));
-            assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
-            let earlier = [&encoded[..encoded.len() - 4], b"\r\n"].concat();
-            assert!(!decode(&earlier).unwrap().is_copy_refused);
+            let encoded = encode(Ok((
+                Answer {
+                    is_copy_refused,
+                    ..Answer::default()
+                },
+                Vec::new(),
+            )));
+            assert_eq!(decode(&encoded).unwrap().0.is_copy_refused, is_copy_refused);
+            let earlier = [&encoded[..encoded.len() - 5], b"\r\n"].concat();
+            assert!(!decode(&earlier).unwrap().0.is_copy_refused);
         }
     }
 
@@ -181,14 +215,17 @@ mod tests {
         let earlier = postcard::to_stdvec(&understood).unwrap();
         assert!(matches!(decode_ask(&earlier), Ok((7, Ask::Keys(9)))));
 
-        let encoded = encode(Ok(Answer {
-            is_split: true,
-            ..Answer::default()
-        }));
-        assert!(decode(&encoded).unwrap().is_split);
-        for flags in [3, 4] {
+        let encoded = encode(Ok((
+            Answer {
+                is_split: true,
+                ..Answer::default()
+            },
+            Vec::new(),
+        )));
+        assert!(decode(&encoded).unwrap().0.is_split);
+        for flags in [4, 5] {
             let earlier = [&encoded[..encoded.len() - flags], b"\r\n"].concat();
-            assert!(!decode(&earlier).unwrap().is_split);
+            assert!(!decode(&earlier).unwrap().0.is_split);
         }
     }
 }

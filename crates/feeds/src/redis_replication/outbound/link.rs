@@ -17,6 +17,8 @@ use crate::rdb::tap::AmbiguousStreams;
 
 /// Interval of the empty lines that tell a replica that its copy is being prepared.
 pub(super) const ALIVE_EVERY: Duration = Duration::from_secs(1);
+/// Time before a replica is disconnected that can't load its copy. It asks for the next one at once.
+const REFUSED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) struct Link {
     pub node: Arc<Node>,
@@ -77,7 +79,7 @@ pub fn begin(
             tracing::warn!(
                 replica = link.replica.client.address,
                 "a Redis replica left without loading its snapshot, and its log says why. If there are JSON documents, \
-                 it needs the json module, and for arrays Redis 8.8"
+                 it needs the json module. Set replica-modules to have such a snapshot refused"
             );
         }
     });
@@ -133,6 +135,9 @@ impl Link {
             Ask::EndCopy(copy.number),
         )
         .await;
+        if matches!(copied, Err(FeedError::Unloadable(_))) {
+            tokio::time::sleep(REFUSED_FOR).await;
+        }
         copied?;
         if self.wanted.is_copy_only {
             return Ok(());
@@ -154,6 +159,8 @@ impl Link {
         let is_redis_7 = self.node.config.load().redis_version.is_before_7_2();
         if self.wanted.streams.is_some() {
             self.wanted.streams
+        } else if self.replica.acknowledges && self.oldest_version() >= (8, 8) {
+            Some(AmbiguousStreams::Minimal)
         } else if is_redis_7 && self.replica.format == Format::Redis7 {
             Some(AmbiguousStreams::Padded)
         } else {

@@ -6,6 +6,7 @@ pub mod indexes;
 pub mod leaders;
 pub mod link;
 mod pump;
+mod requirements;
 
 pub use barrier::wait;
 pub use barrier::wait_before_stop;
@@ -30,6 +31,8 @@ pub enum FeedError {
          or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
     )]
     AmbiguousStream,
+    #[error("the replica would exit on loading it, because {0}")]
+    Unloadable(#[from] requirements::Unmet),
     #[error("the replica disconnected")]
     Left,
 }

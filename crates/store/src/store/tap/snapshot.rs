@@ -226,13 +226,13 @@ impl PartitionGuard<'_> {
         }
     }
 
-    /// Has the streams with a name sent whole. Any database may have the one that a snapshot has pinned, after `SWAPDB`.
+    /// Has the streams and module values with a name sent whole. Any database may have the one that a snapshot has pinned, after `SWAPDB`.
     pub fn restate_streams(&mut self, key: &[u8]) {
         for half in self.halves.all_mut() {
             for database in half.databases() {
                 if half
                     .held(database, key)
-                    .is_some_and(|it| it.kind() == Kind::Stream)
+                    .is_some_and(|it| it.module_tag().is_some() || it.kind() == Kind::Stream)
                 {
                     half.tell_whole(database, key);
                 }

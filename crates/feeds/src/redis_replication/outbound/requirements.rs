@@ -1,0 +1,73 @@
+//! Checks that a replica can load its snapshot, before it gets the last byte.
+//!
+//! After that byte, Redis replaces its `dump.rdb`. A value that it can't load then makes it exit, at every later start too.
+
+use super::link::Link;
+use crate::executor::session::replica::Server;
+use crate::node::feed::Module;
+use crate::rdb::requirement::Requirement;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Unmet {
+    #[error("{0}. Change or delete the key, or raise replica-version if the replica can load it")]
+    Version(Requirement),
+    #[error(
+        "the key '{key}' needs the {module} module. Once the replica has that, add it to replica-modules"
+    )]
+    Module { key: String, module: &'static str },
+}
+
+impl Link {
+    pub fn check(&self, requirement: &Requirement) -> Result<(), Unmet> {
+        // A tool that sends `SYNC` loads nothing.
+        if !self.replica.acknowledges || self.wanted.server == Server::Coterie {
+            return Ok(());
+        }
+        if !requirement.is_met_by(self.oldest_version()) {
+            return Err(Unmet::Version(requirement.clone()));
+        }
+        match Module::of_type(&requirement.type_name) {
+            Some(module) if !self.has(module) => Err(Unmet::Module {
+                key: requirement.key.clone(),
+                module: module.name(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the oldest Redis that the replica may be.
+    pub fn oldest_version(&self) -> (u8, u8) {
+        let [_, major, minor, _] = self
+            .node
+            .config
+            .load()
+            .replica_version
+            .number()
+            .to_be_bytes();
+        let proven = match self.wanted.server {
+            Server::Unknown => (7, 0),
+            Server::Redis8 => (8, 0),
+            Server::Coterie => (8, 8),
+        };
+        proven.max((major, minor))
+    }
+
+    fn has(&self, module: Module) -> bool {
+        let config = self.node.config.load();
+        let is_listed = |name: &str| {
+            config
+                .replica_modules
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name))
+        };
+        match module.name() {
+            // They come with the version.
+            "array" => true,
+            "json" if is_listed("ReJSON") => true,
+            name => {
+                is_listed(name)
+                    || is_listed("*") && !self.node.feeds.has_lacked(&self.replica, module)
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! What a server must be to load a module value. Redis exits on a file with one that it can't load.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::store::Entry;
+
+/// Number of the bytes of a key that messages show.
+const SHOWN_BYTES: usize = 80;
+
+/// Nodes and `coterie-ctl` exchange this.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Requirement {
+    pub type_name: String,
+    /// A major and a minor version; `None` if no Redis loads the value.
+    pub oldest_redis: Option<(u8, u8)>,
+    /// One of the keys that have this requirement, as messages show it.
+    pub key: String,
+}
+
+impl Requirement {
+    pub(super) fn of(entry: &Entry) -> Option<Requirement> {
+        let (value, key) = (entry.module()?, entry.key());
+        Some(Requirement {
+            type_name: value.data_type().name().to_owned(),
+            oldest_redis: value.oldest_redis(),
+            key: key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string(),
+        })
+    }
+
+    /// Returns whether they differ only in their keys.
+    pub(super) fn is_like(&self, other: &Requirement) -> bool {
+        self.type_name == other.type_name && self.oldest_redis == other.oldest_redis
+    }
+
+    /// Returns whether this version of Redis loads the value, given its module.
+    pub fn is_met_by(&self, redis: (u8, u8)) -> bool {
+        self.oldest_redis.is_some_and(|oldest| oldest <= redis)
+    }
+}
+
+impl fmt::Display for Requirement {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "the key '{}' of type {} ", self.key, self.type_name)?;
+        match self.oldest_redis {
+            Some((major, minor)) => write!(out, "needs Redis {major}.{minor}"),
+            None => write!(out, "exceeds the limits of every Redis"),
+        }
+    }
+}
