@@ -16,3 +16,4 @@ mod modules;
 mod pieces;
 mod replicas;
 mod specimen;
+mod versions;

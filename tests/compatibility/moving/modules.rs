@@ -2,7 +2,7 @@
 
 use coterie_harness::{Cluster, Options, Program, Server, wait_until};
 
-fn replica_of(master: &Server, options: Options) -> Server {
+pub fn replica_of(master: &Server, options: Options) -> Server {
     let replica = Server::start(options.flag("crash-log-enabled", "no"));
     (replica.connect()).expect_ok(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
     replica
@@ -51,6 +51,10 @@ fn replicas_without_the_modules_are_reported_and_not_counted() {
         master.log_tail().contains("needs the json module")
     });
     assert_eq!(client.info("sync_partial_ok"), 0);
+    wait_until("all have asked twice", || client.info("sync_full") >= 9);
+    for replica in &replicas {
+        assert_eq!(replica.connect().run("GET k").text(), "v");
+    }
 }
 
 /// Harmless commands under other names stand in for the search module.

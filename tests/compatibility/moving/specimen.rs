@@ -109,6 +109,8 @@ pub fn contents(client: &mut Connection) -> Vec<String> {
                 "set" => ask("SMEMBERS", &[]).sorted().items(),
                 "zset" => ask("ZRANGE", &["0", "-1", "WITHSCORES"]).items(),
                 "hash" => sorted_pairs(&ask("HGETALL", &[])),
+                "array" => vec![ask("ARSCAN", &["0", "1000000"]), ask("ARNEXT", &[])],
+                "vectorset" => ask("VRANGE", &["-", "+"]).items(),
                 _ => vec![ask("XRANGE", &["-", "+"]), ask("XPENDING", &["group"])],
             };
             let expiry = ask("PEXPIRETIME", &[]);
