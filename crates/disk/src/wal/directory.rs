@@ -6,7 +6,7 @@
 //! | `FORMAT`                    | text: format version and log id                             |
 //! | `UNTIMED`                   | text: where and when the records of formats before 9 end    |
 //! | `BOOT`                      | id of the machine's boot in which the log was last opened   |
-//! | `REACHED`                   | how far the log went (`reached.rs`)                         |
+//! | `REACHED`                   | how far the log went, and if it is clean (`reached.rs`)     |
 //! | `LOSS`                      | why records may be missing (`loss.rs`)                      |
 //! | `segment-<20 digits>.log`   | the segments                                                |
 //! | `free-<20 digits>.log`      | old segments to recycle                                     |

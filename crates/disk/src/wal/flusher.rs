@@ -100,6 +100,33 @@ impl Flusher {
                 return;
             }
         }
+        self.close();
+    }
+
+    /// Marks the log as clean after its last sync.
+    pub(super) fn close(&self) {
+        let mut tail = self.shared.tail.lock();
+        tail.stop_mapping(&self.shared.marks);
+        self.set_clean(&mut tail, true);
+    }
+
+    /// Changes whether the log is marked as clean, once all stored records are synced. Only this thread stores further ones,
+    /// or lets appends do so.
+    fn set_clean(&self, tail: &mut MutexGuard<'_, Tail>, is_clean: bool) {
+        let Shared { marks, reached, .. } = &*self.shared;
+        let is_synced =
+            || !tail.is_mapped() && marks.durable() >= marks.stored().min(marks.appended());
+        if reached.is_clean() != is_clean && (!is_clean || is_synced()) {
+            MutexGuard::unlocked(tail, || reached.set_clean(marks.durable(), is_clean));
+        }
+    }
+
+    /// Returns the durability in effect. A weaker one begins only once the log is no longer marked as clean.
+    fn durability(&self) -> Durability {
+        match self.shared.reached.is_clean() {
+            true => Durability::Always,
+            false => self.shared.durability(),
+        }
     }
 
     /// Returns about how many bytes a batch brings to the disk. Mapped records are in none of its chunks.
@@ -147,8 +174,8 @@ impl Flusher {
     }
 
     pub(super) fn step(&mut self, tail: &mut MutexGuard<'_, Tail>) -> Step {
-        let marks = &self.shared.marks;
-        let durability = self.shared.durability();
+        self.set_clean(tail, self.shared.durability() == Durability::Always);
+        let (marks, durability) = (&self.shared.marks, self.durability());
         if durability != Durability::Always && !tail.is_mapped() && tail.pending.is_empty() {
             tail.start_mapping(marks);
         }
@@ -355,7 +382,7 @@ impl Flusher {
                 shared.marks.set_stored(taken.written.max(stored));
             }
             tail.finish_writing(taken.chunks);
-            if shared.durability() != Durability::Always {
+            if self.durability() != Durability::Always {
                 tail.start_mapping(&shared.marks);
             }
             if sync {

@@ -12,7 +12,7 @@ const LOSS_NAME: &str = "LOSS";
 /// Why a log may lack records that were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Loss {
-    /// The machine was rebooted. Everything that was synced is there.
+    /// The machine was rebooted while acknowledged records may have been unsynced. Everything that was synced is there.
     Reboot,
     /// A repair has given up records or a checkpoint, synced or not.
     Repair,

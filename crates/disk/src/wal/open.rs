@@ -10,7 +10,7 @@ use super::files::{File, Files, fill_with_zeros};
 use super::log::{Log, Parts};
 use super::loss::Loss;
 use super::offset::LogOffset;
-use super::options::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};
+use super::options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};
 use super::reached::{self, Reached};
 use super::record;
 use super::recovery::{End, Lease, Recovery, Request};
@@ -66,9 +66,15 @@ impl Log {
             seed,
         }
         .run(&listing, start)?;
-        let reached = Arc::new(Reached::open(&*files, &directory, recovery.recovery.end)?);
-        directory::note_untimed(&*files, &directory, recovery.recovery.end)?;
-        let loss = take_over(&options, log_id)?;
+        // The note comes first, since the next steps overwrite what it follows from.
+        let loss = note_loss(&options)?;
+        let (end, is_clean) = (
+            recovery.recovery.end,
+            options.durability == Durability::Always,
+        );
+        let reached = Arc::new(Reached::open(&*files, &directory, end, is_clean)?);
+        directory::note_untimed(&*files, &directory, end)?;
+        take_over(&options, log_id)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
         let takes_space = files.takes_space_again(
             &directory.join(directory::FORMAT_NAME),
@@ -138,21 +144,30 @@ fn remove_temporary(
     listing.temporary.iter().try_for_each(remove)
 }
 
-/// Marks a directory with this program's format and this boot of the machine. Returns why records may be missing.
-fn take_over(options: &Options, log_id: u128) -> Result<Option<Loss>, OpenError> {
+/// Returns why records may be missing, and makes sure that later starts know it too.
+fn note_loss(options: &Options) -> Result<Option<Loss>, OpenError> {
+    let directory = &options.directory;
+    let mut loss = Loss::read(directory)?;
+    if loss.is_none()
+        && directory::rebooted(directory, options.boot.as_deref())
+        && !reached::is_clean(directory)?
+    {
+        loss.insert(Loss::Reboot)
+            .write(&*options.files, directory)?;
+    }
+    Ok(loss)
+}
+
+/// Marks a directory with this program's format and this boot of the machine.
+fn take_over(options: &Options, log_id: u128) -> Result<(), OpenError> {
     let (files, directory) = (&*options.files, &options.directory);
     directory::write_format(files, directory, log_id)?;
-    let mut loss = Loss::read(directory)?;
-    // The note comes first: once the boot is written, nothing else tells of the reboot.
-    if loss.is_none() && directory::rebooted(directory, options.boot.as_deref()) {
-        loss.insert(Loss::Reboot).write(files, directory)?;
-    }
     if let Some(boot) = &options.boot
         && directory::read_boot(directory).as_ref() != Some(boot)
     {
         directory::write_boot(files, directory, boot)?;
     }
-    Ok(loss)
+    Ok(())
 }
 
 /// Returns the id of the log in the directory. Creates the `FORMAT` file with a new id if there is no log yet.

@@ -56,6 +56,11 @@ impl Disk {
         }
     }
 
+    /// Ends the work as a clean shutdown does, after the last sync.
+    pub fn close(&self) {
+        self.flusher.close();
+    }
+
     /// Returns the part of the log that is not synced.
     pub fn unsynced(&self) -> Unsynced {
         Unsynced {

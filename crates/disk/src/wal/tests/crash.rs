@@ -361,11 +361,42 @@ fn a_lost_end_is_refused_unless_a_reboot_explains_it() {
 }
 
 #[test]
+fn a_reboot_is_a_loss_only_if_acknowledged_records_may_be_unsynced() {
+    let directory = tempfile::tempdir().unwrap();
+    let after_reboot = || {
+        let copy = snapshot(directory.path());
+        Log::open(booted(copy.path(), "second"), START)
+            .unwrap()
+            .0
+            .loss()
+    };
+    let mut options = booted(directory.path(), "first");
+    options.durability = Durability::Always;
+    let (log, _) = Log::open(options, START).unwrap();
+    assert_eq!(after_reboot(), None);
+    let weaker = (Durability::Os, Some(Loss::Reboot));
+    for (durability, loss) in [weaker, (Durability::Always, None), weaker] {
+        log.set_durability(durability);
+        for number in 0..3 {
+            acknowledged(&log, append(&log, number, b"record"));
+        }
+        assert_eq!(after_reboot(), loss, "{durability:?}");
+    }
+    drop(log);
+    assert_eq!(after_reboot(), None);
+    let mut options = booted(directory.path(), "first");
+    options.durability = Durability::Everysec;
+    let _running = Log::open(options, START).unwrap();
+    assert_eq!(after_reboot(), Some(Loss::Reboot));
+}
+
+#[test]
 fn every_start_is_told_of_a_loss_until_it_is_settled() {
     let (directory, _) = long_log();
     let open = |boot| Log::open(booted(directory.path(), boot), START).unwrap().0;
     open("first").settle_loss();
     assert_eq!(open("first").loss(), None);
+    fs::remove_file(directory.path().join("REACHED")).unwrap();
     assert_eq!(open("second").loss(), Some(Loss::Reboot));
     assert_eq!(open("second").loss(), Some(Loss::Reboot));
     fs::remove_file(segment(directory.path(), 2)).unwrap();

@@ -124,6 +124,7 @@ fn a_start_that_is_sent_again_leaves_a_copy_short() {
     let directory = tempfile::tempdir().unwrap();
     drop(replica(directory.path(), Actor(2)));
     std::fs::write(directory.path().join("BOOT"), "another\n").unwrap();
+    std::fs::remove_file(directory.path().join("REACHED")).unwrap();
     let copy = replica(directory.path(), Actor(2));
     let partition = copy.store().partition_of(KEY);
     let start = StartBody {
