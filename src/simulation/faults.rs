@@ -14,6 +14,10 @@ pub enum Fault {
     Stop,
     Freeze,
     PowerLoss,
+    /// A power loss that happens to lose nothing, so that any number of them must do no harm.
+    IdlePowerLoss,
+    /// A clean shutdown and a reboot.
+    Reboot,
     SlowDisk,
     Checkpoint,
     Cut,
@@ -24,7 +28,8 @@ pub enum Fault {
     Loss,
 }
 
-const ALL: [Fault; 10] = {
+/// The faults of which any run may have some.
+const COMMON: [Fault; 10] = {
     use Fault::*;
     [
         Kill, Stop, Freeze, PowerLoss, SlowDisk, Checkpoint, Cut, Reset, Reject, Loss,
@@ -37,7 +42,7 @@ pub struct Faults {
     kinds: Vec<Fault>,
     longest_pause: Ms,
     next: Ms,
-    /// Whether writes are synced. If not, they may be lost by right when two copies are short at once (R11).
+    /// Whether writes are synced. If not, they may be lost by right when two machines lose the same ones (R11).
     is_synced: bool,
     /// The machine that lost power last.
     fragile: Option<usize>,
@@ -48,7 +53,7 @@ pub struct Faults {
 impl Faults {
     pub fn new(is_synced: bool) -> Faults {
         Faults {
-            kinds: (0..random_range(2..7)).map(|_| one_of(&ALL)).collect(),
+            kinds: (0..random_range(2..7)).map(|_| one_of(&COMMON)).collect(),
             longest_pause: one_of(&[150, 300, 600]),
             // Some come before the first sync.
             next: random_range(1..one_of(&[4, 300, 300, 300])),
@@ -56,6 +61,13 @@ impl Faults {
             fragile: None,
             over_at: 0,
         }
+    }
+
+    /// Makes most faults reboots of some kind.
+    pub fn prefer_reboots(&mut self) {
+        self.kinds.truncate(2);
+        self.kinds
+            .extend([Fault::PowerLoss, Fault::IdlePowerLoss, Fault::Reboot]);
     }
 
     /// A replica has promised a term. The next fault may come at once, since the moments after that are the delicate
@@ -108,9 +120,13 @@ impl Faults {
             Fault::Freeze => machine.frozen_until = until,
             Fault::SlowDisk => machine.slow_disk_until = until,
             Fault::Checkpoint => machine.make_checkpoint(),
-            Fault::PowerLoss => {
+            Fault::Reboot => machine.reboot(),
+            Fault::PowerLoss | Fault::IdlePowerLoss => {
+                match fault {
+                    Fault::PowerLoss => self.fragile = Some(victim),
+                    _ => machine.write_back(),
+                }
                 machine.lose_power(now);
-                self.fragile = Some(victim);
                 // Others learn only from the rebooted machine that its connections are gone.
                 for other in 0..count {
                     network.path(victim, other).lose_bytes();
@@ -121,7 +137,10 @@ impl Faults {
                 disturb(network, fault, paths_of(victim, count), until)
             }
         }
-        if matches!(fault, Fault::Kill | Fault::Stop | Fault::PowerLoss) {
+        if matches!(
+            fault,
+            Fault::Kill | Fault::Stop | Fault::Reboot | Fault::PowerLoss | Fault::IdlePowerLoss
+        ) {
             machine.down_until = until;
         }
     }

@@ -62,6 +62,8 @@ pub struct Machine {
     synced_at: Option<Ms>,
     /// The hand-over before a normal stop.
     stopping: Option<JoinHandle<()>>,
+    /// Whether the machine reboots after that stop.
+    reboots: bool,
 }
 
 impl Machine {
@@ -94,6 +96,7 @@ impl Machine {
             unsynced: None,
             synced_at: None,
             stopping: None,
+            reboots: false,
         }
     }
 
@@ -114,7 +117,11 @@ impl Machine {
         }
         if self.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
             self.process.iter_mut().for_each(Process::sync);
-            self.kill();
+            self.process.iter().for_each(|it| it.disk.close());
+            match self.reboots {
+                true => self.lose_power(now),
+                false => self.kill(),
+            }
         }
         let packets = network.arrivals(self.number, now);
         let is_synced = self.synced_at.take_if(|at| *at <= now).is_some();
@@ -218,6 +225,18 @@ impl Machine {
         }
     }
 
+    /// Stops the process, and then reboots.
+    pub fn reboot(&mut self) {
+        self.stop();
+        self.reboots = self.stopping.is_some();
+    }
+
+    /// Lets the kernel write all that is in the page cache.
+    pub fn write_back(&mut self) {
+        self.process.iter_mut().for_each(Process::sync);
+        self.unsynced = None;
+    }
+
     /// Returns whether it runs, and has everything again that a power loss may have taken.
     pub fn is_whole(&self) -> bool {
         let Some(process) = &self.process else {
@@ -232,7 +251,7 @@ impl Machine {
         if let Some(process) = self.process.take() {
             self.unsynced = Some(process.disk.unsynced());
         }
-        self.clients = JoinSet::new();
+        (self.clients, self.reboots) = (JoinSet::new(), false);
         (self.stopping, self.synced_at, self.frozen_until) = (None, None, 0);
     }
 

@@ -5,6 +5,7 @@ mod disk_tier;
 mod follower_reads;
 mod group;
 mod idle;
+mod reboots;
 mod regions;
 mod resync;
 #[cfg(feature = "search")]

@@ -6,6 +6,7 @@ mod follower_reads;
 pub mod group;
 mod idle;
 pub mod layouts;
+mod reboots;
 pub mod regions;
 pub mod resync;
 #[cfg(feature = "search")]

@@ -53,6 +53,8 @@ pub enum Flaw {
     ForgetsOperation,
     /// R11: a copy counts as whole after a power loss.
     HidesLostTail,
+    /// R11: replicas with possible log loss elect a leader without the others.
+    ShortMajorityElects,
     /// R11: a node that has lost all it knew of its copies merges them, as versions before leaders did.
     TakesCrashForOldVersion,
     /// R12: the new replicas decide alone while a partition moves.

@@ -85,16 +85,10 @@ impl Engine {
         // This thread must not wait for the disk. The replica then stays behind, for a partial resynchronization.
         let history = pinned.as_ref().map_or_else(Vec::new, |_| start.history());
         let joined = guard.change_copy(|copy| {
-            let was_short = copy.is_short();
-            let joined = copy.follow(Start {
+            copy.follow(Start {
                 position: Position::new(start.term, end),
                 history: &history,
-            });
-            // The start may come for the second time, before changes that the copy has lost: see `caught_up`.
-            if was_short {
-                copy.set_short();
-            }
-            joined
+            })
         });
         let joined = joined.map_err(NotJoined::Outdated)?;
         let lacking = match joined {

@@ -1,6 +1,8 @@
 //! Which replica goes on when a partition has no leader.
 
-use super::{Position, Standing};
+use coterie_protocol::Actor;
+
+use super::{Position, Standing, Term};
 
 /// A set of nodes, of which each is a bit.
 pub type NodeSet = u128;
@@ -55,25 +57,78 @@ pub enum Choice {
 ///
 /// - one that is being filled by the leader of some term, unless a copy here has the start of that term, and all that the other
 ///   had. Then it has all that the other has lost, and what was committed later was committed without that one;
-/// - one that is short (R11), unless so many are that the others can't have a majority: then all machines went down
-///   together, and go on from the best copy.
+/// - one that is short (R11), unless its last leader [vouches](vouch) for it.
 ///
 /// If all have answered and that leaves too few, waiting would bring nothing: the best whole copy goes on, short or not.
 pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
     let short = nodes_of(promises, |standing| standing.is_short);
-    let choice = choose_among(sets, promises, !sets.have_majority(sets.all() & !short));
-    if choice != Choice::Wait || short == 0 || sets.all() & !nodes_of(promises, |_| true) != 0 {
-        return choice;
+    let choice = choose_among_sound(sets, promises);
+    let best = || {
+        best_of(promises, |_| true).map_or(Choice::Wait, |(node, best)| {
+            Choice::Best(*node, best.position)
+        })
+    };
+    crate::seams::plant!(
+        ShortMajorityElects,
+        if sets.have_majority(short) {
+            return best();
+        }
+    );
+    match choice == Choice::Wait && short != 0 && sets.all() & !nodes_of(promises, |_| true) == 0 {
+        true => best(),
+        false => choice,
     }
-    best_of(promises, |_| true).map_or(Choice::Wait, |(node, best)| {
-        Choice::Best(*node, best.position)
-    })
 }
 
-/// Returns whether a choice would rest on short copies, although a replica that has not answered may have more.
-pub fn is_hasty(sets: &Sets, promises: &[(NodeSet, Standing)]) -> bool {
-    !sets.have_majority(sets.all() & !nodes_of(promises, |standing| standing.is_short))
-        && sets.all() & !nodes_of(promises, |_| true) != 0
+/// A replica's answer to a candidate.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Vote {
+    pub node: NodeSet,
+    pub actor: Actor,
+    /// Before this election, it has voted in no later term than this.
+    pub voted: Term,
+    pub standing: Standing,
+}
+
+/// Returns the standings to [`choose`] from, in which the last leader vouches for replicas with possible log loss (R11).
+///
+/// Votes survive a power loss. If a majority has cast none after some term, no later one has begun, so the leader of that term
+/// has every change that the others can have lost. They then vote as during a resynchronization by it: they count, but can't lead.
+pub fn vouch(sets: &Sets, votes: &[Vote]) -> Vec<(NodeSet, Standing)> {
+    let told = Vec::from_iter(votes.iter().map(|it| (it.node, it.standing)));
+    if nodes_of(&told, |it| it.is_short) == 0 || choose(sets, &told) != Choice::Wait {
+        return told;
+    }
+    let is_last_leader = |Vote {
+                              actor, standing, ..
+                          }: &&Vote| {
+        let term = standing.position.term;
+        // A repair may have removed votes.
+        let witnesses = votes
+            .iter()
+            .filter(|it| it.voted <= term && !it.standing.is_damaged());
+        term.leader() == *actor
+            && term > Term::ZERO
+            && standing.is_complete()
+            && !standing.is_short
+            && sets.have_majority(witnesses.fold(0, |all, it| all | it.node))
+    };
+    let Some(leader) = votes.iter().find(is_last_leader) else {
+        return told;
+    };
+    let vouched = |(node, standing): (NodeSet, Standing)| {
+        let filling = (node != leader.node).then_some(leader.standing.position.term);
+        let is_short = standing.is_damaged();
+        (
+            node,
+            Standing {
+                filling,
+                is_short,
+                ..standing
+            },
+        )
+    };
+    told.into_iter().map(vouched).collect()
 }
 
 fn nodes_of(promises: &[(NodeSet, Standing)], is_it: impl Fn(&Standing) -> bool) -> NodeSet {
@@ -91,8 +146,8 @@ fn best_of(
     whole.max_by_key(|(node, standing)| (standing.position, std::cmp::Reverse(*node)))
 }
 
-fn choose_among(sets: &Sets, promises: &[(NodeSet, Standing)], takes_short: bool) -> Choice {
-    let counts = |standing: &Standing| takes_short || !standing.is_short;
+fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
+    let counts = |standing: &Standing| !standing.is_short;
     let Some((node, Standing { position, .. })) = best_of(promises, counts) else {
         return Choice::Wait;
     };
@@ -113,10 +168,7 @@ fn choose_among(sets: &Sets, promises: &[(NodeSet, Standing)], takes_short: bool
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::Actor;
-
     use super::*;
-    use crate::order::Term;
 
     fn copy(term: Term, filling: Option<Term>, is_short: bool) -> Standing {
         Standing {
@@ -160,8 +212,36 @@ mod tests {
             copy(Term::ZERO, None, true),
             copy(Term::ZERO, None, false),
         );
-        assert!(is_hasty(&sets, &[(1, short), (2, short)]));
-        assert!(!is_hasty(&sets, &[(1, short), (2, short), (4, whole)]));
-        assert!(!is_hasty(&sets, &[(1, whole), (2, whole)]));
+        assert_eq!(choose(&sets, &[(1, short), (2, short)]), Choice::Wait);
+        assert_ne!(
+            choose(&sets, &[(1, short), (2, short), (4, whole)]),
+            Choice::Wait
+        );
+    }
+
+    #[test]
+    fn only_the_last_leader_vouches_for_a_replica_that_lost_power() {
+        let (sets, term) = (Sets::new(0b111, None), Term::ZERO.next(Actor(2)));
+        let vote = |number: u16, voted, standing| Vote {
+            node: 1 << (number - 1),
+            actor: Actor(number),
+            voted,
+            standing,
+        };
+        let (short, whole) = (copy(term, None, true), copy(term, None, false));
+        let elect = |votes: [Vote; 2]| choose(&sets, &vouch(&sets, &votes));
+        let leader = vote(2, term, whole);
+        assert_eq!(
+            elect([vote(1, term, short), leader]),
+            Choice::Best(2, whole.position)
+        );
+        for votes in [
+            [vote(1, term.next(Actor(3)), short), leader],
+            [vote(1, term, copy(Term::ZERO, None, true)), leader],
+            [vote(1, term, short), vote(3, term, whole)],
+            [vote(1, term, whole), vote(2, term, short)],
+        ] {
+            assert_eq!(elect(votes), Choice::Wait, "{votes:?}");
+        }
     }
 }

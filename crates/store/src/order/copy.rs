@@ -43,8 +43,12 @@ impl Standing {
     /// Returns whether the copy is a state that the partition once had: it is not being filled, nor has it lost its start
     /// or been [damaged](PartitionCopy::set_damaged).
     pub fn is_complete(&self) -> bool {
-        let is_damaged = self.position.term == Term::ZERO || self.position.end.to_u64() & 1 == 1;
-        self.filling.is_none() && !(self.is_short && is_damaged)
+        self.filling.is_none() && !self.is_damaged()
+    }
+
+    /// Returns whether it may have lost even what was synced.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_short && (self.position.term == Term::ZERO || self.position.end.to_u64() & 1 == 1)
     }
 }
 
@@ -212,8 +216,7 @@ impl PartitionCopy {
             Some(known) => {
                 self.position = start.position;
                 self.state = State::InStep;
-                // The leader was chosen without it, and has no more than this.
-                self.is_short = false;
+                // It stays short: the start may come for the second time, before changes that the copy has lost.
                 Ok(Joined::InStep(known + 1))
             }
             None => {

@@ -17,7 +17,7 @@
 //! | R7 | A copy that differs is made equal to the leader's, and does not count until it is whole. | [`PartitionCopy::fill`] |
 //! | R8 | A leader answers reads alone only while a majority gives it a lease. | [`leased_until`] |
 //! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_promise`] |
-//! | R11 | A copy that may lack what it acknowledged gives no promise that counts. | [`PartitionCopy::set_short`], [`choose`] |
+//! | R11 | A copy that may lack what it acknowledged counts only with its last leader, or with all others. | [`vouch`], [`choose`] |
 //! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
 //! | F1, F2, F4 | A follower answers reads from what its leader had after they arrived, and only if that is committed. | [`Permit`] |
 //!
@@ -33,7 +33,7 @@ mod model;
 mod reads;
 mod term;
 
-pub use choice::{Choice, NodeSet, Sets, choose, is_hasty};
+pub use choice::{Choice, NodeSet, Sets, Vote, choose, vouch};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use lease::Bitmap;
 pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};

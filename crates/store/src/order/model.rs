@@ -2,7 +2,7 @@
 //!
 //! The model is one partition with its replicas. Their decisions are those of the production code, [`PartitionCopy`] and
 //! [`choose`]; what is made up here is the world around it: logs that others follow at any pace, messages that are lost,
-//! delayed or repeated, leases that run out, nodes that restart or lose power. A fault breaks one rule, and the search has to
+//! delayed or repeated, leases that run out, nodes that restart, reboot or lose power. A fault breaks one rule, and the search has to
 //! find what goes wrong.
 
 mod changes;
@@ -10,12 +10,13 @@ mod checks;
 mod group;
 mod reads;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::Actor;
 
 use super::{
-    Choice, Joined, NodeSet, PartitionCopy, Position, Sets, Standing, Start, State, Term, choose,
+    Choice, Joined, NodeSet, PartitionCopy, Position, Sets, Standing, Start, State, Term, Vote,
+    choose, vouch,
 };
 use crate::wal::LogOffset;
 
@@ -37,6 +38,10 @@ enum Fault {
     CountFilling,
     /// A copy that may lack changes counts like any other (R11).
     CountShort,
+    /// Such copies count if they are a majority (R11).
+    CountShortMajority,
+    /// A leader vouches for such a copy although there may have been a later term (R11).
+    VouchAfterVote,
     /// Promises are given while another leader has a lease (R9).
     IgnoreLease,
     /// A follower does not wait until it has followed its leader up to the read index (F1).
@@ -76,7 +81,7 @@ struct Node {
     /// How far it has followed the logs of the others.
     followed: [usize; NODES_MAX],
     /// As a candidate: the term, and who has promised it.
-    candidate: Option<(Term, Vec<(NodeSet, Standing)>)>,
+    candidate: Option<(Term, Vec<Vote>)>,
     /// As a leader: up to where others have its log, in step.
     acknowledged: [usize; NODES_MAX],
     /// As a leader: whether it counts on the lease of others.
@@ -90,14 +95,16 @@ impl Node {
         LogOffset::from_u64(self.log.len() as u64)
     }
 
-    fn restored(&self) -> PartitionCopy {
+    fn restart(&mut self) {
         let copy = &self.copy;
-        PartitionCopy::restored(
+        self.copy = PartitionCopy::restored(
             copy.promised(),
             copy.position(),
             copy.state(),
             copy.is_short(),
-        )
+        );
+        self.candidate = None;
+        self.leases = [false; NODES_MAX];
     }
 
     /// Where its present term starts in its log.
@@ -130,8 +137,10 @@ struct World {
     nodes: Vec<Node>,
     /// Messages, which may arrive at any time, any number of times.
     network: BTreeSet<Message>,
-    /// The standings that promises tell.
-    standings: Vec<Standing>,
+    /// What promises tell.
+    votes: Vec<Vote>,
+    /// For each change, the nodes that lost power before they had synced it.
+    lost_by: BTreeMap<u8, NodeSet>,
     /// Changes that clients were told of.
     told: BTreeSet<u8>,
     writes: u8,
@@ -160,8 +169,11 @@ enum Action {
     LeaderLetsGo(usize, usize),
     /// The lease ends for the node that has given it, which is later.
     LenderLetsGo(usize),
+    /// The process restarts, or the machine reboots with a clean log.
     Restart(usize),
     PowerLoss(usize),
+    /// The machine loses power after a sync, which it can't know.
+    IdlePowerLoss(usize),
     FollowerRead(reads::Step),
 }
 
@@ -192,7 +204,11 @@ impl Partition {
         Sets::new((1 << self.nodes) - 1, None)
     }
 
-    fn choose(&self, node: usize, promises: &[(NodeSet, Standing)]) -> Choice {
+    fn choose(&self, node: usize, mut votes: Vec<Vote>) -> Choice {
+        if self.fault == Fault::VouchAfterVote {
+            votes.iter_mut().for_each(|it| it.voted = Term::ZERO);
+        }
+        let promises = &vouch(&self.sets(), &votes);
         let changed = |change: &dyn Fn(&mut Standing)| {
             let mut promises = promises.to_vec();
             promises
@@ -212,21 +228,35 @@ impl Partition {
                 }
             }),
             Fault::CountShort => changed(&|standing| standing.is_short = false),
+            Fault::CountShortMajority if votes.iter().all(|it| it.standing.is_short) => {
+                changed(&|standing| standing.is_short = false)
+            }
             _ => choose(&self.sets(), promises),
         }
     }
 
-    fn promise(&self, world: &mut World, node: usize, term: Term) -> Option<Standing> {
-        let lease = world.nodes[node].lease;
+    fn promise(&self, world: &mut World, number: usize, term: Term) -> Option<Vote> {
+        let lease = world.nodes[number].lease;
         let is_lent = lease.is_some_and(|leader| actor(leader) != term.leader());
         if is_lent && self.fault != Fault::IgnoreLease {
             return None;
         }
-        let node = &mut world.nodes[node];
+        let node = &mut world.nodes[number];
+        // Without power loss, it would only multiply the states.
+        let voted = if self.losses > 0 {
+            node.copy.promised()
+        } else {
+            term
+        };
         let standing = node.copy.promise(term).ok()?;
         node.promised_durably = term;
         node.candidate = None;
-        Some(standing)
+        Some(Vote {
+            node: bit(number),
+            actor: actor(number),
+            voted,
+            standing,
+        })
     }
 
     /// Begins a term, if the promises so far allow it.
@@ -234,7 +264,7 @@ impl Partition {
         let Some((term, promises)) = world.nodes[number].candidate.clone() else {
             return;
         };
-        match self.choose(number, &promises) {
+        match self.choose(number, promises) {
             Choice::Wait => {}
             Choice::Best(best, _) if best != bit(number) => world.nodes[number].candidate = None,
             Choice::Best(..) => {
@@ -257,6 +287,8 @@ impl Partition {
     fn follow(&self, world: &mut World, number: usize, from: usize) -> Option<()> {
         let next = world.nodes[number].followed[from];
         let (term, record) = world.nodes[from].log.get(next)?.clone();
+        let is_caught_up =
+            world.nodes[from].copy.leads() && next + 1 == world.nodes[from].log.len();
         let node = &mut world.nodes[number];
         node.followed[from] = next + 1;
         let at = Position::new(term, LogOffset::from_u64(next as u64 + 1));
@@ -281,6 +313,9 @@ impl Partition {
                     node.history.push(Entry { at, change });
                 }
             }
+        }
+        if is_caught_up && node.copy.promised() == term {
+            node.copy.caught_up();
         }
         if !node.copy.leads() {
             node.leases = [false; NODES_MAX];
@@ -348,15 +383,24 @@ impl Partition {
         world.told.extend(told);
     }
 
-    /// Takes away the last change, and what only the page cache had of promises.
-    fn lose_power(&self, node: &mut Node) -> Option<()> {
-        let last = node.history.last()?;
-        last.change?;
+    /// Takes away the last change, and what only the page cache had of promises. Returns that change.
+    fn lose_power(&self, number: usize, node: &mut Node) -> Option<u8> {
+        // A vote has synced all changes before it.
+        let is_unsynced =
+            |it: &&Entry| it.at.term >= node.promised_durably || self.fault == Fault::ForgetPromise;
+        let last = node.history.last().filter(is_unsynced)?;
+        let change = last.change?;
         // The record is sent again.
         let leader = usize::from(last.at.term.leader().0) - 1;
         let before = last.at.end.to_u64() as usize - 1;
         node.followed[leader] = node.followed[leader].min(before);
         node.history.pop();
+        // Among three, a follower syncs its vote, but not the start of the term.
+        let is_unsynced_start =
+            |it: &mut Entry| it.change.is_none() && leader != number && self.nodes <= 3;
+        if let Some(start) = node.history.pop_if(is_unsynced_start) {
+            node.followed[leader] = node.followed[leader].min(start.at.end.to_u64() as usize - 1);
+        }
         let position = node.history.last().map_or(Position::ZERO, |entry| entry.at);
         let durable = match self.fault {
             Fault::ForgetPromise => position.term,
@@ -370,9 +414,8 @@ impl Partition {
         let mut copy = PartitionCopy::restored(durable, position, state, false);
         copy.set_short();
         node.copy = copy;
-        node.candidate = None;
-        node.leases = [false; NODES_MAX];
-        Some(())
+        node.restart();
+        Some(change)
     }
 
     /// Checks the preconditions that most actions fail, which saves a copy of the world.
@@ -383,7 +426,7 @@ impl Partition {
                 .candidate
                 .as_ref()
                 .is_some_and(|(own, promises)| {
-                    *own == term && promises.iter().all(|(node, _)| *node != bit(from))
+                    *own == term && promises.iter().all(|it| it.node != bit(from))
                 }),
             Action::Read(node) => self.answers_reads(world, node),
             Action::Follow(node, from) => nodes[node].followed[from] < nodes[from].log.len(),
@@ -409,16 +452,16 @@ impl Partition {
             Action::Campaign(node) => {
                 world.takeovers += 1;
                 let term = world.nodes[node].copy.promised().next(actor(node));
-                let standing = self.promise(&mut world, node, term)?;
-                world.nodes[node].candidate = Some((term, vec![(bit(node), standing)]));
+                let vote = self.promise(&mut world, node, term)?;
+                world.nodes[node].candidate = Some((term, vec![vote]));
                 world.network.insert(Message::Prepare { term, from: node });
             }
             Action::Deliver(node, Message::Prepare { term, from: _ }) => {
-                let standing = self.promise(&mut world, node, term)?;
-                let place = world.standings.iter().position(|it| *it == standing);
+                let vote = self.promise(&mut world, node, term)?;
+                let place = world.votes.iter().position(|it| *it == vote);
                 let place = place.unwrap_or_else(|| {
-                    world.standings.push(standing);
-                    world.standings.len() - 1
+                    world.votes.push(vote);
+                    world.votes.len() - 1
                 });
                 world.network.insert(Message::Promise {
                     term,
@@ -426,10 +469,10 @@ impl Partition {
                     place,
                 });
             }
-            Action::Deliver(node, Message::Promise { from, place, .. }) => {
-                let standing = world.standings[place];
+            Action::Deliver(node, Message::Promise { place, .. }) => {
+                let vote = world.votes[place];
                 let (_, promises) = world.nodes[node].candidate.as_mut()?;
-                promises.push((bit(from), standing));
+                promises.push(vote);
                 self.begin(&mut world, node);
             }
             Action::Write(node) => {
@@ -461,14 +504,17 @@ impl Partition {
             Action::LenderLetsGo(node) => world.nodes[node].lease = None,
             Action::Restart(node) => {
                 world.restarts += 1;
-                let node = &mut world.nodes[node];
-                node.copy = node.restored();
-                node.candidate = None;
-                node.leases = [false; NODES_MAX];
+                world.nodes[node].restart();
             }
             Action::PowerLoss(node) => {
                 world.losses += 1;
-                self.lose_power(&mut world.nodes[node])?;
+                let change = self.lose_power(node, &mut world.nodes[node])?;
+                *world.lost_by.entry(change).or_default() |= bit(node);
+            }
+            Action::IdlePowerLoss(node) => {
+                world.losses += 1;
+                world.nodes[node].copy.set_short();
+                world.nodes[node].restart();
             }
         }
         (world != *last).then_some(world)
@@ -493,9 +539,12 @@ impl Partition {
             if world.restarts < self.restarts && (node.copy.leads() || node.candidate.is_some()) {
                 actions.push(Action::Restart(number));
             }
-            // One machine at a time: with more, `everysec` promises less.
-            if world.losses < self.losses && !world.nodes.iter().any(|it| it.copy.is_short()) {
+            if world.losses < self.losses {
                 actions.push(Action::PowerLoss(number));
+                // It adds nothing before a change is lost.
+                if !world.lost_by.is_empty() {
+                    actions.push(Action::IdlePowerLoss(number));
+                }
             }
             if let Some(leader) = node.lease
                 && !world.nodes[leader].leases[number]
@@ -546,13 +595,18 @@ impl Partition {
         node.copy.leads() && is_started && self.sets().have_majority(leased)
     }
 
-    /// A mistake that a client would notice: a node that may answer reads lacks a change that was told of.
+    /// A mistake that a client would notice: a node that may answer reads lacks a change that was told of. The
+    /// guarantees allow that only if a majority lost power before syncing it.
     fn is_right(&self, world: &World) -> bool {
         !world.reads.was_stale
             && (0..self.nodes).all(|number| {
                 let has = |change: &u8| {
                     let mut history = world.nodes[number].history.iter();
                     history.any(|entry| entry.change == Some(*change))
+                        || world
+                            .lost_by
+                            .get(change)
+                            .is_some_and(|it| self.sets().have_majority(*it))
                 };
                 !self.answers_reads(world, number) || world.told.iter().all(has)
             })

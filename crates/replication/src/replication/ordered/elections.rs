@@ -22,7 +22,8 @@ use super::group::FIRST;
 use super::leaderless::Leaderless;
 use crate::engine::Takeover;
 use crate::lock::Mutex;
-use crate::order::{Choice, NodeSet, Position, Sets, Standing, Term, choose, is_hasty};
+use crate::order::group::Ballot;
+use crate::order::{Choice, NodeSet, Position, Sets, Term, Vote, choose, vouch};
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
 use crate::transport::Service;
@@ -43,17 +44,12 @@ const SYNCED_WITHIN: Duration = Duration::from_secs(5);
 /// How long other replicas may take to tell what they have, once a majority has.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
 
-/// How long a majority of short copies waits for a replica that may have what they have lost (R11).
-const WHOLE_WITHIN: Duration = Duration::from_secs(3);
-
 /// Partitions that another node has asked this one to lead.
 #[derive(Default)]
 pub(super) struct Elections {
     /// Partitions, and the terms that their leaders have given up.
     advised: Mutex<Vec<(PartitionId, Term)>>,
     wake: Notify,
-    /// Since when short copies have been waiting for the answers of others, and the last term that had begun.
-    hesitations: Mutex<HashMap<PartitionId, (Term, Instant)>>,
     /// Where the log was, and where a while before; since when.
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
     /// The last epoch in which others were told what this node leads.
@@ -79,16 +75,6 @@ impl Elections {
             false => (since, before, last),
         });
         before
-    }
-
-    /// Returns whether short copies still wait for others before they follow a term up.
-    fn hesitates(&self, partition: PartitionId, last: Term) -> bool {
-        let (mut all, now) = (self.hesitations.lock(), (last, Instant::now()));
-        let known = all.entry(partition).or_insert(now);
-        if known.0 != last {
-            *known = now;
-        }
-        known.1.elapsed() < WHOLE_WITHIN
     }
 
     /// Returns whether an epoch is new here.
@@ -161,11 +147,6 @@ pub(super) fn vacancies(partitions: &[(PartitionId, Term)]) -> Vec<Vacancy> {
 /// Answers of replicas, by partition.
 pub(super) type Claims = HashMap<PartitionId, Vec<(NodeSet, Claim)>>;
 
-pub(super) fn standings(told: &[(NodeSet, Claim)]) -> Vec<(NodeSet, Standing)> {
-    let standings = told.iter().map(|(node, claim)| (*node, claim.standing()));
-    standings.collect()
-}
-
 fn own_position(told: &[(NodeSet, Claim)]) -> Position {
     let own = told.iter().find(|(node, _)| *node == OWN);
     own.map_or(Position::ZERO, |(_, claim)| claim.standing().position)
@@ -173,8 +154,8 @@ fn own_position(told: &[(NodeSet, Claim)]) -> Position {
 
 /// Returns where the copies end that lack changes which this node has of the same term, in order.
 fn behind(told: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
-    let (standings, own) = (standings(told), own_position(told));
-    let others = standings.iter().map(|(_, standing)| standing);
+    let own = own_position(told);
+    let others = told.iter().map(|(_, claim)| claim.standing());
     let others = others.filter(|it| it.filling.is_none() && it.position.term == own.term);
     let ends = others.map(|it| it.position.end);
     let mut ends: Vec<LogOffset> = ends.filter(|end| *end < own.end).collect();
@@ -410,26 +391,24 @@ impl Replication {
     }
 
     fn partition_choice(&self, partition: PartitionId, claims: &Claims) -> Choice {
-        let told = standings(claims.get(&partition).map_or(&[], Vec::as_slice));
-        self.choice(partition, &self.routes().route(partition).sets(), &told)
+        let (sets, told) = self.ballot(
+            self.routes().route(partition).sets(),
+            claims.get(&partition),
+        );
+        choose(&sets, &told)
     }
 
-    /// Chooses the replica that goes on. Short copies first give the others time to answer.
-    pub(super) fn choice(
-        &self,
-        partition: PartitionId,
-        sets: &Sets,
-        told: &[(NodeSet, Standing)],
-    ) -> Choice {
-        if is_hasty(sets, told)
-            && self
-                .ordered
-                .elections
-                .hesitates(partition, self.ordered.leaders.term(partition))
-        {
-            return Choice::Wait;
-        }
-        choose(sets, told)
+    /// Returns what the answers for a partition count as.
+    pub(super) fn ballot(&self, sets: Sets, told: Option<&Vec<(NodeSet, Claim)>>) -> Ballot {
+        let peers = self.peers.load();
+        let votes = told.into_iter().flatten().map(|&(node, claim)| Vote {
+            node,
+            actor: peers[node.trailing_zeros() as usize].actor(),
+            voted: claim.promised(),
+            standing: claim.standing(),
+        });
+        let told = vouch(&sets, &Vec::from_iter(votes));
+        (sets, told)
     }
 
     /// Asks peers, and adds what they tell. One with a slow disk holds up no term that the others suffice for.

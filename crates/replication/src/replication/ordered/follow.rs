@@ -231,6 +231,20 @@ impl Follower {
         }
         (replication.ordered.followed_changes).fetch_add(changes, Relaxed);
         self.is_caught_up |= about.caught_up;
+        // Among more than three, this replica and an earlier leader may both have had no part in the election. After a
+        // power loss, it must not go back to that leader and count as having caught up (R11).
+        let has_many = |it: &News| {
+            replication
+                .routes()
+                .route(it.partition)
+                .sets()
+                .all()
+                .count_ones()
+                > 3
+        };
+        if news.iter().any(|it| it.in_step && has_many(it)) {
+            local.synced = Some(engine.log().appended());
+        }
         self.add_group_news(&mut news);
         let acknowledgement = (Service::Changes, wire::acknowledgement(end, &news));
         let taken = Taken {

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use coterie_protocol::PartitionId;
 
-use super::elections::{Claims, standings};
+use super::elections::Claims;
 use crate::order::group::{self, Ballot};
-use crate::order::{Choice, Term};
+use crate::order::{Choice, Term, choose};
 use crate::replication::Replication;
 use crate::replication::peers::Peer;
 
@@ -49,12 +49,10 @@ impl Replication {
     pub(super) fn group_choice(&self, claims: &Claims) -> Option<Choice> {
         crate::seams::plant!(ElectsPartitionsApart, return None);
         let routes = self.routes();
-        let told = |id| standings(claims.get(&id).map_or(&[], Vec::as_slice));
         let ballots: Vec<Ballot> = routes
             .partitions()
-            .map(|(id, route)| (route.sets(), told(id)))
+            .map(|(id, route)| self.ballot(route.sets(), claims.get(&id)))
             .collect();
-        let choose = |sets: &_, votes: &[_]| self.choice(FIRST, sets, votes);
         group::choice(ballots, |term| self.is_dissolved(term), choose)
     }
 

@@ -91,7 +91,7 @@ impl Replication {
         self.ordered.leaders.claim(partition);
         let (standing, end) = self.engine.promise(partition, term).ok()?;
         Some((
-            Claim::new(term, self.engine.vote_of(partition, standing)),
+            Claim::new(copy.promised(), self.engine.vote_of(partition, standing)),
             end,
         ))
     }

@@ -69,7 +69,10 @@ fn run_from(
             !rare
                 || !matches!(
                     action,
-                    Action::Campaign(_) | Action::Restart(_) | Action::PowerLoss(_)
+                    Action::Campaign(_)
+                        | Action::Restart(_)
+                        | Action::PowerLoss(_)
+                        | Action::IdlePowerLoss(_)
                 )
         });
         // A read takes three steps, and would mostly be overtaken by the next election.
@@ -239,6 +242,39 @@ fn every_broken_rule_is_noticed() {
     for (fault, play, takeovers, writes) in cases {
         let can_fail = |fault| play(Scene::new(fault)).can_fail(takeovers, writes);
         assert!(can_fail(fault), "{fault:?} is not noticed");
+    }
+}
+
+/// In every order of events, a change that only one replica has lost survives, unless a rule is broken.
+#[test]
+fn one_power_loss_loses_nothing() {
+    type Play = fn(Scene) -> Scene;
+    let second_reboots: Play = |scene| {
+        let scene = scene.step(Action::Write(0)).follow(1, 0);
+        scene
+            .step(Action::PowerLoss(1))
+            .step(Action::IdlePowerLoss(2))
+    };
+    // The first node does not know that the second one has led since.
+    let deposed: Play = |scene| {
+        let scene = scene.step(Action::Restart(0)).elect(1, 2).follow(2, 1);
+        let scene = scene
+            .step(Action::Write(1))
+            .follow(2, 1)
+            .step(Action::PowerLoss(2));
+        scene.step(Action::Campaign(0))
+    };
+    for (fault, play) in [
+        (Fault::CountShortMajority, second_reboots),
+        (Fault::VouchAfterVote, deposed),
+    ] {
+        let can_fail = |fault| {
+            let mut scene = Scene::new(fault);
+            scene.model.losses = 1;
+            play(scene.elect(0, 1).follow(1, 0).follow(2, 0)).can_fail(1, 0)
+        };
+        assert!(can_fail(fault), "{fault:?} is not noticed");
+        assert!(!can_fail(Fault::None));
     }
 }
 

@@ -1,0 +1,53 @@
+//! Reboots lose nothing, and stop the cluster only while its replicas can't tell what was acknowledged (R11).
+
+use coterie_config::config::Durability::{self, Always, Everysec};
+
+use super::{
+    DEFAULT_TIMEOUT, Fault, Flaw, SEEDS, Verdict, World, is_found_by, quick_or_full, seeds,
+    simulate, sweep, three_nodes,
+};
+
+fn group(durability: Durability) -> World {
+    three_nodes(DEFAULT_TIMEOUT)
+        .with_durability(durability)
+        .in_single_layout()
+}
+
+fn late_leader(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    let first = [Fault::IdlePowerLoss, Fault::Reboot][seed as usize % 2];
+    simulate(seed, flaw, move || group(Everysec).run_late_leader(first))
+}
+
+#[test]
+fn random_reboots_lose_nothing() {
+    let run = |seed, flaw| {
+        simulate(seed, flaw, move || match seed % 2 {
+            0 => World::new(DEFAULT_TIMEOUT).run_reboots(),
+            _ => three_nodes(DEFAULT_TIMEOUT)
+                .in_single_layout()
+                .run_reboots(),
+        })
+    };
+    sweep(run, seeds(quick_or_full(4, SEEDS / 4)));
+}
+
+#[test]
+fn replicas_that_may_lack_writes_wait_for_the_third() {
+    sweep(late_leader, seeds(2));
+    is_found_by(late_leader, Flaw::ShortMajorityElects, 0, &["lost"]);
+}
+
+#[test]
+fn two_of_three_serve_if_nothing_can_be_missing() {
+    let run = |seed, flaw| {
+        let (durability, fault, hits_leader) = [
+            (Everysec, Fault::PowerLoss, false),
+            (Everysec, Fault::Reboot, true),
+            (Always, Fault::PowerLoss, true),
+        ][seed as usize % 3];
+        simulate(seed, flaw, move || {
+            group(durability).run_two_of_three(fault, hits_leader)
+        })
+    };
+    sweep(run, seeds(3));
+}

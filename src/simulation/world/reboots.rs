@@ -1,0 +1,63 @@
+//! Runs in which machines reboot. No two of them lose the same write, so the guarantees allow no loss.
+
+use coterie_config::config::Durability;
+
+use super::{Call, Fault, KEYS, Ms, Outcome, World};
+
+impl World {
+    /// Sets the durability, before the first step.
+    pub fn with_durability(mut self, durability: Durability) -> World {
+        for machine in &mut self.machines {
+            machine.config.durability = durability;
+        }
+        self
+    }
+
+    /// A run with random faults, most of them reboots.
+    pub fn run_reboots(mut self) -> Result<Vec<Call>, String> {
+        self.faults.prefer_reboots();
+        self.run()
+    }
+
+    /// One follower suffers a fault, and the other loses later writes with its power. The leader, which has them, returns long
+    /// after both.
+    pub fn run_late_leader(mut self, first: Fault) -> Result<Vec<Call>, String> {
+        let [leader, second, third] = self.roles()?;
+        self.strike(first, third, 500);
+        (0..400).try_for_each(|_| self.work(4))?;
+        self.strike(Fault::PowerLoss, second, 100);
+        self.strike(Fault::Kill, leader, 8000);
+        self.pass(8000)?;
+        self.finish()
+    }
+
+    /// A follower is dead when another machine suffers a fault. The two must serve again.
+    pub fn run_two_of_three(
+        mut self,
+        fault: Fault,
+        hits_leader: bool,
+    ) -> Result<Vec<Call>, String> {
+        let [leader, follower, dead] = self.roles()?;
+        self.take_down(dead)?;
+        (0..200).try_for_each(|_| self.work(8))?;
+        self.strike(fault, if hits_leader { leader } else { follower }, 1000);
+        (0..3500).try_for_each(|_| self.work(64))?;
+        let first = self.history.lock().calls.len();
+        self.send_client(leader, |it| async move {
+            it.pipeline(vec![(KEYS[0], true)]).await
+        });
+        self.pass(200)?;
+        let is_done = |it: &Call| matches!(it.outcome, Outcome::Done(..));
+        if !self.history.lock().calls[first..].iter().any(is_done) {
+            return Err("stuck: two of three nodes take no write".to_owned());
+        }
+        self.bring_up(dead)?;
+        self.finish()
+    }
+
+    fn strike(&mut self, fault: Fault, victim: usize, length: Ms) {
+        let time = self.now..self.now + length;
+        self.faults
+            .begin(fault, victim, time, &mut self.machines, &mut self.network);
+    }
+}
