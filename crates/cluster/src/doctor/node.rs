@@ -18,6 +18,7 @@ const CHECKS: &[Check] = &[
     stale_topology,
     checkpoints,
     restore,
+    discarded,
     resources::memory,
     resources::machine_memory,
     resources::disk,
@@ -154,6 +155,16 @@ fn restore(name: &str, facts: &Facts) -> Option<Finding> {
             "unfinished-restore",
             format!("{name} has an unfinished restore, so keys may be missing."),
             "If coterie-ctl restore has ended, run it again, or undo it with FLUSHALL and FUNCTION FLUSH.",
+        )
+    })
+}
+
+fn discarded(name: &str, facts: &Facts) -> Option<Finding> {
+    (facts.server.number("resync_discarded_files") > 0).then(|| {
+        Note.of(
+            "discarded-writes",
+            format!("{name} has discarded writes that a new leader lacked. After an ordinary failover, none was acknowledged."),
+            "If writes are missing, read the folder 'discarded' in its data directory.",
         )
     })
 }

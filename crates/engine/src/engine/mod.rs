@@ -8,6 +8,8 @@ mod checkpoint;
 pub mod chunks;
 pub mod compression;
 pub mod deferred;
+mod discarded;
+pub mod effect_text;
 mod eviction;
 mod expiry;
 pub mod explain;
@@ -196,6 +198,7 @@ pub struct Engine {
     precopier: OnceLock<Weak<dyn Precopier>>,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
+    discarded_files: AtomicU64,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].

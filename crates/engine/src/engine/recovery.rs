@@ -170,6 +170,7 @@ pub(super) fn open(
         appliers: super::parallel::Appliers::new(options.threads),
         precopier: Default::default(),
         prior_votes: Default::default(),
+        discarded_files: Default::default(),
         everywhere: Default::default(),
         sibling_databases: Default::default(),
         has_sibling_databases: Default::default(),

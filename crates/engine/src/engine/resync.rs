@@ -47,7 +47,7 @@ fn resumable(partition: &Partition, term: Term) -> Option<Progress> {
 
 impl Engine {
     /// Returns how partitions differ from their last positions up to a limit, for the leader of a term. Leaves out those that
-    /// need a full resynchronization. Blocks.
+    /// need a full resynchronization. Saves the changes beyond the limit, which either kind will discard. Blocks.
     pub fn divergences(
         &self,
         wanted: &BTreeMap<PartitionId, (Term, Position)>,
@@ -69,9 +69,10 @@ impl Engine {
         let Ok(mut history) = self.history(ahead.iter().map(|(id, it)| (*id, it.base))) else {
             return all;
         };
-        let end = self.log.appended();
+        let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
         let mut collect = |partition, change: LoggedChange<'_>| {
             crate::seams::plant!(KeepsDivergedKeys, return);
+            discarded.add(&change);
             // Setting the time back has removed keys without naming them.
             let is_set_back = Timing::of(change.effects).set_back_from_ms.is_some();
             if let Some(divergence) = ahead.get_mut(&partition)
@@ -85,6 +86,7 @@ impl Engine {
             }
         };
         while history.read(end, &mut collect) {}
+        discarded.finish();
         all.extend(ahead.into_iter().filter_map(|(partition, divergence)| {
             let base = history.base(partition)?;
             let is_complete = history.position(partition) == Some(divergence.position);

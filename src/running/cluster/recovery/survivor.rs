@@ -97,7 +97,8 @@ impl ClusterNode {
         match committed.unwrap_or_else(|error| Err(error.into())) {
             Ok(true) => _ = self.node().restart(),
             Ok(false) => {
-                tracing::error!(%peer, %successor, "the cluster was recovered without this node");
+                tracing::error!(%peer, %successor, "the cluster was recovered without this node, which may have acknowledged writes that the cluster lacks: \
+                     its data directory is kept, and `coterie-ctl wal dump DIR` prints its last writes");
                 removal::note(&self.node(), &self.topology).await;
             }
             Err(error) => {

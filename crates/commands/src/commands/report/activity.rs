@@ -64,6 +64,10 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
         count("resync_bytes", &resyncs.bytes),
         count("resync_saved_bytes", &resyncs.saved_bytes),
         count("resync_diverged_keys", &resyncs.diverged_keys),
+        Field::new(
+            "resync_discarded_files",
+            Value::count(node.engine.discarded_files()),
+        ),
         Field::new("expire_cycle_cpu_milliseconds", Value::count(expiry_ms)),
         count("evicted_keys", &statistics.evicted_keys),
         count("evicted_clients", &statistics.evicted_clients),
