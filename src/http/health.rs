@@ -15,7 +15,7 @@ pub async fn live() -> &'static str {
     "live\n"
 }
 
-/// `/health/ready`: clients can read and write all data through this node; otherwise the reasons, a line each.
+/// `/health/ready`: the node has caught up, and serves all data that has a quorum; otherwise the reasons, a line each.
 pub async fn ready(State(site): State<Arc<Site>>) -> (StatusCode, String) {
     let obstacles = obstacles(&site.node, &ClusterView::of(&site.node));
     if obstacles.is_empty() {

@@ -120,6 +120,8 @@ pub async fn sample(node: Arc<Node>) {
         let (received, sent) = node.link_bytes();
         statistics.rates.link_input.sample(received, elapsed);
         statistics.rates.link_output.sample(sent, elapsed);
+        // Health checks may be rare, and must not take a later index for one that the start has left unfinished.
+        node.indexes.check_rebuild(&node);
         if polls.is_due(&node) {
             node.note_memory(node.used_memory());
         }

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_cluster::topology::{MemberState, Placement};
-use coterie_executor::node::Node;
+use coterie_executor::executor::readiness::is_relayed;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::PartitionId;
-use coterie_store::order::State;
+use coterie_replication::replication::ordered::catching_up::Lag;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
@@ -72,46 +72,48 @@ impl ClusterNode {
     }
 
     fn resync(&self, view: &ClusterView) -> Option<String> {
-        let node = self.node();
-        let store = node.engine.store();
-        // Such partitions may have no leader to fill a replica.
-        if node.others().is_none() || store.merging_partitions() > 0 {
-            return None;
-        }
+        self.node().others()?;
         let is_behind = |id: &PartitionId| {
-            self.in_sync_credit[id.index()].load(Relaxed) == 0
-                && view.topology.placement(*id).replicas.contains(&self.own)
-                && is_in_sync(&node, *id) != Some(true)
+            view.topology.placement(*id).replicas.contains(&self.own)
+                && (self.check_replica(*id) != Lag::Leaderless || is_relayed(view))
+                && self.in_sync_credit[id.index()].load(Relaxed) == 0
         };
-        let count = store.ids().filter(is_behind).count();
+        let count = self
+            .replication
+            .engine
+            .store()
+            .ids()
+            .filter(is_behind)
+            .count();
         (count > 0).then(|| format!("The node is resynchronizing {count} partitions."))
     }
-}
 
-/// Returns `None` while the partition is locked.
-fn is_in_sync(node: &Node, partition: PartitionId) -> Option<bool> {
-    let guard = node.engine.store().try_lock(partition)?;
-    Some(guard.copy().is_none_or(|it| it.state() == State::InStep))
+    /// Returns how a replica stands, and renews its credit if it has caught up.
+    fn check_replica(&self, partition: PartitionId) -> Lag {
+        let (lag, credit) = (
+            self.replication.lag(partition),
+            &self.in_sync_credit[partition.index()],
+        );
+        match lag {
+            Lag::CaughtUp if credit.swap(CREDIT_CHECKS, Relaxed) == 0 => {
+                self.node().indexes.expect_rebuild()
+            }
+            Lag::Leaderless => credit.store(0, Relaxed),
+            _ => {}
+        }
+        lag
+    }
 }
 
 /// Keeps [`ClusterNode::in_sync_credit`] up to date.
 pub(super) async fn watch_replicas(upkeep: Upkeep) {
     upkeep.replication.joined().await;
-    let (node, mut ticks) = (
-        upkeep.cluster.node(),
-        coterie_base::clock::ticks(CHECK_EVERY),
-    );
+    let (cluster, mut ticks) = (&upkeep.cluster, coterie_base::clock::ticks(CHECK_EVERY));
     loop {
-        for (id, credit) in node
-            .engine
-            .store()
-            .ids()
-            .zip(&*upkeep.cluster.in_sync_credit)
-        {
-            match is_in_sync(&node, id) {
-                Some(true) => credit.store(CREDIT_CHECKS, Relaxed),
-                Some(false) => credit.store(credit.load(Relaxed).saturating_sub(1), Relaxed),
-                None => {}
+        let ids = upkeep.replication.engine.store().ids();
+        for (id, credit) in ids.zip(&*cluster.in_sync_credit) {
+            if cluster.check_replica(id) == Lag::Behind {
+                credit.store(credit.load(Relaxed).saturating_sub(1), Relaxed);
             }
         }
         ticks.tick().await;

@@ -25,12 +25,14 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
         .filter_map(|(member, answer)| Some((member, answer.as_ref()?.as_ref().ok()?)))
         .collect();
     let mut findings = Vec::from_iter(unavailable(topology, &heard));
+    findings.extend(stalled(&heard));
     // A node that is alive but was not heard may lead the rest, and what is unavailable has no leader anyway.
     if findings.is_empty() && answers.iter().flatten().all(Result::is_ok) {
         findings.extend(leaderless(topology, &heard));
     }
     findings.extend(majority(topology));
     findings.extend(under_replicated(&heard));
+    findings.extend(too_few_nodes(&heard));
     findings.extend(moves(topology));
     findings.extend(healing::examine(&heard));
     findings.extend(
@@ -71,6 +73,30 @@ fn unavailable(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
     })
 }
 
+/// Returns the highest value of a field of `CLUSTER INFO`, unless that is zero.
+fn highest(heard: &Heard<'_>, field: &str) -> Option<usize> {
+    let each = heard.iter().map(|(_, facts)| facts.cluster.number(field));
+    each.max().filter(|count| *count > 0)
+}
+
+fn stalled(heard: &Heard<'_>) -> Option<Finding> {
+    let count = highest(heard, "coterie_partitions_stalled")?;
+    Some(Failure.of(
+        "stalled-election",
+        format!("{count} partitions can't elect a leader: their running replicas may lack acknowledged writes, as after a power loss."),
+        "Start the nodes that are down, which loses nothing. To give them up, with the writes that only they have, run: coterie-ctl cluster recover",
+    ))
+}
+
+fn too_few_nodes(heard: &Heard<'_>) -> Option<Finding> {
+    let count = highest(heard, "coterie_missing_nodes")?;
+    Some(Warning.of(
+        "too-few-nodes",
+        format!("There are fewer nodes than the policy has replicas, so the data lacks {count} of its copies."),
+        "Add nodes with --join. To accept fewer copies, lower the replicas with COTERIE.POLICY SET.",
+    ))
+}
+
 fn leaderless(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
     let mut led = 0;
     for (_, facts) in heard {
@@ -104,11 +130,7 @@ fn majority(topology: &Topology) -> Option<Finding> {
 }
 
 fn under_replicated(heard: &Heard<'_>) -> Option<Finding> {
-    let each = heard.iter().map(|(_, facts)| &facts.cluster);
-    let count = each
-        .map(|it| it.number("coterie_partitions_under_replicated"))
-        .max()?;
-    (count > 0).then(|| {
+    highest(heard, "coterie_partitions_under_replicated").map(|count| {
         Warning.of(
             "under-replicated",
             format!("{count} partitions are under-replicated; another failure may make them unavailable."),

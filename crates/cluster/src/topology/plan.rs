@@ -104,6 +104,17 @@ impl Topology {
             .count()
     }
 
+    /// Internal: returns how many more nodes the replicas of the policies need. A server that has always been alone needs none.
+    #[doc(hidden)]
+    pub fn missing_nodes(&self) -> usize {
+        let nodes = self.candidates().iter().filter(|it| it.weight > 0).count();
+        if self.has_grown() {
+            self.wanted_replicas().saturating_sub(nodes)
+        } else {
+            0
+        }
+    }
+
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         let normal = |state| state == MemberState::Normal;
         (self.members.iter())

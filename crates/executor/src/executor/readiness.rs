@@ -1,5 +1,7 @@
 //! Judges whether a node can serve now, for the health checks of all ports, the console and `coterie-ctl`.
 
+use coterie_protocol::PartitionId;
+
 use crate::executor::admission::region::check_complete;
 use crate::node::cluster_view::{ClusterView, Liveness, Slots};
 use crate::node::region::Role;
@@ -34,19 +36,37 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     {
         found.push(format!("The node's topology is stale: {failure}."));
     }
+    // Otherwise, the loss of one partition would take all nodes out of a load balancer.
+    let is_served = |id| has_quorum(view, id) && !is_stalled(node, view, id);
+    if !view.partitions().iter().any(is_served) {
+        found.extend(unserved(node, view));
+    }
+    found.extend(catching_up(node, view));
+    found
+}
+
+/// Returns a sentence about the partitions whose requests fail at this node, if there are any.
+pub fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
     let (slots, all) = (Slots::count(view), view.topology.placements.len());
     if slots.failed > 0 {
-        found.push(format!(
+        return Some(format!(
             "Too few replicas answer: of {all} partitions, {} can't be read and {} can't be written.",
             slots.unreadable, slots.unwritable
         ));
-    } else if let stalled @ 1.. = stalled_partitions(node, view) {
-        found.push(format!(
-            "The replicas that answer can't elect a leader for {stalled} of {all} partitions."
-        ));
     }
-    found.extend(node.cluster().and_then(|it| it.awaited_data(view)));
-    found
+    let stalled = stalled_partitions(node, view);
+    (stalled > 0).then(|| {
+        format!("The replicas that answer can't elect a leader for {stalled} of {all} partitions.")
+    })
+}
+
+/// Returns a sentence about what the node has yet to receive or build, before another one may be stopped.
+pub fn catching_up(node: &Node, view: &ClusterView) -> Option<String> {
+    let data = node.cluster().and_then(|it| it.awaited_data(view));
+    data.or_else(|| match node.indexes.check_rebuild(node) {
+        0 => None,
+        count => Some(format!("The node is rebuilding {count} indexes.")),
+    })
 }
 
 /// Returns all of these sentences as one line, for a field of `INFO`.
@@ -54,16 +74,28 @@ pub fn obstacles_line(node: &Node, view: &ClusterView) -> String {
     obstacles(node, view).join(" ").replace(['\r', '\n'], " ")
 }
 
-/// Returns the number of partitions whose requests fail for lack of a leader.
-fn stalled_partitions(node: &Node, view: &ClusterView) -> usize {
-    // Requests may reach a leader through a third node (R15), and eventually consistent databases need none.
-    let is_relayed = view
-        .peers
+/// Returns the number of partitions that have a quorum, and whose requests fail for lack of a leader.
+pub fn stalled_partitions(node: &Node, view: &ClusterView) -> usize {
+    let ids = view.partitions().iter();
+    ids.filter(|id| is_stalled(node, view, *id) && has_quorum(view, *id))
+        .count()
+}
+
+/// Returns whether requests may reach a leader only through a third node (R15).
+pub fn is_relayed(view: &ClusterView) -> bool {
+    view.peers
         .values()
-        .any(|it| !it.answers && it.liveness == Liveness::Up);
-    let stalled = node.others().map_or(0, |it| it.stalled_partitions());
-    match stalled == 0 || is_relayed || node.engine.store().merging_partitions() > 0 {
-        true => 0,
-        false => stalled,
-    }
+        .any(|it| !it.answers && it.liveness == Liveness::Up)
+}
+
+fn is_stalled(node: &Node, view: &ClusterView, partition: PartitionId) -> bool {
+    // Eventually consistent databases need no leader.
+    node.others().is_some_and(|it| it.is_stalled(partition))
+        && !is_relayed(view)
+        && node.engine.store().merging_partitions() == 0
+}
+
+fn has_quorum(view: &ClusterView, partition: PartitionId) -> bool {
+    let serving = view.serving(partition);
+    serving.read.max(serving.write) != Liveness::Down
 }

@@ -152,6 +152,12 @@ impl Indexer for Search {
         }
     }
 
+    fn building(&self, node: &Node) -> usize {
+        let is_building =
+            |it: &&Arc<LiveIndex>| it.unscanned() > 0 && it.check_memory(node).is_ok();
+        self.indexes.load().iter().filter(is_building).count()
+    }
+
     fn has_sizes(&self) -> bool {
         (self.indexes.load().iter()).all(|it| *it.sizes.request.lock() == SizeRequest::Served)
     }

@@ -5,7 +5,7 @@ use super::short;
 use super::survey::{Answers, survey};
 use super::topology::{Member, Topology};
 use crate::client::{Client, ClientError, Target};
-use crate::output::size;
+use crate::output::{escaped, size};
 
 /// Largest lag of a node that has caught up. Under load, some writes are always under way.
 const BEHIND_BYTES_MAX: u64 = 4 << 20;
@@ -25,6 +25,8 @@ pub enum Obstacle {
     Failing(String),
     #[error("node {0} is still resynchronizing partitions")]
     Copying(String),
+    #[error("node {0} has not caught up ({1})")]
+    CatchingUp(String, String),
     #[error("node {0} is {bytes} behind", bytes = size(*.1))]
     Behind(String, u64),
     #[error("node {0} is not replicating from node {1} yet")]
@@ -57,6 +59,13 @@ fn judge(topology: &Topology, answers: &Answers<Info>) -> Result<(), Obstacle> {
         others.try_for_each(|other| judge_peer(topology, member, info, other))?;
         if info.failing(topology.partitions.len()) != [0, 0] {
             return Err(Obstacle::Failing(name(member)));
+        }
+        let awaited = info.text("coterie_catching_up").trim_end_matches('.');
+        if !awaited.is_empty() {
+            return Err(Obstacle::CatchingUp(
+                name(member),
+                escaped(awaited.as_bytes()),
+            ));
         }
     }
     match topology.moves.len() {

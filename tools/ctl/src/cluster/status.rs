@@ -78,8 +78,9 @@ impl Report {
             };
             report.absent += usize::from(member.liveness != "up");
             let [unreadable, unwritable] = info.failing(topology.partitions.len());
-            report.unreadable = report.unreadable.max(unreadable);
-            report.unwritable = report.unwritable.max(unwritable);
+            let stalled = info.number("coterie_partitions_stalled");
+            report.unreadable = report.unreadable.max(unreadable).max(stalled);
+            report.unwritable = report.unwritable.max(unwritable).max(stalled);
             let short = info.number("coterie_partitions_under_replicated");
             report.under_replicated = report.under_replicated.max(short);
             report.answering += 1;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::NodeId;
 
-use crate::executor::readiness::obstacles_line;
+use crate::executor::readiness::{catching_up, obstacles_line, stalled_partitions};
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness, Slots};
 
@@ -68,6 +68,15 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
         for (name, value) in LayoutStatus::of(node, view).fields() {
             field(name, &value);
         }
+        field(
+            "coterie_partitions_stalled",
+            &stalled_partitions(node, view),
+        );
+        field(
+            "coterie_catching_up",
+            &catching_up(node, view).unwrap_or_default(),
+        );
+        field("coterie_missing_nodes", &topology.missing_nodes());
         let copied = node.others().map_or(0, |it| it.copied_partitions());
         field("coterie_partitions_copied", &copied);
         field("coterie_auto_heal", &u8::from(node.config.load().auto_heal));

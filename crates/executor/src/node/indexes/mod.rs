@@ -27,6 +27,9 @@ pub trait Indexer: Any + Send + Sync {
 
     /// Returns whether the last request for sizes has been served.
     fn has_sizes(&self) -> bool;
+
+    /// Returns the number of indexes that are being built, and have the memory for it.
+    fn building(&self, node: &Node) -> usize;
 }
 
 #[derive(Default)]
@@ -36,6 +39,8 @@ pub struct Indexes {
     /// The indexes whose writers have to wait for the indexer.
     lagging: ArcSwap<Vec<(DatabaseId, Arc<Subscription>)>>,
     is_any_lagging: AtomicBool,
+    /// Whether all have been complete at some time since the node started, or last caught up.
+    are_rebuilt: AtomicBool,
     /// The memory that compaction will free, in bytes.
     pub garbage_bytes: AtomicUsize,
     /// The rest of their memory, in bytes.
@@ -43,6 +48,25 @@ pub struct Indexes {
 }
 
 impl Indexes {
+    /// Notes that the node has received data which its indexes may lack.
+    pub fn expect_rebuild(&self) {
+        self.are_rebuilt.store(false, Relaxed);
+    }
+
+    /// Returns the number of indexes that the node has yet to rebuild. Once that was zero, further builds don't count: a new
+    /// index is built on all nodes at once.
+    pub fn check_rebuild(&self, node: &Node) -> usize {
+        let indexer = self
+            .indexer
+            .get()
+            .filter(|_| !self.are_rebuilt.load(Relaxed));
+        let count = indexer.map(|it| it.building(node));
+        if count == Some(0) {
+            self.are_rebuilt.store(true, Relaxed);
+        }
+        count.unwrap_or(0)
+    }
+
     /// Returns the catalog in force.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.load_full()

@@ -87,6 +87,7 @@ impl Intake for Follower {
                 news.push(news_of(partition, &copy));
             }
         }
+        replication.ordered.caught_up_streams.lock().remove(&from);
         self.filled.clear();
         self.parts = Parts::default();
         self.is_caught_up = false;
@@ -230,7 +231,14 @@ impl Follower {
             *mark = (*mark).max(logged);
         }
         (replication.ordered.followed_changes).fetch_add(changes, Relaxed);
-        self.is_caught_up |= about.caught_up;
+        if about.caught_up {
+            self.is_caught_up = true;
+            replication
+                .ordered
+                .caught_up_streams
+                .lock()
+                .insert(from.node());
+        }
         // Among more than three, this replica and an earlier leader may both have had no part in the election. After a
         // power loss, it must not go back to that leader and count as having caught up (R11).
         let has_many = |it: &News| {

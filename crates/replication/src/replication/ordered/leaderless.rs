@@ -26,14 +26,11 @@ impl Replication {
         if known.lock().looked.is_some_and(|at| now - at < LOOK_EVERY) {
             return;
         }
-        let grace = self.peers.own().grace() + self.transport.round_trips(2);
-        let is_led =
-            |id| self.engine.store().promised(id).1 || self.ordered.leaders.is_claimed(id, grace);
         let routes = self.routes();
         let own = routes
             .partitions()
             .filter(|(_, route)| route.sets().all() & OWN != 0);
-        let vacant = Vec::from_iter(own.map(|(id, _)| id).filter(|id| !is_led(*id)));
+        let vacant = Vec::from_iter(own.map(|(id, _)| id).filter(|id| !self.is_led(*id)));
         let mut known = known.lock();
         let since = vacant
             .into_iter()
@@ -45,11 +42,28 @@ impl Replication {
         };
     }
 
-    /// Returns the number of this node's partitions whose election has stalled.
-    pub fn stalled_partitions(&self) -> usize {
+    /// Returns whether this node leads a partition, or hears its leader.
+    pub(super) fn is_led(&self, partition: PartitionId) -> bool {
+        let grace = || self.peers.own().grace() + self.transport.round_trips(2);
+        self.engine.store().promised(partition).1
+            || self.ordered.leaders.is_claimed(partition, grace())
+    }
+
+    /// Internal: returns whether this node has a replica of a partition whose election has stalled.
+    #[doc(hidden)]
+    pub fn is_stalled(&self, partition: PartitionId) -> bool {
         let limit = STALLED_AFTER + self.transport.tolerance();
         let known = self.ordered.elections.leaderless.lock();
-        let is_stalled = |since: &&Instant| known.looked.is_some_and(|at| at - **since >= limit);
-        known.since.values().filter(is_stalled).count()
+        let times = known.since.get(&partition).zip(known.looked);
+        times.is_some_and(|(since, looked)| looked - *since >= limit)
+    }
+
+    /// Returns the number of this node's partitions whose election has stalled.
+    pub fn stalled_partitions(&self) -> usize {
+        self.engine
+            .store()
+            .ids()
+            .filter(|id| self.is_stalled(*id))
+            .count()
     }
 }

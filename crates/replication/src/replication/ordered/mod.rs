@@ -27,10 +27,12 @@
 //! | `follow` | takes in the logs of others |
 //! | `read_index` | lets followers answer linearizable reads |
 //! | `committed` | whether a copy has only committed changes |
+//! | `catching_up` | whether a copy has caught up, for readiness |
 //! | `wire` | bodies of frames |
 
 mod apart;
 mod batches;
+pub mod catching_up;
 mod committed;
 mod elections;
 mod flow_control;
@@ -97,6 +99,7 @@ pub struct Ordered {
     leases: Leases,
     symptoms: Symptoms,
     pub(super) followers: Intakes,
+    caught_up_streams: catching_up::CaughtUpStreams,
     pub resyncs: resync::Counters,
     /// Shared by each stream while it applies the first batch of a replay, which may be all of it. A vote for the group would
     /// stop that halfway (G6).
@@ -118,6 +121,7 @@ impl Ordered {
             leases: Leases::new(lease_limit::recover(directory)),
             symptoms: Symptoms::default(),
             followers: Intakes::default(),
+            caught_up_streams: Default::default(),
             resyncs: resync::Counters::default(),
             replays: Arc::default(),
             read_requests: AtomicU64::new(0),
