@@ -202,7 +202,7 @@ impl ClusterNode {
 fn log(change: &Change) {
     match change {
         Change::Replace { old, new } => {
-            tracing::warn!(%old, %new, "a node has come back empty, and is refilled")
+            tracing::warn!(%old, %new, "a node has come back empty or with another volume, and is refilled")
         }
         Change::Drain { node } => {
             tracing::warn!(%node, "a node has stayed down, so its partitions move to others")

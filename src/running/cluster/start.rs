@@ -439,6 +439,7 @@ impl Begin {
             replication,
             membership,
             life,
+            first_topology: members,
         };
         upkeep.start();
         Ok(cluster)

@@ -29,6 +29,8 @@ pub(super) struct Upkeep {
     pub(super) membership: Arc<Membership>,
     /// This run of the node, as it began.
     pub(super) life: Life,
+    /// The topology that it knew then.
+    pub(super) first_topology: Arc<Topology>,
 }
 
 impl Upkeep {

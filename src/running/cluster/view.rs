@@ -200,7 +200,7 @@ impl ClusterNode {
 
     fn peer(&self, id: NodeId) -> cluster_view::PeerView {
         let Some(link) = self.transport.link(id) else {
-            // A member is not dialled any more once another node has joined at its address.
+            // A new member gets its link in a moment.
             let is_down = self.membership.state(id) == membership::Liveness::Down;
             return cluster_view::PeerView {
                 liveness: if is_down {

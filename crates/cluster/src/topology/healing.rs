@@ -207,9 +207,12 @@ impl Healer<'_> {
         if self.is_up(node) {
             // Its old data must be gone before it is given the same partitions again: deletions since would be undone.
             let is_clean = holds_any || self.room(node).is_some_and(|it| !it.has_keys);
+            // It is back with its own volume, so the empty node that was to replace it won't return.
+            let has_reclaimed = self.observed.get(&node).is_some_and(|it| it.is_successor)
+                && matches!(topology.members[&node].state, MemberState::Replaced(by) if !self.is_up(by));
             return Ok(match (is_recorded, is_leaving) {
                 (true, false) => Some(Remedy::Record(topology.healed_entries(node, false))),
-                (true, true) if is_steady && is_clean => {
+                (true, true) if (is_steady || has_reclaimed) && is_clean => {
                     Some(Remedy::Propose(Change::Resume { node }))
                 }
                 _ => None,

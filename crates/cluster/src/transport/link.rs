@@ -297,14 +297,7 @@ impl Link {
         let mut pause = options.backoff;
         while !self.removed.load(Relaxed) {
             let address = self.address();
-            let dialled = handshake::dial(
-                &shared,
-                address,
-                Some(self.peer),
-                Purpose::Link,
-                &self.traffic,
-            );
-            let ended = match dialled.await {
+            let ended = match self.dial(&shared, address).await {
                 Ok(opened) => {
                     pause = options.backoff;
                     self.connected(&shared, opened).await
@@ -329,6 +322,30 @@ impl Link {
                     pause = (pause * 2).min(options.backoff_limit);
                 }
                 () = self.retry.notified() => pause = options.backoff,
+            }
+        }
+    }
+
+    /// Leaves an address alone that another node is known to have: that one would close its link from here in favor of this.
+    async fn dial(&self, shared: &Shared, address: SocketAddr) -> Result<Opened, Ended> {
+        let links = Vec::from_iter(shared.links.read().values().cloned());
+        let other = links
+            .iter()
+            .find(|it| it.is_up() && it.address() == address)
+            .map(|it| it.peer);
+        match other.or((address == shared.advertised).then_some(shared.options.node)) {
+            Some(node) => Err(Ended::Io(std::io::Error::other(format!(
+                "node {node} has this address now"
+            )))),
+            None => {
+                handshake::dial(
+                    shared,
+                    address,
+                    Some(self.peer),
+                    Purpose::Link,
+                    &self.traffic,
+                )
+                .await
             }
         }
     }

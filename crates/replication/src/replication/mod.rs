@@ -84,7 +84,7 @@ use crate::config::Config;
 use crate::engine::Engine;
 use crate::lasting::lasting;
 use crate::store::Half;
-use crate::topology::{Member, Policy, Topology};
+use crate::topology::{Policy, Topology};
 use crate::transport::{CallId, Inbound, Service, Transport};
 use crate::wal::Durability;
 use intake::Message;
@@ -402,15 +402,10 @@ impl Replication {
         self.epoch.send_modify(|reached| *reached = epoch);
         self.transport.activity().note_work();
         self.ordered.look();
-        // A node that lost its data comes back as another, at the same address: the old one is not to be dialled.
-        let is_succeeded = |member: &Member| {
-            let mut members = topology.members.values();
-            members.any(|other| other.internal == member.internal && other.actor > member.actor)
-        };
         let others = topology
             .members
             .iter()
-            .filter(|(id, member)| **id != own && !is_succeeded(member))
+            .filter(|(id, _)| **id != own)
             .map(|(id, member)| (*id, member.internal));
         self.transport.set_peers(others);
         if topology.members.len() == 1 {

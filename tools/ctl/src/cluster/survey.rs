@@ -25,7 +25,15 @@ pub fn survey<T: Send>(
             return None;
         }
         let client = Client::connect_within(&target_of(target, member), PATIENCE);
-        let answer = client.and_then(|mut client| ask(&mut client));
+        let answer = client.and_then(|mut client| {
+            // Another node may have the address of one that is not heard.
+            if member.liveness != "up" && !Topology::ask(&mut client)?.is_own(member) {
+                return Err(ClientError::Refused(
+                    "another node has its address".to_owned(),
+                ));
+            }
+            ask(&mut client)
+        });
         Some(answer.map_err(|error| error.to_string()))
     };
     let (own, mut answers) = std::thread::scope(|scope| {
