@@ -3,6 +3,7 @@
 mod background;
 pub(crate) mod cluster;
 mod compression;
+mod damage;
 mod overhead;
 mod preflight;
 pub mod restart;
@@ -18,7 +19,9 @@ use coterie_config::config::{Config, descriptors, redis_files};
 use coterie_config::tls::{CertificateError, Certificates};
 use coterie_disk::wal;
 use coterie_engine::engine::tiering::{TierOptions, TierRefusal};
-use coterie_engine::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
+use coterie_engine::engine::{
+    Engine, EngineOptions, EvictionPolicy, RecoveryError, RecoverySummary,
+};
 use coterie_executor::executor::blocking;
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::configured::Configured;
@@ -115,20 +118,14 @@ impl Prepared {
         }
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
-        let certificates = certificates.transpose()?;
+        let certificates = certificates.transpose()?.map(Arc::new);
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
             coterie_base::allocator::arena::share_if_small(config.maxmemory);
         }
-        let tier = TierOptions {
-            values,
-            ..TierOptions::of(&config)
-        };
-        tier.settings.check().map_err(refused)?;
+        TierOptions::of(&config).settings.check().map_err(refused)?;
         let region = control::storage::read(&mut config)?;
         let first_start = FirstStart::prepare(&config)?;
-        let (engine, summary) =
-            Engine::open_tiered(engine_options(&config)?, uses_counted(&config), tier)
-                .map_err(unrecovered)?;
+        let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
         tracing::info!(
             entries = summary.checkpoint_entries,
@@ -145,7 +142,7 @@ impl Prepared {
         clock.offset_ms.store(config.debug_clock_offset_ms, Relaxed);
         let node = Node::new(engine, config, Clock::Steady(clock.into()), known);
         if let Some(certificates) = certificates {
-            node.certificates.get_or_init(|| certificates.into());
+            node.certificates.get_or_init(|| certificates);
         }
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
@@ -159,7 +156,8 @@ impl Prepared {
             }
         }
         coterie_executor::node::last_backup::load(&node);
-        commands::open_functions(&node)?;
+        commands::open_functions(&node)
+            .or_else(|error| damage::heal_functions(error, &node.config.load()))?;
         #[cfg(feature = "search")]
         coterie_indexes::indexes::attach(&node);
         coterie_executor::executor::catalog::open(&node)?;
@@ -364,6 +362,27 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
     }
     let users = commands::configured_users(&config).map_err(NodeError::Users)?;
     Ok(Configured { config, users })
+}
+
+/// Recovers the data directory, after a repair if that is needed and safe.
+fn open_engine(
+    config: &Config,
+    values: Option<Arc<dyn ValueStore>>,
+    certificates: Option<&Arc<Certificates>>,
+) -> Result<(Engine, RecoverySummary), NodeError> {
+    let open = || {
+        let tier = TierOptions {
+            values: values.clone(),
+            ..TierOptions::of(config)
+        };
+        engine_options(config)
+            .map(|options| Engine::open_tiered(options, uses_counted(config), tier))
+    };
+    match open()? {
+        Err(error) if damage::heal_data(&error, config, certificates) => open()?,
+        opened => opened,
+    }
+    .map_err(unrecovered)
 }
 
 /// Names the likely cause if a program that lacks some data types can't read a record or block whose checksum is correct.

@@ -38,9 +38,12 @@ use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
 
+pub(super) use recovery::others_have_everything;
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
-pub(super) use start::{check_size, internal_bind, internal_doors, is_occupied, wait};
+pub(super) use start::{
+    check_size, internal_bind, internal_doors, is_occupied, stored_topology, wait, with_agreed,
+};
 
 /// Longest time that a stopping node waits for the delivery of its pub/sub messages.
 const DELIVERY_WAIT: Duration = Duration::from_secs(5);

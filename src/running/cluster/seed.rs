@@ -78,7 +78,7 @@ impl fmt::Display for Seed {
     }
 }
 
-fn usual(clients: SocketAddr, config: &Config) -> SocketAddr {
+pub(super) fn usual(clients: SocketAddr, config: &Config) -> SocketAddr {
     let port = match config.cluster_size > 0 && clients.port() == config.client_port() {
         true => internal_port(config, clients.port()),
         false => clients.port().checked_add(INTERNAL_PORT_DISTANCE),

@@ -20,10 +20,11 @@ use coterie_cluster::transport::{self, CallError, Secrets, Transport};
 use coterie_commands::commands;
 use coterie_config::config::Config;
 use coterie_config::config::doors::Door;
+use coterie_config::tls::Certificates;
 use coterie_disk::wal;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{self, REMOVED, own_id};
-use coterie_protocol::{ClusterId, NodeId};
+use coterie_protocol::{ClusterId, NodeId, Partitions};
 use coterie_replication::replication::Replication;
 use tokio::sync::watch;
 
@@ -203,7 +204,7 @@ pub fn is_occupied(config: &Config, topology: &topology::Topology) -> bool {
 }
 
 /// Reads the latest topology from the disk, without the consensus.
-fn stored_topology(directory: &Path) -> std::io::Result<topology::Topology> {
+pub(crate) fn stored_topology(directory: &Path) -> std::io::Result<topology::Topology> {
     let logged = Salvage::read(directory)?.topology();
     // A node that has just joined knows more than its log.
     Ok(match Salvage::known(directory)? {
@@ -214,6 +215,17 @@ fn stored_topology(directory: &Path) -> std::io::Result<topology::Topology> {
         }
         _ => logged,
     })
+}
+
+/// Returns the settings with the stored value of a cluster-wide one, for use before those are in force.
+pub(crate) fn with_agreed(
+    config: &Config,
+    known: Option<&topology::Topology>,
+    name: &str,
+) -> Config {
+    let agreed = known.and_then(|it| it.common.get(topology::Topic::Setting, name.as_bytes()));
+    let agreed = agreed.and_then(|value| config.set(&[(name.as_bytes(), value)]).ok());
+    agreed.unwrap_or_else(|| config.clone())
 }
 
 /// Starts a member without its cluster, with the agreed users, libraries and settings from the disk.
@@ -239,7 +251,9 @@ fn start_on(
     let own = own_id(node.engine.log().id());
     let dispatch = Dispatch::new(node.clone());
     let description = address::describe(config)?;
-    let options = transport_options(node, config, own, &description)?;
+    let partitions = node.engine.store().layout();
+    let mut options = transport_options(config, own, partitions, node.certificates.get())?;
+    (options.advertise, options.clock) = (Some(description.internal), node.clock().clone());
     if options.secret.is_none() {
         tracing::info!("no cluster-secret: this node only talks to nodes on this machine");
     } else {
@@ -284,22 +298,20 @@ pub(crate) fn wait<T: Send>(future: impl Future<Output = T> + Send) -> std::io::
     })
 }
 
-fn transport_options(
-    node: &Arc<Node>,
+pub(super) fn transport_options(
     config: &Config,
     own: NodeId,
-    description: &Description,
+    partitions: Partitions,
+    certificates: Option<&Arc<Certificates>>,
 ) -> Result<transport::Options, ClusterError> {
     let port =
         cluster_view::internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
     let Secrets { first, second } = secrets::read(config)?;
     let secret = (!first.is_empty()).then_some(first);
-    let partitions = node.engine.store().layout();
-    let internal = description.internal;
-    let mut options = transport::Options::new(internal, ClusterId::default(), own, partitions);
+    let anywhere = SocketAddr::from(([0; 4], port));
+    let mut options = transport::Options::new(anywhere, ClusterId::default(), own, partitions);
     options.listen = internal_doors(internal_bind(config), port, secret.is_some())?;
     options.source = config.bind_source_addr;
-    options.advertise = Some(internal);
     // Room for the largest value, its key and its framing.
     let largest = usize::try_from(config.proto_max_bulk_len).unwrap_or(usize::MAX);
     options.body_limit = options.body_limit.max(largest.saturating_add(1 << 20));
@@ -307,9 +319,8 @@ fn transport_options(
     options.node_body_limit = wal::MAX_PAYLOAD + (1 << 20);
     (options.secret, options.second_secret) = (secret, second);
     if config.tls_cluster {
-        options.certificates = node.certificates.get().cloned();
+        options.certificates = certificates.cloned();
     }
-    options.clock = node.clock().clone();
     // Reconnects sooner than TCP would retransmit what was lost in a short network failure.
     options.broken_after = BROKEN_AFTER;
     options.max_drift = Duration::from_millis(config.max_drift_ms.into());

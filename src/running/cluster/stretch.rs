@@ -8,16 +8,14 @@ use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 use coterie_protocol::internal::REGIONS_VERSION;
 
+use super::start::with_agreed;
 use super::upkeep::Upkeep;
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 
 /// Returns the timing of the consensus. It is fixed before the cluster-wide settings are in force, and until the next start.
 pub(super) fn timing(config: &Config, known: Option<&Topology>) -> Timing {
-    let name = b"cluster-round-trip-ms".as_slice();
-    let agreed = known.and_then(|it| it.common.get(Topic::Setting, name));
-    let agreed = agreed.and_then(|value| config.set(&[(name, value)]).ok());
-    let round_trip_ms = agreed.as_ref().unwrap_or(config).cluster_round_trip_ms;
+    let round_trip_ms = with_agreed(config, known, "cluster-round-trip-ms").cluster_round_trip_ms;
     Timing::across(Duration::from_millis(round_trip_ms.into()))
 }
 

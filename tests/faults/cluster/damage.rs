@@ -267,17 +267,37 @@ fn a_truncated_checkpoint() {
 }
 
 #[test]
-fn a_node_is_repaired_while_the_others_go_on() {
+fn a_node_repairs_itself_while_the_others_go_on() {
     for damage in [flip_a_bit, damage_checkpoint] {
         let mut cluster = start();
         write(&cluster, DAMAGED, "new");
         cluster.wait_until_replicas_agree(3);
         cluster.kill(DAMAGED);
         damage(&cluster.dir(DAMAGED));
-        repair(&mut cluster);
         cluster.restart(DAMAGED);
+        let kept = files(&cluster.dir(DAMAGED), "");
+        assert!(
+            kept.iter()
+                .any(|it| it.extension().is_some_and(|it| it == "removed"))
+        );
         expect_whole(&mut cluster);
     }
+}
+
+#[test]
+fn a_node_does_not_repair_itself_while_it_may_have_the_only_copy() {
+    let mut cluster = start();
+    write_on_two(&mut cluster);
+    damage_checkpoint(&cluster.dir(DAMAGED));
+    cluster.restart(BEHIND);
+    let log = cluster
+        .try_restart(DAMAGED)
+        .expect_err("the witness is down");
+    assert!(log.contains("may lack acknowledged writes"), "{log}");
+    cluster.restart(WITNESS);
+    write_after_fault(&cluster, WITNESS, "new");
+    cluster.restart(DAMAGED);
+    expect_whole(&mut cluster);
 }
 
 #[test]
@@ -290,7 +310,6 @@ fn a_database_that_replicas_merge_is_made_whole_too() {
         cluster.wait_until_replicas_agree(3);
         cluster.kill(DAMAGED);
         damage(&cluster.dir(DAMAGED));
-        repair(&mut cluster);
         cluster.restart(DAMAGED);
         cluster.wait_until_merging(true);
         cluster.wait_until_replicas_agree(3);
@@ -407,7 +426,7 @@ fn a_node_that_is_lost_for_good_is_removed_by_one_command() {
 }
 
 #[test]
-fn small_files_that_are_damaged_can_be_deleted() {
+fn small_files_that_are_damaged_are_replaced() {
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
     let library = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
     assert_eq!(
@@ -421,15 +440,8 @@ fn small_files_that_are_damaged_can_be_deleted() {
         cluster.kill(DAMAGED);
         let path = cluster.dir(DAMAGED).join(name);
         edit(&path, |bytes| bytes[0] ^= 1);
-        let log = cluster.try_restart(DAMAGED).expect_err("damage is noticed");
-        assert!(log.contains(name), "{log}");
-        fs::remove_file(path).unwrap();
-        let mut repair = Cluster::ctl_command();
-        repair
-            .args(["wal", "repair", "--yes"])
-            .arg(cluster.dir(DAMAGED));
-        assert!(repair.output().unwrap().status.success());
         cluster.restart(DAMAGED);
+        assert!(path.with_extension("removed").exists());
         cluster.eventually(|| match cluster.client(DAMAGED).run("FCALL one 0") {
             reply if reply.integer() == Some(1) => Ok(()),
             reply => Err(reply.to_string()),

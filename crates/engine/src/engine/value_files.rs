@@ -27,6 +27,13 @@ pub(super) fn local_files(directory: &Path) -> LocalFiles {
     LocalFiles::new(directory.join(VALUES_FOLDER), 1)
 }
 
+/// Returns whether a data directory has any value file.
+pub fn exist(directory: &Path) -> bool {
+    local_files(directory)
+        .list()
+        .is_ok_and(|files| !files.is_empty())
+}
+
 /// Checks the lengths of a checkpoint's value files, and their records if `reads_values`. Changes nothing.
 ///
 /// # Errors

@@ -5,6 +5,8 @@
 //! given up, and stops serving.
 
 mod coordinator;
+mod inquiry;
 mod survivor;
 
+pub(crate) use inquiry::others_have_everything;
 pub(super) use survivor::{PREFIX, install};

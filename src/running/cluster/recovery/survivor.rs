@@ -21,6 +21,8 @@ pub(super) enum Request {
     Report,
     Prepare(Box<RecoveryPlan>),
     Commit(ClusterId),
+    /// Asks for the report, whether or not the node could restart.
+    Inquire,
 }
 
 /// The state of the node after the request, or why it can't take part.
@@ -64,6 +66,7 @@ impl ClusterNode {
         let cluster = self.clone();
         let done = try_aside(move || {
             match request {
+                Request::Inquire => {}
                 Request::Report => cluster.check_restart()?,
                 Request::Prepare(plan) => {
                     check_plan(&plan, &cluster.node())?;

@@ -96,6 +96,9 @@ impl Round<'_, '_> {
         let began = Instant::now();
         while self.cluster.node(node).reap().is_none() {
             if self.cluster.ask(node, "PING").is_ok() {
+                if self.cluster.node(node).said().contains("automatic repair") {
+                    return self.count_repair(node);
+                }
                 // Only the log has parts that are never read again.
                 return match place == DamageLog
                     || self.cluster.node(node).said().contains("damaged")
@@ -121,16 +124,21 @@ impl Round<'_, '_> {
         let done = output(repair.args(["wal", "repair", "--yes"]).arg(&data));
         self.cluster
             .note(done.map_err(|error| Error::Violation(error.to_string()))?);
-        self.harm.repairs += 1;
         // An older server refuses the format that the repair has written.
         self.cluster.node(node).program = self.cluster.options.server.clone();
-        let mut given_up = entries(&data, "");
+        self.count_repair(node)?;
+        self.cluster.start(node)
+    }
+
+    /// Also frees the space of what the repair has set aside.
+    fn count_repair(&mut self, node: usize) -> Result {
+        self.harm.repairs += 1;
+        let mut given_up = entries(&self.cluster.node(node).disk.data(), "");
         given_up.retain(|path| path.extension().is_some_and(|it| it == "removed"));
         given_up
             .iter()
             .try_for_each(fs::remove_file)
-            .during("deleting what a repair gave up")?;
-        self.cluster.start(node)
+            .during("deleting what a repair gave up")
     }
 }
 

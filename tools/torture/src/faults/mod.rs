@@ -33,7 +33,7 @@ pub struct Harm {
     /// Logs that refused a write for lack of space or descriptors.
     pub stuck_logs: u64,
     pub damaged_files: u64,
-    /// Starts that were refused because of damage, and followed by a repair.
+    /// Starts that needed a repair, by the node itself or by hand.
     pub repairs: u64,
 }
 
