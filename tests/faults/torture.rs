@@ -158,6 +158,11 @@ fn machines_lose_power_and_unsynced_writes() {
 }
 
 #[test]
+fn reboots_and_one_power_loss_lose_nothing() {
+    survive("power-after-reboot,reboots", "--durability everysec");
+}
+
+#[test]
 fn a_single_server_loses_power() {
     for durability in ["always", "everysec", "os"] {
         survive("power-all", &format!("--nodes 1 --durability {durability}"));

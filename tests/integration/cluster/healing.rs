@@ -10,7 +10,7 @@ use coterie_harness::{
 };
 use tempfile::TempDir;
 
-const KEYS: usize = 100;
+pub(super) const KEYS: usize = 100;
 
 /// Three nodes that differ only in their ports and directories.
 struct Alike {
@@ -103,13 +103,13 @@ impl Drop for Alike {
     }
 }
 
-fn fill(client: &mut Connection) {
+pub(super) fn fill(client: &mut Connection) {
     for key in 0..KEYS {
         client.expect_ok(&format!("SET {key} {key}"));
     }
 }
 
-fn expect_keys(client: &mut Connection, count: usize) {
+pub(super) fn expect_keys(client: &mut Connection, count: usize) {
     assert_eq!(client.run("DBSIZE"), Reply::Integer(count as i64));
     for key in 0..count {
         assert_eq!(client.run(&format!("GET {key}")).text(), key.to_string());
@@ -219,7 +219,7 @@ fn a_node_that_finds_itself_in_join_does_not_warn() {
     }
 }
 
-fn doctor(cluster: &Cluster, through: usize, words: &str) {
+pub(super) fn doctor(cluster: &Cluster, through: usize, words: &str) {
     cluster.eventually(|| {
         let output = cluster.ctl(through, &["doctor"]);
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -287,6 +287,41 @@ fn a_node_that_comes_back_empty_is_ready_only_with_its_data() {
     wait_until("it has caught up", || {
         sites[0].get("/health/ready").status == 200
     });
+}
+
+#[test]
+fn the_right_volume_may_return_after_an_empty_start() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    fill(&mut cluster.client(0));
+    let id = cluster.node_id(2);
+    cluster.operate(0, &["cluster", "heal", "pause"]);
+    cluster.kill(2);
+    let volume = cluster.dir(2);
+    cluster.restart_empty(2);
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.dir(2)).unwrap();
+    fs::rename(volume, cluster.dir(2)).unwrap();
+    cluster.restart(2);
+    cluster.operate(0, &["cluster", "heal", "resume"]);
+    cluster.wait_until_settled(3);
+    cluster.wait_until_healthy(2);
+    assert_eq!(cluster.node_id(2), id);
+    cluster.kill(0);
+    expect_keys(&mut cluster.client(2), KEYS);
+}
+
+#[test]
+fn an_empty_node_is_refilled_although_a_member_has_taken_its_address() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("heal-after", "1"));
+    fill(&mut cluster.client(0));
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.rotate_addresses();
+    cluster.restart(0);
+    cluster.restart(1);
+    cluster.restart_empty(2);
+    wait_for_row(&cluster, 0, &cluster.node_id(2), ["normal", "up", "16"]);
+    cluster.wait_until_healthy(2);
+    expect_keys(&mut cluster.client(2), KEYS);
 }
 
 #[test]

@@ -18,6 +18,8 @@ mod messages;
 mod one_leader;
 mod pipelining;
 mod policies;
+mod readiness;
+mod reboots;
 mod recovery;
 mod reports;
 mod restarts;

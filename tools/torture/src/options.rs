@@ -132,6 +132,10 @@ pub enum Fault {
     Readdress,
     /// A machine loses power, and may again while it recovers
     Power,
+    /// All machines reboot in turn, after a clean shutdown or a power loss
+    Reboots,
+    /// One machine reboots, a second loses power later, and a third node returns long after both
+    PowerAfterReboot,
     /// A majority of the machines lose power at once
     PowerMajority,
     /// All machines lose power at once
@@ -220,7 +224,9 @@ impl Options {
         self.watch |= self.standby;
         let lacks = |fault: &Fault| match fault {
             Fault::Upgrade if self.older.is_none() => Some("--older"),
-            Fault::LoseDisk | Fault::LongOutage if self.older.is_some() => {
+            Fault::LoseDisk | Fault::LongOutage | Fault::PowerAfterReboot
+                if self.older.is_some() =>
+            {
                 Some("a run without --older")
             }
             _ if fault.needs_standby() => (!self.standby).then_some("--standby"),

@@ -174,6 +174,16 @@ impl Cluster {
         index
     }
 
+    /// Copies the data directory of a node that is stopped or frozen. Returns a function that puts the copy back.
+    pub fn snapshot_disk(&self, index: usize) -> impl FnOnce() + use<> {
+        let (dir, copy) = (self.dir(index), self.dir(index).with_extension("copy"));
+        copy_directory(&dir, &copy).expect("the copy");
+        move || {
+            fs::remove_dir_all(&dir).expect("the data directory");
+            fs::rename(copy, dir).expect("the copy");
+        }
+    }
+
     /// Starts a node that [`prepare_copy`](Self::prepare_copy) added.
     pub fn spawn_prepared(&mut self, index: usize) {
         self.spawn(index, Self::first);
@@ -419,6 +429,12 @@ impl Cluster {
 
     fn pid(&self, index: usize) -> Pid {
         Pid::from_child(self.nodes[index].child.as_ref().expect("it runs"))
+    }
+
+    /// Makes a stopped node find at its next start that its machine has rebooted.
+    pub fn reboot(&self, index: usize) {
+        assert!(!self.is_running(index), "a reboot ends the process");
+        fs::write(self.dir(index).join("BOOT"), "an earlier boot\n").expect("the boot's id");
     }
 
     /// Starts a stopped node again, with its data, and waits until it answers.

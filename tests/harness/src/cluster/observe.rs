@@ -77,6 +77,14 @@ impl Cluster {
         }
     }
 
+    /// Waits until a node's health check passes.
+    pub fn wait_until_healthy(&self, index: usize) {
+        self.eventually(|| match self.cluster_info(index, "coterie_not_ready") {
+            Some(reasons) if reasons.is_empty() => Ok(()),
+            reasons => Err(format!("node {index} is not ready: {reasons:?}")),
+        });
+    }
+
     /// Returns whether a node reports the single layout.
     pub fn is_single(&self, through: usize) -> bool {
         self.cluster_info(through, "cluster_layout").as_deref() == Some("single")

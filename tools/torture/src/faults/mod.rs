@@ -142,6 +142,8 @@ impl<'a, 'r> Round<'a, 'r> {
             Readdress => self.readdress()?,
             Upgrade => self.upgrade()?,
             Power => self.cut_power_of_one()?,
+            Reboots => self.reboot_in_turn()?,
+            PowerAfterReboot => self.cut_power_after_reboot()?,
             PowerMajority => self.black_out(self.cluster.nodes.len() - 1)?,
             PowerAll => self.black_out(usize::MAX)?,
             DamageLog | DamageCheckpoint | DamageTopology => self.damage_one(fault)?,

@@ -1,4 +1,4 @@
-//! Machines that lose power.
+//! Machines that lose power or reboot.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -47,6 +47,40 @@ impl Round<'_, '_> {
             self.cut_power(&[node])?;
         }
         Ok(())
+    }
+
+    /// Takes a machine down, after a clean shutdown of its node or without. Either way, its disk keeps only what was synced.
+    fn take_down(&mut self, node: usize) -> Result {
+        if self.random.random() {
+            self.cluster.stop(&[node])?;
+        }
+        self.cut_power(&[node]).map(drop)
+    }
+
+    pub(super) fn reboot_in_turn(&mut self) -> Result {
+        for node in self.victims(usize::MAX) {
+            self.rush()?;
+            self.take_down(node)?;
+            self.heal_links();
+            self.cure(node)?;
+            self.cluster.wait_until_well()?;
+        }
+        Ok(())
+    }
+
+    /// No write is lost on two machines, so none may be missing, although only the last node has all.
+    pub(super) fn cut_power_after_reboot(&mut self) -> Result {
+        let nodes = self.victims(usize::MAX);
+        self.take_down(nodes[0])?;
+        pause(1500)?;
+        self.cluster.sync()?;
+        self.rush()?;
+        self.cut_power(&[nodes[1]])?;
+        self.cluster.kill(&[nodes[2]])?;
+        self.heal_links();
+        nodes[..2].iter().try_for_each(|node| self.revive(*node))?;
+        // Longer than any timeout of an election.
+        pause(8000)
     }
 
     /// Cuts the power of up to this many machines, and waits until their nodes answer again.

@@ -1,0 +1,131 @@
+//! Reboots and a single power loss lose no acknowledged write, and stop the cluster only while one may be missing.
+
+use std::fs;
+
+use coterie_harness::{Cluster, Detection, Link, Setup};
+
+use super::healing::{KEYS, doctor, expect_keys, fill};
+
+/// Returns three nodes, with the leader's index first.
+fn start(durability: &str) -> (Cluster, [usize; 3]) {
+    let setup = Setup::new(3, Link::Loopback).flag("layout", "single");
+    let cluster = Cluster::start(setup.flag("durability", durability));
+    let leader = cluster.only_leader();
+    (cluster, [0, 1, 2].map(|it| (leader + it) % 3))
+}
+
+fn expect_service(cluster: &Cluster, keys: usize) {
+    for node in cluster.running() {
+        cluster.wait_until_healthy(node);
+        expect_keys(&mut cluster.client(node), keys);
+    }
+}
+
+#[test]
+fn two_of_three_serve_after_reboots_that_cannot_have_lost_a_write() {
+    let (mut cluster, [leader, follower, dead]) = start("everysec");
+    cluster.kill(dead);
+    fill(&mut cluster.client(leader));
+    let reboot = |cluster: &mut Cluster, nodes: &[usize], end: fn(&mut Cluster, usize)| {
+        nodes.iter().for_each(|node| end(cluster, *node));
+        for node in cluster.running() {
+            // A leader steps down once a request has found no majority.
+            cluster.eventually(|| {
+                let reply = cluster.client(node).run("GET 0");
+                (cluster.statistic(node, "led_partitions") == Some(0))
+                    .then_some(())
+                    .ok_or(reply.to_string())
+            });
+        }
+        for node in nodes {
+            cluster.reboot(*node);
+            cluster.restart(*node);
+        }
+        expect_service(cluster, KEYS);
+    };
+    reboot(&mut cluster, &[follower], Cluster::kill);
+    reboot(&mut cluster, &[leader], Cluster::terminate);
+    cluster
+        .client(leader)
+        .expect_ok("CONFIG SET durability always");
+    fill(&mut cluster.client(leader));
+    reboot(&mut cluster, &[leader], Cluster::kill);
+}
+
+/// Leaves all nodes down, and acknowledged keys only on the first.
+fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
+    let (mut cluster, nodes @ [leader, second, third]) = start("os");
+    // An election counts as stalled sooner.
+    cluster.set_detection(Detection::Moderate);
+    cluster.kill(third);
+    cluster.stop(second);
+    let lose_later_writes = cluster.snapshot_disk(second);
+    cluster.cont(second);
+    fill(&mut cluster.client(leader));
+    cluster.kill(leader);
+    cluster.kill(second);
+    lose_later_writes();
+    (cluster, nodes)
+}
+
+/// Returns a cluster that waits for a node, and the indexes of that one and of another.
+fn stall() -> (Cluster, usize, usize) {
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower();
+    for node in [second, third] {
+        cluster.reboot(node);
+        cluster.restart(node);
+    }
+    doctor(
+        &cluster,
+        second,
+        "that only they have, run: coterie-ctl cluster recover",
+    );
+    (cluster, leader, second)
+}
+
+#[test]
+fn replicas_that_may_lack_writes_wait_for_the_one_that_has_them() {
+    let (mut cluster, absent, _) = stall();
+    cluster.restart(absent);
+    expect_service(&cluster, KEYS);
+}
+
+#[test]
+fn an_operator_can_accept_the_loss_and_still_read_the_writes() {
+    let (mut cluster, absent, survivor) = stall();
+    let said = cluster.operate(survivor, &["cluster", "recover", "--yes"]);
+    assert!(said.contains("may lack acknowledged writes"), "{said}");
+    expect_service(&cluster, 0);
+    doctor(
+        &cluster,
+        survivor,
+        "fewer nodes than the policy has replicas",
+    );
+    cluster.restart(absent);
+    cluster.wait_for_log(absent, &["acknowledged writes", "wal dump"]);
+    let dump = Cluster::ctl_command()
+        .args(["wal", "dump"])
+        .arg(cluster.dir(absent))
+        .output();
+    assert!(String::from_utf8_lossy(&dump.unwrap().stdout).contains(r#"put "99" "99""#));
+}
+
+/// Without a reboot, the follower can't know that its directory is an old copy.
+#[test]
+fn a_returning_node_saves_the_writes_that_it_discards() {
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower();
+    cluster.restart(second);
+    cluster.restart(third);
+    expect_service(&cluster, 0);
+    cluster.restart(leader);
+    expect_service(&cluster, 0);
+    let files = fs::read_dir(cluster.dir(leader).join("discarded")).unwrap();
+    let text = String::from_iter(files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()));
+    for key in 0..KEYS {
+        assert!(
+            text.contains(&format!(r#"database=0 put "{key}" "{key}""#)),
+            "{text}"
+        );
+    }
+    doctor(&cluster, second, "has discarded writes");
+}
