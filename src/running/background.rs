@@ -14,8 +14,8 @@ use coterie_engine::engine::history::history_start;
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
 use coterie_executor::node::latency::EXPIRE_CYCLE;
-use coterie_executor::node::rates;
 use coterie_executor::node::resources::Resources;
+use coterie_executor::node::{last_backup, rates};
 use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
 use coterie_store::store::Databases;
@@ -290,6 +290,7 @@ pub async fn checkpoint(node: Arc<Node>) {
             () = node.engine.log().wait_until_short() => {}
             () = node.engine.tiering().checkpoint_wanted() => {}
         }
+        last_backup::retain_log(&node);
         if node.engine.has_old_segments() {
             let engine = node.engine.clone();
             aside(move || engine.trim_history()).await;

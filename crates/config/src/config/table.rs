@@ -287,8 +287,8 @@ parameters! {
         /// Amount of WAL that each node retains for watchers and standby clusters; 0 turns the change feed off. A
         /// consumer that is further behind gets a snapshot. A full disk shortens the history.
         change_log_size: u64 = "0", memory(0, LARGEST), ClusterWide;
-        /// Maximum amount of WAL since the last backup that the node retains, so that the next backup can restore to any
-        /// time in between. Nothing is retained before the first backup, and less when the disk is almost full.
+        /// Amount of WAL that a node retains for eight days after a backup, so that the next one covers every time in
+        /// between. It takes at most a third of the disk space that would otherwise be free.
         backup_log_size: u64 = "4gb", memory(0, LARGEST), Live;
         /// Seconds after the last checkpoint at which a new one starts, if there were writes; 0 disables this trigger.
         checkpoint_interval: u32 = "0", natural(), Live;

@@ -191,6 +191,8 @@ pub struct Engine {
     checkpoints: Checkpoints,
     marks: replicated::Marks,
     retention: Mutex<changes::Retention, { place::ENTRY }>,
+    /// See [`Engine::set_backup_log_size`].
+    backup_log_bytes: std::sync::atomic::AtomicU64,
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,
     backlogs: backlog::Backlogs,

@@ -11,6 +11,30 @@ use crate::topology::{Common, Entries, Topic};
 /// Name of the entry and of the file. Both have Unix milliseconds in decimal.
 pub const NAME: &str = "last-backup";
 
+/// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
+pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;
+
+/// Notes that a backup is running. The first one may take long to be recorded as good.
+pub fn note_running(node: &Node) {
+    node.running_backup_ms.store(node.now_ms(), Relaxed);
+    retain_log(node);
+}
+
+/// Returns whether the node keeps its WAL and the history of its metadata for a next backup.
+pub(super) fn is_next_expected(node: &Node) -> bool {
+    let last_ms = time_ms(node).max(node.running_backup_ms.load(Relaxed));
+    last_ms > 0 && node.now_ms().saturating_sub(last_ms) < NEXT_WITHIN_MS
+}
+
+/// Tells the engine how much WAL the next backup may need. Call it before old segments are removed.
+pub fn retain_log(node: &Node) {
+    node.engine
+        .set_backup_log_size(match is_next_expected(node) {
+            true => node.config.load().backup_log_size,
+            false => 0,
+        });
+}
+
 /// Returns the time in Unix milliseconds, or 0 if no backup was recorded.
 pub fn time_ms(node: &Node) -> u64 {
     agreed(&node.agreed.in_force()).unwrap_or_else(|| node.last_backup_ms.load(Relaxed))

@@ -122,6 +122,8 @@ pub struct Node {
     pub agreed: agreed::Agreed,
     /// Time of the last backup of a standalone server, Unix milliseconds. See [`last_backup::time_ms`].
     last_backup_ms: AtomicU64,
+    /// See [`last_backup::note_running`].
+    running_backup_ms: AtomicU64,
     /// `REPLICAOF`.
     pub following: following::Following,
     /// The link that carries changes between regions.
@@ -265,6 +267,7 @@ impl Node {
             ),
             agreed: agreed::Agreed::default(),
             last_backup_ms: AtomicU64::new(0),
+            running_backup_ms: AtomicU64::new(0),
             following: following::Following::default(),
             region_link: region_link::RegionLink::new(clock.clone()),
             region: region::Regional::new(config.region_max_lag_ms.into()),

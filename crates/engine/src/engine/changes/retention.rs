@@ -3,6 +3,7 @@
 //! History takes no [`Hold`](crate::wal::Hold), which would turn direct writes off. Its segments are only removed later.
 
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
@@ -113,6 +114,23 @@ impl Engine {
         }
     }
 
+    /// Sets how much of the log is kept for the next backup, whatever `change-log-size` is.
+    #[doc(hidden)]
+    pub fn set_backup_log_size(&self, bytes: u64) {
+        self.backup_log_bytes.store(bytes, Relaxed);
+    }
+
+    fn keeps_old_segments(&self) -> bool {
+        self.keeps_changes() || self.backup_log_bytes.load(Relaxed) > 0
+    }
+
+    /// Returns the start of the log that is kept for backups. That is on by default, so it leaves twice its size free.
+    fn start_for_backups(&self) -> Option<LogOffset> {
+        let wanted = Some(self.backup_log_bytes.load(Relaxed)).filter(|it| *it > 0)?;
+        let affordable = self.log.headroom().ok()? / 2;
+        Some(self.log.start_of_last(wanted.min(affordable)))
+    }
+
     /// Goes on with the history that recovery has found. The settings of a cluster are known only later.
     pub(in crate::engine) fn resume_history(&self) {
         let is_repaired = self.log.loss() == Some(Loss::Repair);
@@ -162,7 +180,7 @@ impl Engine {
 
     /// Returns whether a present or former history has segments that recovery does not need.
     pub fn has_old_segments(&self) -> bool {
-        let is_history = self.keeps_changes() || self.retention.lock().has_ended();
+        let is_history = self.keeps_old_segments() || self.retention.lock().has_ended();
         is_history && self.log.oldest().segment() < self.checkpoints.status().log_start.segment()
     }
 
@@ -170,13 +188,13 @@ impl Engine {
     /// resynchronization anyway, the history would only delay that.
     pub fn oldest_for_peer(&self, reached: LogOffset) -> LogOffset {
         let oldest = self.log.oldest();
-        match self.keeps_changes() && reached < oldest {
+        match self.keeps_old_segments() && reached < oldest {
             true => oldest.max(history_start(self.checkpoints.status().log_start)),
             false => oldest,
         }
     }
 
-    /// Removes the history beyond `change-log-size`, and as much more as writes need of the disk. Blocks.
+    /// Removes the history beyond `change-log-size` and `backup-log-size`, and as much more as writes need of the disk. Blocks.
     pub fn trim_history(&self) {
         if self.has_old_segments()
             && let Err(error) = self.trim_log(self.checkpoints.status().log_start)
@@ -188,17 +206,23 @@ impl Engine {
     /// Removes the log before the start of a checkpoint, except for the history that is kept. Blocks.
     pub(in crate::engine) fn trim_log(&self, checkpoint: LogOffset) -> io::Result<()> {
         let Retention { bytes, since, .. } = *self.retention.lock();
-        if bytes == 0 {
+        let for_changes = (bytes > 0).then(|| self.log.start_of_last(bytes).max(since));
+        let Some(kept) = for_changes
+            .into_iter()
+            .chain(self.start_for_backups())
+            .min()
+        else {
             return self.log.remove_before(checkpoint).map(drop);
-        }
-        let kept = self.log.start_of_last(bytes).max(since);
+        };
         self.log.remove_before(kept.min(checkpoint))?;
         while self.log.oldest().segment() < checkpoint.segment() && self.needs_history_space() {
             let next = LogOffset::new(self.log.oldest().segment() + 1, 0);
             if self.log.remove_before(next)? == 0 {
                 break;
             }
-            tracing::warn!("the disk is almost full; keeping less history than change-log-size");
+            tracing::warn!(
+                "the disk is almost full; keeping less history than change-log-size or backup-log-size"
+            );
         }
         Ok(())
     }
