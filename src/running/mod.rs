@@ -25,6 +25,7 @@ use coterie_engine::engine::{
 use coterie_executor::executor::blocking;
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::configured::Configured;
+use coterie_executor::node::metadata_history;
 use coterie_executor::node::{Node, Phase, tiering, uses_counted};
 use coterie_feeds::redis_replication::{self, outbound};
 use coterie_feeds::regions::control;
@@ -181,6 +182,7 @@ impl Prepared {
         let cluster = http::while_starting(&node, &http_listeners, start)??;
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();
+        metadata_history::open(&node);
         settle_repair(&node.engine);
         Ok(Prepared {
             node,
@@ -230,6 +232,7 @@ impl Prepared {
         }
         running.keep("evict-clients", background::evict_clients);
         running.keep("checkpoint", background::checkpoint);
+        running.keep("metadata-history", metadata_history::keep_recording);
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
         if coterie_base::seams::has_threads() {
@@ -323,6 +326,7 @@ impl Running {
         {
             tracing::error!(%error, "no checkpoint was written at shutdown; the write-ahead log has all data");
         }
+        metadata_history::flush(&self.node);
         self.node.engine.close()?;
         tracing::info!("stopped");
         match self.node.failure() {

@@ -40,6 +40,8 @@ pub(super) async fn follow(upkeep: Upkeep) {
     loop {
         put_in_force(&cluster.node(), cluster.latest_common()).await;
         leases.news.notify_one();
+        // Policies change without a new revision.
+        cluster.node().note_metadata();
         let changed = tokio::select! {
             changed = logged.changed() => changed,
             changed = fetched.changed() => changed,

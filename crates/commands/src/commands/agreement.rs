@@ -114,6 +114,7 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         control::storage::put_in_force(node, &common, &earlier);
         node.engine
             .set_sibling_databases(common.sibling_databases());
+        node.note_metadata();
         node.agreed.set_in_force(common);
     }
 }

@@ -24,6 +24,7 @@ pub mod load;
 pub mod maintenance;
 pub mod memory;
 pub mod messages;
+pub mod metadata_history;
 pub mod metadata_lease;
 pub mod monitor;
 mod notify;
@@ -124,6 +125,7 @@ pub struct Node {
     last_backup_ms: AtomicU64,
     /// See [`last_backup::note_running`].
     running_backup_ms: AtomicU64,
+    metadata_history: metadata_history::Recorder,
     /// `REPLICAOF`.
     pub following: following::Following,
     /// The link that carries changes between regions.
@@ -268,6 +270,7 @@ impl Node {
             agreed: agreed::Agreed::default(),
             last_backup_ms: AtomicU64::new(0),
             running_backup_ms: AtomicU64::new(0),
+            metadata_history: Default::default(),
             following: following::Following::default(),
             region_link: region_link::RegionLink::new(clock.clone()),
             region: region::Regional::new(config.region_max_lag_ms.into()),

@@ -78,5 +78,6 @@ impl Node {
         self.config.store(Arc::new(config));
         tiering.configure(settings);
         self.refresh_watch();
+        self.note_metadata();
     }
 }

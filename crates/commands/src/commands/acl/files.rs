@@ -73,6 +73,7 @@ fn load(node: &Node, path: &Path) -> Result<(), String> {
 /// Replaces the users of this node, and disconnects the clients that have lost theirs.
 pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
     let gone = node.acl.load(users, dialect);
+    node.note_metadata();
     end_clients(node, &gone);
     let accounts: Vec<_> = node.acl.accounts().values().cloned().collect();
     accounts.iter().for_each(|it| end_listeners(node, it));

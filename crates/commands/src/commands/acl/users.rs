@@ -51,6 +51,7 @@ pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
         }
     }
     drop(accounts);
+    call.node.note_metadata();
     if let Some(account) = account {
         end_listeners(call.node, &account);
     }
@@ -127,6 +128,7 @@ pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
         .iter()
         .filter_map(|name| call.node.acl.remove(name))
         .collect();
+    call.node.note_metadata();
     end_clients(call.node, &gone);
     call.reply.integer(gone.len() as i64);
     Ok(None)

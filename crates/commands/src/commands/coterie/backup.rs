@@ -4,8 +4,10 @@ mod base;
 mod digest;
 mod done;
 mod indexes;
+mod metadata;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
@@ -19,6 +21,7 @@ use crate::executor::session::backup::Reading;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
+use crate::node::metadata_history::changed_settings;
 use crate::replication::ordered::Leader;
 use crate::replication::{Replication, Vouched};
 use crate::wal::LogOffset;
@@ -27,6 +30,7 @@ pub use base::{base, snapshot};
 pub use digest::digest;
 pub use done::done;
 pub use indexes::indexes;
+pub use metadata::metadata;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
 
@@ -70,6 +74,12 @@ const HELP: &[&str] = &[
     "    1 for each partition. The rest of the WAL is retained while the connection lasts, up to",
     "    hint-log-size.",
     "    Reply: a map of `next` (the offset to continue from), `more` (0 or 1) and `bytes`.",
+    "METADATA <time>",
+    "    Return the users, libraries, indexes, policies and cluster-wide settings that this node",
+    "    has had since a time in Unix milliseconds. From then on, it records them and retains its",
+    "    WAL for the next backup. This needs the permission for FUNCTION DUMP, and has no users",
+    "    without that for ACL LIST.",
+    "    Reply: a map with the encoded `history`.",
     "READ",
     "    Return the next chunk of what BASE, LOG or SNAPSHOT has prepared.",
     "    Reply: a bulk string, which is empty at the end.",
@@ -81,8 +91,9 @@ const HELP: &[&str] = &[
     "STATE",
     "    Return the extent of the WAL and the partitions that this node leads.",
     "    Reply: a map of `run` (the run id), the numbers of `partitions` and `databases`, the",
-    "    offsets `oldest` and `end`, `restoring` (1 during an unfinished restore), `led` and",
-    "    `tiered` (1 if the disk tier is on).",
+    "    offsets `oldest` and `end`, `restoring` (1 during an unfinished restore), `led`,",
+    "    `tiered` (1 if the disk tier is on), `evicted` (a number of keys) and `settings` (names",
+    "    and values of the cluster-wide ones that are not at their defaults).",
     "TOPOLOGY",
     "    Return the same as COTERIE.TOPOLOGY, for users who may only run backup commands.",
     "    Reply: a topology map.",
@@ -93,6 +104,8 @@ enum Field {
     Number(u64),
     Numbers(Vec<u64>),
     Text(String),
+    Texts(Vec<String>),
+    Bytes(Vec<u8>),
     Partitions(Vec<PartitionId>),
 }
 
@@ -117,6 +130,7 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
             let is_restoring =
                 led.contains(&home) && partition.find(DatabaseId::DEFAULT, key, 0).is_some();
             drop(partition);
+            let settings = changed_settings(&node.config.load()).into_iter();
             Ok(vec![
                 ("run", Field::Text(node.run_id.clone())),
                 ("partitions", Field::Number(store.layout().count().into())),
@@ -128,6 +142,14 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
                 (
                     "tiered",
                     Field::Number(node.engine.tiering().is_on().into()),
+                ),
+                (
+                    "evicted",
+                    Field::Number(node.statistics.evicted_keys.load(Relaxed)),
+                ),
+                (
+                    "settings",
+                    Field::Texts(settings.flat_map(<[String; 2]>::from).collect()),
                 ),
             ])
         }),
@@ -311,6 +333,11 @@ fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {
                 numbers.iter().for_each(|it| reply.integer(*it as i64));
             }
             Field::Text(text) => reply.bulk(text.as_bytes()),
+            Field::Texts(texts) => {
+                reply.array(texts.len());
+                texts.iter().for_each(|it| reply.bulk(it.as_bytes()));
+            }
+            Field::Bytes(bytes) => reply.bulk(bytes),
             Field::Partitions(ids) => {
                 reply.array(ids.len());
                 ids.iter().for_each(|id| reply.integer(id.0.into()));

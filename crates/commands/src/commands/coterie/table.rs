@@ -175,6 +175,14 @@ const BACKUP: &[CommandSpec] = &[
         &[],
     ),
     command(
+        "coterie.backup|metadata",
+        3,
+        Handler::Deferred(super::backup::metadata),
+        BACKS_UP,
+        "Returns the history of users, libraries, indexes, policies and settings.",
+        &[Argument::new("time", "integer")],
+    ),
+    command(
         "coterie.backup|cursors",
         2,
         Handler::Deferred(super::backup::cursors),

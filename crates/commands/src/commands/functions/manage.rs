@@ -91,6 +91,7 @@ pub fn change(
     };
     if !node.agreed.is_begun() {
         let changes = (node.functions).change(node.now_ms(), |all| change(node, all))?;
+        node.note_metadata();
         return Ok(kept_everywhere(call, changes, reply));
     }
     let draft = move |node: &Node| {

@@ -99,5 +99,6 @@ impl Node {
             indexer.adopt(self, &catalog);
         }
         self.indexes.catalog.store(Arc::new(catalog));
+        self.note_metadata();
     }
 }

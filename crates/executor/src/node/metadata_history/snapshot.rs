@@ -1,0 +1,88 @@
+//! A node's metadata at one moment. It is cheap to take, and is encoded later.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::Item;
+use crate::acl::{Dialect, User};
+use crate::config::Config;
+use crate::lua::functions::Libraries;
+use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
+use crate::node::indexes::Catalog;
+use crate::topology::Topology;
+
+pub(super) struct Snapshot {
+    pub time_ms: u64,
+    pub topology: Arc<Topology>,
+    users: BTreeMap<Vec<u8>, Arc<User>>,
+    libraries: Arc<Libraries>,
+    catalog: Arc<Catalog>,
+    config: Arc<Config>,
+}
+
+impl Snapshot {
+    pub fn of(node: &Node) -> Snapshot {
+        Snapshot {
+            time_ms: node.now_ms(),
+            topology: match node.cluster() {
+                Some(cluster) => cluster.agreed_topology(),
+                None => ClusterView::of(node).topology,
+            },
+            users: node.acl.users(),
+            libraries: node.functions.libraries(),
+            catalog: node.indexes.catalog(),
+            config: node.config.load_full(),
+        }
+    }
+
+    pub fn items(&self) -> BTreeMap<Item, Vec<u8>> {
+        let mut items = BTreeMap::new();
+        let dialect = match self.config.redis_version.is_before_7_2() {
+            true => Dialect::Redis7,
+            false => Dialect::Redis8,
+        };
+        for (name, user) in &self.users {
+            items.insert(Item::User(name.clone()), user.restated(dialect).line(name));
+        }
+        for library in self.libraries.iter() {
+            items.insert(Item::Library(library.name.clone()), library.code.to_vec());
+        }
+        for (name, index) in &self.catalog.indexes {
+            items.insert(Item::Index(name.clone()), encode(index));
+        }
+        for (alias, index) in &self.catalog.aliases {
+            items.insert(Item::Alias(alias.clone()), index.clone());
+        }
+        for (name, value) in changed_settings(&self.config) {
+            items.insert(Item::Setting(name), value.into());
+        }
+        items.insert(
+            Item::Policy(None),
+            encode(&(self.topology.default_policy, false)),
+        );
+        let with_siblings = self.topology.common.sibling_databases();
+        for (&database, policy) in &self.topology.policies {
+            let value = encode(&(policy, with_siblings.contains(database)));
+            items.insert(Item::Policy(Some(database)), value);
+        }
+        items
+    }
+}
+
+/// Returns the cluster-wide settings that are not at their defaults. The password belongs to the default user.
+pub fn changed_settings(config: &Config) -> BTreeMap<String, String> {
+    let mut names = config.stated_beyond(&Config::default());
+    names.retain(|name| Config::cluster_wide(name.as_bytes()).is_some() && *name != "requirepass");
+    let settings = names.iter().flat_map(|name| config.get(name.as_bytes()));
+    settings
+        .map(|(name, value)| (name.into_owned(), value))
+        .collect()
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    // Only a sequence of unknown length could fail.
+    postcard::to_stdvec(value).unwrap_or_default()
+}
