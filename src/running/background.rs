@@ -161,6 +161,7 @@ pub async fn evict(node: Arc<Node>) {
     let (mut overhead, mut polls) = (Overhead::default(), MemoryPolls::default());
     loop {
         let config = node.config.load_full();
+        node.update_headroom(&config);
         node.share_eviction(&config);
         if config.maxmemory == 0 {
             overhead = Overhead::default();

@@ -12,7 +12,8 @@ impl Node {
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
         let overhead = self.overhead_bytes.load(Ordering::Relaxed);
         (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
-            limit_bytes: config.maxmemory.saturating_sub(overhead),
+            limit_bytes: (config.maxmemory + self.headroom_bytes.load(Ordering::Relaxed))
+                .saturating_sub(overhead),
             // The source decides which keys there are.
             policy: EvictionPolicy::of(
                 match self.following.is_on() || self.region.is_read_only() {
@@ -22,6 +23,25 @@ impl Node {
             ),
             samples: config.maxmemory_samples as usize,
         })
+    }
+
+    /// Lets the data exceed `maxmemory` a little until a time. Otherwise what has filled a server would not fit into an equal
+    /// one, beside the buffers of its restore.
+    #[doc(hidden)]
+    pub fn grant_headroom(&self, until_ms: u64) {
+        self.headroom_until_ms.store(until_ms, Ordering::Relaxed);
+        self.update_headroom(&self.config.load());
+    }
+
+    /// Ends that once its time has come. To be called now and then.
+    #[doc(hidden)]
+    pub fn update_headroom(&self, config: &Config) {
+        const BUFFER_BYTES: u64 = 8 << 20;
+        let bytes = match self.now_ms() < self.headroom_until_ms.load(Ordering::Relaxed) {
+            true => (config.maxmemory / 10).max(BUFFER_BYTES.min(config.maxmemory)),
+            false => 0,
+        };
+        self.headroom_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.

@@ -210,6 +210,9 @@ pub struct Node {
     config_rewrite: Mutex<(), { place::SETTINGS }>,
     /// Memory that is not data, in bytes; updated while `maxmemory` is set.
     overhead_bytes: AtomicU64,
+    /// Memory beyond `maxmemory` that a restore may use, in bytes, and the time until which it may.
+    headroom_bytes: AtomicU64,
+    headroom_until_ms: AtomicU64,
     /// Memory of the data from which on this node evicts for the sake of other replicas.
     shared_limit_bytes: AtomicU64,
     place: OnceLock<ClusterPlace>,
@@ -315,6 +318,8 @@ impl Node {
             config_change: Mutex::new(()),
             config_rewrite: Mutex::new(()),
             overhead_bytes: AtomicU64::new(0),
+            headroom_bytes: AtomicU64::new(0),
+            headroom_until_ms: AtomicU64::new(0),
             place: OnceLock::new(),
             log_control: OnceLock::new(),
             phase: watch::Sender::new(Phase::Running),

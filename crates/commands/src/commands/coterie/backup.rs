@@ -59,6 +59,10 @@ const HELP: &[&str] = &[
     "FINGERPRINT <offset>",
     "    Return a hash that stays the same while the WAL has the same records before an offset.",
     "    Reply: a map with the `fingerprint`.",
+    "HEADROOM <seconds>",
+    "    Let this node exceed maxmemory by a tenth, or by up to 8 MiB if that is more, for at most",
+    "    60 seconds from now. The backup of a full server then fits into an equal one.",
+    "    Reply: OK.",
     "INDEXES",
     "    Return the definitions and aliases of all indexes.",
     "    Reply: a bulk string, which is empty if there are none.",
@@ -187,6 +191,14 @@ pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
     acl::admit_copy(call)?;
     let piece = call.session.backup.as_ref().map(|it| it.next_piece());
     call.reply.bulk(&piece.unwrap_or_default());
+    Ok(())
+}
+
+pub fn headroom(call: &mut Control<'_, '_>) -> CommandResult {
+    const SECONDS_MAX: u64 = 60;
+    let until_ms = call.node.now_ms() + number(call, 2)?.min(SECONDS_MAX) * 1000;
+    call.node.grant_headroom(until_ms);
+    call.reply.ok();
     Ok(())
 }
 

@@ -251,6 +251,14 @@ const BACKUP: &[CommandSpec] = &[
         &[PARTITION],
     ),
     command(
+        "coterie.backup|headroom",
+        3,
+        Handler::Control(super::backup::headroom),
+        BACKS_UP,
+        "Lets a restore exceed maxmemory a little.",
+        &[Argument::new("seconds", "integer")],
+    ),
+    command(
         "coterie.backup|done",
         3,
         Handler::Deferred(super::backup::done),
