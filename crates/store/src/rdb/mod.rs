@@ -21,6 +21,7 @@ mod lzf;
 mod module;
 mod native;
 mod older;
+mod parts;
 mod reader;
 #[doc(hidden)]
 pub mod requirement;
@@ -39,6 +40,8 @@ pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use long::Payloads;
 pub use module::{AnyValue, decode_any, module_type, module_version};
+#[doc(hidden)]
+pub use parts::split_collection;
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};
 pub use write::{encode, encode_exact, put_number};

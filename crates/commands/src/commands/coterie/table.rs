@@ -141,6 +141,15 @@ pub static COMMANDS: &[CommandSpec] = &[
     },
 ];
 
+const PLACE_OF_PART: Argument = Argument::one_of(
+    "place",
+    &[
+        Argument::new("length", "integer"),
+        Argument::new("expiry", "integer").after("NEW"),
+    ],
+);
+const PIECES: Argument = Argument::new("serialized-value", "string").flagged(&["multiple"]);
+
 const BACKUP: &[CommandSpec] = &[
     command(
         "coterie.backup|help",
@@ -277,15 +286,11 @@ const BACKUP: &[CommandSpec] = &[
         )],
         ..command(
             "coterie.backup|append",
-            5,
+            -5,
             Handler::Data(crate::commands::dump::append::append),
             Flags::WRITE.union(Flags::DENYOOM),
-            "Adds a serialized part to a list, stream or module value of this length. A longer or missing key is left alone.",
-            &[
-                Argument::key("key"),
-                Argument::new("length", "integer"),
-                Argument::new("serialized-value", "string"),
-            ],
+            "Writes a serialized part of a large value.",
+            &[Argument::key("key"), PLACE_OF_PART, PIECES],
         )
     },
     CommandSpec {

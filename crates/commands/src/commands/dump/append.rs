@@ -1,9 +1,9 @@
-//! `COTERIE.BACKUP APPEND`: continues a list, stream or module value that is too long for one `RESTORE`.
+//! `COTERIE.BACKUP APPEND`: writes a value that is too large for one `RESTORE`.
 
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_u64;
 
-use super::{decode, positioned};
+use super::{Options, decode, positioned, store};
 use crate::commands::keys::{Copied, Value};
 use crate::executor::admission::resources::check_allocation;
 use crate::executor::{Call, CommandError, CommandResult};
@@ -52,6 +52,19 @@ impl Continuation {
                     stream.len(),
                     Value::Collection(Kind::Stream, elements, attributes),
                 )
+            }
+            // These have no order, so a part can be repeated. The length tells nothing, since fields expire.
+            (
+                rdb::Value::Elements {
+                    kind,
+                    elements,
+                    attributes,
+                },
+                None,
+                None,
+            ) if entry.value_type() == kind => {
+                let (value, expire_at) = (Value::Collection(kind, elements, attributes), None);
+                return Ok(Some(Continuation(Copied { value, expire_at })));
             }
             _ => return Err(Mismatch),
         };
@@ -115,14 +128,29 @@ fn append_module(call: &mut Call<'_, '_>, key: &[u8], index: u64, part: &[u8]) -
 pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
     let (request, database) = (call.request, call.database);
     let key = request.arg(2);
+    // A payload may be larger than an argument can be.
+    let payload_from = |index| Vec::from_iter(request.iter().skip(index)).concat();
+    if request.arg(3).eq_ignore_ascii_case(b"new") {
+        let options = Options {
+            replaces: true,
+            is_absolute: true,
+            ..Options::default()
+        };
+        return store(call, key, request.arg(4), &payload_from(5), &options);
+    }
     let length = parse_u64(request.arg(3)).ok_or(CommandError::NotInteger)?;
-    if let Some(part) = rdb::exact::part_of(request.arg(4)) {
-        rdb::verified(request.arg(4)).map_err(CommandError::err)?;
+    let payload = payload_from(4);
+    if let Some(part) = rdb::exact::part_of(&payload) {
+        rdb::verified(&payload).map_err(CommandError::err)?;
         return append_module(call, key, length, &part);
     }
-    let rdb::AnyValue::Core(part) = decode(call, request.arg(4))? else {
+    let rdb::AnyValue::Core(mut part) = decode(call, &payload)? else {
         return Err(CommandError::WrongType);
     };
+    if let rdb::Value::Elements { elements, .. } = &mut part {
+        let now_ms = call.transaction.now_ms();
+        elements.retain(|(_, _, until)| until.is_none_or(|at| at > now_ms));
+    }
     let actor = call.transaction.actor();
     let entry = call.transaction.peek(database, key);
     if let Some(more) = Continuation::new(entry, length, part, actor).map_err(CommandError::err)? {

@@ -115,19 +115,35 @@ impl Options {
 
 fn restore(call: &mut Call<'_, '_>) -> CommandResult {
     let options = Options::parse(call)?;
-    let (request, database) = (call.request, call.database);
-    let key = request.arg(1);
+    let request = call.request;
+    store(
+        call,
+        request.arg(1),
+        request.arg(2),
+        request.arg(3),
+        &options,
+    )
+}
+
+fn store(
+    call: &mut Call<'_, '_>,
+    key: &[u8],
+    ttl: &[u8],
+    payload: &[u8],
+    options: &Options,
+) -> CommandResult {
+    let database = call.database;
     let is_there = call.transaction.peek(database, key).is_some();
     if is_there && !options.replaces {
         return Err(CommandError::line(
             "BUSYKEY Target key name already exists.",
         ));
     }
-    let ttl = parse_i64(request.arg(2)).ok_or(CommandError::NotInteger)?;
+    let ttl = parse_i64(ttl).ok_or(CommandError::NotInteger)?;
     if ttl < 0 {
         return Err(CommandError::line("ERR Invalid TTL value, must be >= 0"));
     }
-    let value = decode(call, request.arg(3))?;
+    let value = decode(call, payload)?;
     // A backup's siblings follow its policy at once, and a partition that is still strict would drop them.
     call.keeps_siblings()?;
     let now_ms = call.transaction.now_ms();
@@ -139,7 +155,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let is_over = expire_at.is_some_and(|at| at <= now_ms as i64);
     let Some(value) = kept(value, now_ms, call.transaction.actor()).filter(|_| !is_over) else {
-        return end(call, is_there);
+        return end(call, key, is_there);
     };
     let copied = Copied {
         value,
@@ -162,8 +178,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 /// Handles an expiry in the past: nothing is restored, and the key to be replaced is deleted.
-fn end(call: &mut Call<'_, '_>, is_there: bool) -> CommandResult {
-    let key = call.request.arg(1);
+fn end(call: &mut Call<'_, '_>, key: &[u8], is_there: bool) -> CommandResult {
     if is_there || call.transaction.is_replicated() {
         call.transaction
             .apply(call.database, &Effect::Delete { key });
