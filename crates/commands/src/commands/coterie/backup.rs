@@ -47,7 +47,8 @@ const HELP: &[&str] = &[
     "CUT",
     "    Return a WAL offset at which a backup can end.",
     "    Reply: a map of `time`, `end` (the offset), `sure` (partitions whose acknowledged writes",
-    "    all precede it) and `unheard` (eventually consistent ones that lack a replica).",
+    "    all precede it), `unheard` (eventually consistent ones that lack a replica) and `latest`",
+    "    (the time of the latest change).",
     "DIGEST <partition>",
     "    Compute a checksum of a partition that this node leads, over the keys that will not have",
     "    expired at a time in the near future.",
@@ -234,13 +235,25 @@ pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let all = node.engine.store().ids().collect();
         let vouched = vouch(&node, all).await?;
+        let latest_ms = try_aside(move || latest_ms(&node)).await;
         Ok(vec![
             ("time", Field::Number(time_ms)),
             ("end", Field::Number(vouched.end.to_u64())),
             ("sure", Field::Partitions(vouched.sure)),
             ("unheard", Field::Partitions(vouched.unheard)),
+            (
+                "latest",
+                Field::Number(latest_ms.map_err(CommandError::err)?),
+            ),
         ])
     }))
+}
+
+/// Returns the time of the latest change, which a former leader's clock may have put ahead of this node's. Blocks.
+fn latest_ms(node: &Node) -> u64 {
+    let store = node.engine.store();
+    let times = store.ids().map(|id| store.lock(id).version().millis());
+    times.max().unwrap_or_default()
 }
 
 pub(super) fn clustered(node: &Node) -> Option<&Arc<Replication>> {

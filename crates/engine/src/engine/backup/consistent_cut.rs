@@ -84,6 +84,7 @@ pub struct ConsistentCut {
     pub(in crate::engine) kept: Vec<usize>,
     pub(in crate::engine) committed: BTreeSet<u64>,
     is_exact: bool,
+    leaves_out_any: bool,
 }
 
 impl ConsistentCut {
@@ -103,6 +104,9 @@ impl ConsistentCut {
                 }
             }
         }
+        let leaves_out_any = left_out
+            .iter()
+            .any(|it| !matches!(it, TransactionRecord::Ended(_)));
         while let Some(record) = left_out.pop() {
             for (partition, index) in dependents.remove(&record).unwrap_or_default() {
                 let trace = &mut traces[partition];
@@ -130,7 +134,14 @@ impl ConsistentCut {
             kept: traces.iter().map(|it| it.kept).collect(),
             committed,
             is_exact,
+            leaves_out_any,
         }
+    }
+
+    /// Returns whether a prepare or a decision is left out. A base may have the rest of its transaction without a trace.
+    #[doc(hidden)]
+    pub fn leaves_out_any(&self) -> bool {
+        self.leaves_out_any
     }
 
     /// Returns `false` if a base includes changes that should have been left out.
