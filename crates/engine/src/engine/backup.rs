@@ -11,6 +11,7 @@ mod base;
 mod consistent_cut;
 mod replicas;
 mod scratch;
+mod times;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
@@ -30,6 +31,8 @@ pub use consistent_cut::{ConsistentCut, Trace, TransactionRecord};
 pub use replicas::{MergedWrite, Position};
 pub use scratch::Directory;
 pub(super) use scratch::Scratch;
+#[doc(hidden)]
+pub use times::align_times;
 
 /// Key in database 0 that exists while a restore is not finished.
 pub const UNFINISHED_RESTORE: &str = "coterie:unfinished-restore";

@@ -53,6 +53,13 @@ pub fn add_bridges(
     let mut fetched = Vec::new();
     each_partition("logs fetched", nodes.len(), |index, _| {
         plans[index].retain(|id, _| ids.binary_search(id).is_ok());
+        nodes[index].floors_ms = chain
+            .last
+            .manifest
+            .parts
+            .iter()
+            .map(|it| it.floor_ms)
+            .collect();
         let prefix = scratch.path().join(index.to_string());
         match fetch(&mut nodes[index], &plans[index], &prefix) {
             // The other replicas may have all that is needed.

@@ -15,6 +15,7 @@ use super::error::{BackupError, MALFORMED};
 use super::files::{Stored, temporary_directory};
 use super::generation::{Generation, file_name};
 use super::location::Location;
+use super::times;
 use crate::cluster::progress::Progress;
 
 /// Options for rebuilding partitions.
@@ -121,18 +122,9 @@ impl Chain {
         cut: Option<&ConsistentCut>,
         progress: &mut Progress,
     ) -> Result<Rebuilt, BackupError> {
-        let mut part = self.last.part(partition)?;
-        let (at_ms, until_ms) = (
-            until_ms.unwrap_or(part.until_ms),
-            until_ms.unwrap_or(u64::MAX),
-        );
-        // A time before a base is in its bridge, or in the history before that.
-        let (mut last, mut bridged) = (&self.last, None);
-        while until_ms < part.from_ms && part.bridged.is_some() {
-            bridged = Some(self.generation(part.base)?);
-            last = self.generation(part.base - 1)?;
-            part = last.part(partition)?;
-        }
+        let at_ms = until_ms.unwrap_or(self.last.part(partition)?.until_ms);
+        let until_ms = until_ms.unwrap_or(u64::MAX);
+        let (last, bridged) = self.history_at(partition, until_ms)?;
         let bridge = bridged.and_then(|it| it.bridge(partition));
         let until = Until {
             at_ms,
@@ -141,6 +133,47 @@ impl Chain {
             bridge,
         };
         self.replay(last, partition, &until, progress)
+    }
+
+    /// Returns the generation whose history of a partition leads to a time, and the one whose bridge has to follow that.
+    fn history_at(
+        &self,
+        partition: usize,
+        time_ms: u64,
+    ) -> Result<(&Generation, Option<&Generation>), BackupError> {
+        let (mut last, mut bridged) = (&self.last, None);
+        loop {
+            let part = last.part(partition)?;
+            let based = self.generation(part.base)?;
+            // A bridge is preferred as far as it goes, since no transaction can be taken back from a base.
+            if part.bridged.is_none()
+                || time_ms >= part.from_ms && time_ms > based.part(partition)?.until_ms
+            {
+                return Ok((last, bridged));
+            }
+            (last, bridged) = (self.generation(part.base - 1)?, Some(based));
+        }
+    }
+
+    /// Refuses a time at which a base may have part of a transaction that the cut leaves out.
+    fn check_bases(&self, until_ms: u64, cut: &ConsistentCut) -> Result<(), BackupError> {
+        // What a base depends on was logged before the cuts of its generation, whatever the clocks showed.
+        let mut newest = 0;
+        for partition in 0..self.partitions() {
+            newest = newest.max(
+                self.history_at(partition, until_ms)?
+                    .0
+                    .part(partition)?
+                    .base,
+            );
+        }
+        let safe_ms = self.generation(newest)?.latest_ms();
+        match !cut.is_exact() || until_ms < safe_ms && cut.leaves_out_any() {
+            true => Err(BackupError::SplitTransaction(times::show(
+                safe_ms.max(until_ms),
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// Replays a partition's history in one of the generations, from its base on.
@@ -272,10 +305,11 @@ impl Chain {
                 Ok(())
             },
         )?;
-        Ok((
-            total,
-            ConsistentCut::find(traces, &self.last.manifest.beyond),
-        ))
+        let cut = ConsistentCut::find(traces, &self.last.manifest.beyond);
+        if let Some(until_ms) = until_ms {
+            self.check_bases(until_ms, &cut)?;
+        }
+        Ok((total, cut))
     }
 }
 

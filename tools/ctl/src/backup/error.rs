@@ -49,9 +49,10 @@ pub enum BackupError {
     #[error("the backup does not cover {asked}; it covers {ranges}")]
     OutOfRange { asked: String, ranges: String },
     #[error(
-        "the backup has only part of a transaction across partitions at that time. Choose a later time"
+        "the backup may have only part of a transaction across partitions at that time. Choose a time after {0}, or a \
+         whole generation"
     )]
-    SplitTransaction,
+    SplitTransaction(String),
     #[error("partition {partition} has no reachable leader; the last error was: {reason}")]
     Unavailable { partition: u16, reason: String },
     #[error(

@@ -101,6 +101,11 @@ pub struct Part {
     /// Times between which the history has each state, by that node's clock.
     pub from_ms: u64,
     pub until_ms: u64,
+    /// Time of that node's latest change, which may be ahead of its clock.
+    pub latest_ms: Option<u64>,
+    /// The earliest time that the next change gets.
+    #[serde(default)]
+    pub floor_ms: u64,
     /// Whether a replica of merged databases was away.
     pub unheard: bool,
     /// Number and checksum of the keys at the end.
@@ -213,6 +218,16 @@ impl Generation {
             .max()
             .unwrap_or(u64::MAX);
         from_ms..=parts().map(|part| part.until_ms).min().unwrap_or(0)
+    }
+
+    /// Returns the time of its end by the fastest clock.
+    pub fn latest_ms(&self) -> u64 {
+        let times = self
+            .manifest
+            .parts
+            .iter()
+            .flat_map(|it| [Some(it.until_ms), it.latest_ms]);
+        times.flatten().max().unwrap_or_default()
     }
 
     /// Returns the file that it adds to the history of a partition.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_engine::engine::backup::{Change, Position};
+use coterie_engine::engine::backup::{Change, Position, align_times};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
@@ -95,6 +95,8 @@ impl Node {
             bytes.extend_from_slice(chunk);
             Ok(())
         })?;
+        let changes = decode(&bytes).ok_or_else(|| self.client.unexpected())?;
+        let bytes = align_times(&changes, &mut self.floors_ms);
         take(&decode(&bytes).ok_or_else(|| self.client.unexpected())?)?;
         Ok((next, more != 0))
     }

@@ -143,6 +143,8 @@ pub struct Node {
     pub target: Target,
     pub client: Client,
     pub state: State,
+    /// By partition: the earliest time that the next change from its log gets.
+    pub floors_ms: Vec<u64>,
 }
 
 /// A cluster, or a single server.
@@ -213,6 +215,7 @@ impl Cluster {
             target,
             client,
             state,
+            floors_ms: vec![0; self.partitions.count().into()],
         }))
     }
 

@@ -49,9 +49,6 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
     let mark = restore.mark();
     let is_begun = restore.destination.check_target(&mark)?;
     let (contents, cut) = chain.check(until_ms)?;
-    if !cut.is_exact() && until_ms.is_some() {
-        return Err(BackupError::SplitTransaction);
-    }
     // Only an earlier version has made such a generation.
     if !cut.is_exact() || until_ms.is_none() && chain.last.manifest.may_split_transactions {
         eprintln!(

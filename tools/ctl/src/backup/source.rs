@@ -45,6 +45,7 @@ pub struct Unfinished(BTreeMap<u16, (String, Draft)>);
 /// The moment at which a node's histories end.
 struct Cut {
     until_ms: u64,
+    latest_ms: Option<u64>,
     /// The partitions of which some replicas were not heard, in ascending order.
     unheard: Vec<u16>,
 }
@@ -136,6 +137,7 @@ impl<'a> Source<'a> {
                 };
                 self.drafts.insert(id, draft);
                 self.position = self.position.min(part.end);
+                self.node.floors_ms[usize::from(id)] = part.floor_ms;
             }
         }
         let end = State::ask(&mut self.node.client)?.end;
@@ -257,7 +259,11 @@ impl<'a> Source<'a> {
         let (cut, end, sure) = ask(&mut self.node.client, &["CUT"], |it| {
             let (until_ms, unheard) = (it.number("time")?, it.partitions("unheard")?);
             Some((
-                Cut { until_ms, unheard },
+                Cut {
+                    until_ms,
+                    latest_ms: it.number("latest"),
+                    unheard,
+                },
                 it.number("end")?,
                 it.partitions("sure")?,
             ))
@@ -282,6 +288,8 @@ impl<'a> Source<'a> {
                 end: self.position,
                 from_ms: draft.from_ms,
                 until_ms: cut.until_ms,
+                latest_ms: cut.latest_ms,
+                floor_ms: self.node.floors_ms[usize::from(id)],
                 unheard: cut.unheard.binary_search(&id).is_ok(),
                 keys: 0,
                 digest: String::new(),
