@@ -96,6 +96,10 @@ pub enum BackupError {
         found: u64,
         expected: u64,
     },
+    #[error(
+        "{0}\nIf the bucket has Object Lock, make --keep longer than its retention period. Each run tries again."
+    )]
+    NotDeleted(Box<BackupError>),
     #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
     BackupGivenUp(Box<BackupError>),
     #[error(

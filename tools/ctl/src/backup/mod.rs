@@ -35,6 +35,7 @@ use serde_json::json;
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
 use crate::output::{Question, exit_code, write_json};
+use bucket::Problem;
 use chain::{Chain, Resources};
 pub use error::BackupError;
 use generation::Generation;
@@ -137,7 +138,13 @@ fn add_generations(
         writer.add(make).inspect(|new| record(target, new))
     };
     // A full one in its place would leave the time since the last run out of reach of `restore --until`.
-    let new = add(cluster, arguments.full)?;
+    let new = match add(cluster, arguments.full) {
+        Err(error) if error.problem() == Some(Problem::Archived) => {
+            eprintln!("Earlier generations are archived, so a full backup is taken.");
+            add(Cluster::find(target)?, true)?
+        }
+        added => added?,
+    };
     if !arguments.retention.is_full_due(&new) {
         return Ok(new);
     }

@@ -38,32 +38,50 @@ impl Retention {
         };
         let last = Generation::open(writer.backup, last)?;
         let needed = oldest_needed(writer.backup, &last, keep_ms)?;
-        let (mut has_removed, mut foreign) = (false, 0);
-        // The newest goes first, so that all others can still be restored after an interruption.
-        for number in Generation::folders(writer.backup)?
-            .into_iter()
-            .rev()
-            .filter(|it| *it < needed)
-        {
-            match Generation::open(writer.backup, number) {
-                Ok(it) if it.manifest.cluster == last.manifest.cluster => {
-                    writer.remove(number)?;
-                    has_removed = true;
-                }
-                // This cluster may be the empty replacement of one that was lost.
-                Ok(_) => foreign += 1,
-                // Any folder can have a number for its name.
-                Err(BackupError::Damaged { .. }) => writer.remove_uploads(number)?,
-                Err(error) => return Err(error),
-            }
-        }
-        if foreign > 0 {
-            eprintln!(
-                "{foreign} old generations are kept, because they are of another cluster. Delete them once you don't need them."
-            );
-        }
-        Ok(has_removed.then_some(needed))
+        Ok(remove_before(writer, &last, needed)?.then_some(needed))
     }
+}
+
+/// Removes the generations before one that are of the same cluster as the last. Returns whether there were any.
+fn remove_before(
+    writer: &Writer<'_>,
+    last: &Generation,
+    mut needed: u32,
+) -> Result<bool, BackupError> {
+    let (mut has_removed, mut foreign, mut refusal) = (false, 0, None);
+    // The newest goes first, so that all others can still be restored after an interruption.
+    for number in Generation::folders(writer.backup)?.into_iter().rev() {
+        if number >= needed {
+            continue;
+        }
+        let removed = match Generation::open(writer.backup, number) {
+            Ok(it) if it.manifest.cluster == last.manifest.cluster => {
+                has_removed = true;
+                writer.remove(number).inspect_err(|_| needed = it.needs())
+            }
+            // This cluster may be the empty replacement of one that was lost.
+            Ok(_) => {
+                foreign += 1;
+                continue;
+            }
+            // Any folder can have a number for its name.
+            Err(BackupError::Damaged { .. }) => writer.remove_uploads(number),
+            Err(error) => return Err(error),
+        };
+        match removed {
+            // The locks of older ones may have ended.
+            Err(error) if error.is_refusal() => refusal = Some(error),
+            removed => removed?,
+        }
+    }
+    if foreign > 0 {
+        eprintln!(
+            "{foreign} old generations are kept, because they are of another cluster. Delete them once you don't need them."
+        );
+    }
+    refusal.map_or(Ok(has_removed), |it| {
+        Err(BackupError::NotDeleted(it.into()))
+    })
 }
 
 /// Returns the oldest generation that a restore to the period needs. The period ends with the last generation, and not at the

@@ -135,6 +135,7 @@ impl<'a> Writer<'a> {
         match manifest.read() {
             Ok(found) if found == text.as_bytes() => Ok(()),
             Ok(_) => Err(overtaken),
+            Err(BackupError::Damaged { .. }) if error.is_refusal() => Err(error),
             // A request that has timed out may still take effect.
             Err(_) => Err(BackupError::Unconfirmed(error.into())),
         }

@@ -33,7 +33,7 @@ pub enum BucketError {
     },
 }
 
-#[derive(Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum Problem {
     #[error("access is denied; check the credentials and the bucket's policy")]
     Denied,
@@ -49,6 +49,16 @@ pub enum Problem {
     Unreachable,
     #[error("the server is not trusted; AWS_CA_BUNDLE can name its CA")]
     Untrusted,
+    #[error(
+        "the object is archived; have the provider restore the objects of this generation and of those that it needs"
+    )]
+    Archived,
+    #[error("the bucket needs another checksum for uploads; see AWS_CHECKSUM_ALGORITHM")]
+    Checksum,
+    #[error(
+        "the server does not support this request; see AWS_DISABLE_BULK_DELETE and AWS_CHECKSUM_ALGORITHM"
+    )]
+    Unsupported,
     #[error("the request failed")]
     Other,
 }
@@ -59,12 +69,35 @@ impl Problem {
         match status {
             _ if code.contains("Quota") || code.contains("StorageFull") => Problem::Full,
             _ if code == "NoSuchBucket" => Problem::NoBucket,
+            _ if code == "InvalidObjectState" => Problem::Archived,
+            _ if code == "NotImplemented" || status == 501 => Problem::Unsupported,
             507 => Problem::Full,
             401 | 403 => Problem::Denied,
             // A multipart upload can fail after the status 200.
             200 | 408 | 429 | 500 | 502.. => Problem::Failing,
             _ => Problem::Refused,
         }
+    }
+}
+
+impl BackupError {
+    /// Returns why a request to a bucket has failed, if that is the error.
+    pub fn problem(&self) -> Option<Problem> {
+        match self {
+            BackupError::Bucket(BucketError::Request { problem, .. }) => Some(*problem),
+            BackupError::BackupGivenUp(cause) => cause.problem(),
+            _ => None,
+        }
+    }
+
+    /// Whether a bucket has answered that it does not do what was asked.
+    pub fn is_refusal(&self) -> bool {
+        self.problem().is_some_and(|it| {
+            !matches!(
+                it,
+                Problem::Failing | Problem::Unreachable | Problem::Untrusted | Problem::Other
+            )
+        })
     }
 }
 
@@ -87,12 +120,14 @@ pub(super) fn failed(path: &Path) -> impl Fn(object_store::Error) -> BackupError
     }
 }
 
-fn explain(error: &object_store::Error) -> (Problem, String) {
+pub(super) fn explain(error: &object_store::Error) -> (Problem, String) {
     let request = causes(error).find_map(|it| it.downcast_ref::<RetryError>());
     let Some(request) = request else {
         // A download has broken off, or a bulk delete lists an object that it may not delete.
         let cause = root_cause(error);
-        return match cause.contains("AccessDenied") {
+        return match cause.contains("AccessDenied")
+            || cause.contains("DeleteObjects request failed for key")
+        {
             true => (Problem::Denied, cause),
             false => (Problem::Other, cause),
         };
@@ -113,7 +148,12 @@ fn explain(error: &object_store::Error) -> (Problem, String) {
     let [code, message] = ["Code", "Message"].map(|name| element(body, name));
     let status_text = status.to_string();
     let details = [Some(&*status_text), code, message].into_iter().flatten();
-    let problem = Problem::of(status.as_u16(), code.unwrap_or_default());
+    let names_checksum =
+        |text: &str| text.contains("Content-MD5") || text.contains("x-amz-checksum");
+    let problem = match Problem::of(status.as_u16(), code.unwrap_or_default()) {
+        Problem::Refused if message.is_some_and(names_checksum) => Problem::Checksum,
+        problem => problem,
+    };
     (problem, Vec::from_iter(details).join(": "))
 }
 
@@ -126,7 +166,7 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
 }
 
 /// Returns the text of an element in an error of S3. The other elements may repeat the request's headers.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     Some(rest.split_once('<')?.0)
 }
@@ -141,6 +181,6 @@ mod tests {
         assert_eq!(Problem::of(403, "AccessDenied"), Problem::Denied);
         assert_eq!(Problem::of(507, ""), Problem::Full);
         assert_eq!(Problem::of(503, "SlowDown"), Problem::Failing);
-        assert_eq!(Problem::of(501, "NotImplemented"), Problem::Refused);
+        assert_eq!(Problem::of(501, "NotImplemented"), Problem::Unsupported);
     }
 }

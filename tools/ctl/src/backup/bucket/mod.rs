@@ -1,6 +1,7 @@
 //! Blocking requests to an S3 bucket. Objects are named by paths that begin with `s3://` and the name of the bucket.
 
 mod error;
+mod retries;
 mod settings;
 mod transfer;
 
@@ -10,15 +11,15 @@ use std::future::ready;
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::aws::AmazonS3;
+use object_store::aws::{AmazonS3, Checksum};
 use object_store::path::Path as Key;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{self, Runtime};
 
 use super::error::BackupError;
 use crate::cluster::progress::Progress;
-pub use error::BucketError;
-use error::failed;
+pub use error::{BucketError, Problem};
+use error::{explain, failed};
 
 /// Number of concurrent uploads, each of which has one part in memory.
 const UPLOADS: usize = 4;
@@ -26,7 +27,10 @@ const UPLOADS: usize = 4;
 pub const READS: usize = 16;
 
 pub struct Bucket {
+    name: String,
     store: AmazonS3,
+    /// The client for uploads, once the bucket has asked for checksums, as with Object Lock. Other servers refuse those.
+    with_checksums: OnceCell<AmazonS3>,
     /// `s3://` and the name.
     root: PathBuf,
     /// The directory for downloads, and for generations before their upload.
@@ -46,7 +50,9 @@ impl Bucket {
         let mut runtime = runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(2).enable_all().build();
         let bucket = Bucket {
-            store: settings::store(name)?,
+            name: name.to_owned(),
+            store: settings::store(name, None)?,
+            with_checksums: OnceCell::new(),
             root: format!("s3://{name}").into(),
             temp_dir,
             runtime: runtime.map_err(BucketError::Threads)?,
@@ -97,14 +103,29 @@ impl Bucket {
         || (self.runtime.block_on(task)).expect("a download does not panic")
     }
 
+    fn uploader(&self) -> &AmazonS3 {
+        self.with_checksums.get().unwrap_or(&self.store)
+    }
+
     /// Uploads files into a folder.
     pub fn upload(&self, files: &[PathBuf], folder: &Path) -> Result<(), BackupError> {
+        match self.try_upload(files, folder) {
+            Err(error) if error.problem() == Some(Problem::Checksum) => {
+                let store = settings::store(&self.name, Some(Checksum::SHA256))?;
+                self.with_checksums.get_or_init(|| store);
+                self.try_upload(files, folder)
+            }
+            uploaded => uploaded,
+        }
+    }
+
+    fn try_upload(&self, files: &[PathBuf], folder: &Path) -> Result<(), BackupError> {
         let (mut progress, failure) = (Progress::of("files uploaded"), OnceCell::new());
         // After a failure, the running uploads are not dropped, since they have to abort their parts.
         let wanted = stream::iter(files).take_while(|_| ready(failure.get().is_none()));
         let uploads = wanted.map(async |file| {
             let path = folder.join(file.file_name().unwrap_or_default());
-            transfer::upload(&self.store, &self.key(&path), &path, file).await
+            transfer::upload(self.uploader(), &self.key(&path), &path, file).await
         });
         let uploads = uploads.buffer_unordered(UPLOADS).enumerate();
         self.runtime.block_on(uploads.for_each(|(index, outcome)| {
@@ -122,12 +143,15 @@ impl Bucket {
     pub fn create(&self, path: &Path, text: &str) -> Result<(), BackupError> {
         let key = self.key(path);
         let put = |mode: PutMode| {
-            let put = (self.store).put_opts(&key, text.to_owned().into(), mode.into());
+            let put = self
+                .uploader()
+                .put_opts(&key, text.to_owned().into(), mode.into());
             self.runtime.block_on(put)
         };
         let created = match put(PutMode::Create) {
             // AWS_CONDITIONAL_PUT is `disabled`.
             Err(Error::NotImplemented { .. }) => put(PutMode::Overwrite),
+            Err(error) if explain(&error).0 == Problem::Unsupported => put(PutMode::Overwrite),
             created => created,
         };
         created.map(drop).map_err(failed(path))

@@ -7,25 +7,27 @@ use std::time::Duration;
 use std::{env, fs, io};
 
 use coterie_protocol::tls::provider;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
-use object_store::{Certificate, ClientOptions, RetryConfig};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
+use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
 
 use super::error::BucketError;
+use super::retries::Connector;
 
 /// Time limit for the answer to a request, and for each further chunk of a download.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
-/// Number of attempts for each request, unless `AWS_MAX_ATTEMPTS` is set.
-const ATTEMPTS: usize = 10;
 /// Time after which a request is not attempted again.
 const RETRIED_FOR: Duration = Duration::from_secs(120);
 
 type Variables = BTreeMap<String, String>;
 
 /// Returns a client for a bucket. Sends no request.
-pub fn store(bucket: &str) -> Result<AmazonS3, BucketError> {
+pub fn store(bucket: &str, checksum: Option<Checksum>) -> Result<AmazonS3, BucketError> {
     // The HTTP client takes the provider of the process. This fails only if there is one already.
     let _ = Arc::unwrap_or_clone(provider()).install_default();
-    let builder = configure(&variables())?.with_bucket_name(bucket);
+    let mut builder = configure(&variables())?.with_bucket_name(bucket);
+    if let Some(checksum) = checksum {
+        builder = builder.with_checksum_algorithm(checksum);
+    }
     builder.build().map_err(BucketError::settings)
 }
 
@@ -40,6 +42,7 @@ fn variables() -> Variables {
 
 fn configure(variables: &Variables) -> Result<AmazonS3Builder, BucketError> {
     let mut builder = AmazonS3Builder::new()
+        .with_http_connector(Connector)
         .with_retry(retries(variables)?)
         .with_client_options(client_options(variables)?);
     for (name, value) in variables {
@@ -61,12 +64,16 @@ fn endpoint(variables: &Variables) -> Option<(&String, &String)> {
 
 fn retries(variables: &Variables) -> Result<RetryConfig, BucketError> {
     const NAME: &str = "AWS_MAX_ATTEMPTS";
-    let attempts = variables.get(NAME).map_or(Ok(ATTEMPTS), |it| it.parse());
+    let attempts = variables.get(NAME).map_or(Ok(usize::MAX), |it| it.parse());
     let retries = attempts.ok().and_then(|it| it.checked_sub(1));
     Ok(RetryConfig {
         max_retries: retries.ok_or(BucketError::Variable(NAME.into(), "a number from 1 on"))?,
         retry_timeout: RETRIED_FOR,
-        ..RetryConfig::default()
+        // With the default of 2, the random pauses hardly grow.
+        backoff: BackoffConfig {
+            base: 3.0,
+            ..BackoffConfig::default()
+        },
     })
 }
 
