@@ -60,6 +60,14 @@ class Chart(unittest.TestCase):
         self.assertEqual(container["command"], ["coterie-ctl", "backup", "s3://bucket/prefix", "--keep=7d", "--full-every=1d"])
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
 
+    def test_an_encrypted_backup_finds_its_key(self) -> None:
+        objects = render('backup={"enabled": true, "existingClaim": "claim", "encryptionSecret": "age"}')
+        [pod] = (it["spec"]["jobTemplate"]["spec"]["template"]["spec"] for it in objects if it["kind"] == "CronJob")
+        [container] = pod["containers"]
+        [volume] = (it["name"] for it in pod["volumes"] if it.get("secret") == {"secretName": "age"})
+        [path] = (it["mountPath"] for it in container["volumeMounts"] if it["name"] == volume)
+        self.assertIn({"name": "COTERIE_CTL_ENCRYPTION_KEY", "value": f"{path}/backup.key"}, container["env"])
+
     def test_the_longest_release_name_fits(self) -> None:
         for it in render('backup={"enabled": true, "existingClaim": "claim"}', release="r" * 53):
             self.assertLessEqual(len(it["metadata"]["name"]), 52 if it["kind"] in ("CronJob", "StatefulSet") else 63)

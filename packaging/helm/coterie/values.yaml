@@ -85,7 +85,9 @@ backup:
   existingClaim: ""
   # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID.
   existingSecret: ""
-  # How long backups are kept; empty to keep all. To restore to times between two backups, also set config.change-log-size.
+  # A Secret whose key backup.key is from age-keygen, to encrypt the backups.
+  encryptionSecret: ""
+  # How long backups are kept; empty to keep all.
   keep: 7d
   # How often a full backup follows the incremental ones.
   fullEvery: 1d

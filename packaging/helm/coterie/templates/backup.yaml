@@ -52,6 +52,9 @@ spec:
               env:
                 - {name: COTERIE_CTL_ADDRESS, value: "{{ include "coterie.host" . }}:6379"}
                 {{- include "coterie.ctlEnv" . | nindent 16 }}
+                {{- if $backup.encryptionSecret }}
+                - {name: COTERIE_CTL_ENCRYPTION_KEY, value: /etc/coterie-backup/backup.key}
+                {{- end }}
               resources: {{ toJson $backup.resources }}
               volumeMounts:
                 - {name: tmp, mountPath: /tmp}
@@ -59,9 +62,16 @@ spec:
                 {{- if $backup.existingClaim }}
                 - {name: backup, mountPath: /backup}
                 {{- end }}
+                {{- if $backup.encryptionSecret }}
+                - {name: encryption, mountPath: /etc/coterie-backup, readOnly: true}
+                {{- end }}
           volumes:
             - {name: tmp, emptyDir: {}}
             {{- include "coterie.tlsVolume" . | nindent 12 }}
+            {{- with $backup.encryptionSecret }}
+            - name: encryption
+              secret: {secretName: {{ quote . }}}
+            {{- end }}
             {{- with $backup.existingClaim }}
             - name: backup
               persistentVolumeClaim: {claimName: {{ quote . }}}

@@ -11,6 +11,7 @@ use coterie_executor::node::usable_memory;
 use coterie_protocol::DatabaseId;
 use coterie_store::store::{Checksum, Entry};
 
+use super::encryption::Key;
 use super::error::{BackupError, MALFORMED};
 use super::files::{Stored, temporary_directory};
 use super::generation::{Generation, file_name};
@@ -18,18 +19,30 @@ use super::location::Location;
 use super::times;
 use crate::cluster::progress::Progress;
 
-/// Options for rebuilding partitions.
+/// Options for reading a backup and rebuilding its partitions.
 #[derive(Args, Clone)]
 pub struct Resources {
     /// Memory for the partition that is being replayed, in MiB; values that don't fit go to temporary files
     #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     memory: u32,
-    /// Directory for those files and for a bucket's; by default that of the backup if it is writable, or else $TMPDIR
+    /// Directory for those files and for a bucket's; by default that of the backup if it is writable and not encrypted, or else $TMPDIR
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
+    /// File with a secret key from age-keygen, which encrypts and decrypts the backup
+    #[arg(long, value_name = "FILE", env = "COTERIE_CTL_ENCRYPTION_KEY")]
+    encryption_key: Option<PathBuf>,
 }
 
 impl Resources {
+    /// Returns the backup that an argument names.
+    pub fn locate(&self, argument: &Path) -> Result<Location, BackupError> {
+        let mut backup = Location::parse(argument, self.temp_dir())?;
+        if let Some(path) = &self.encryption_key {
+            backup.key = Some(Key::read(path, self.temp_dir())?.into());
+        }
+        Ok(backup)
+    }
+
     /// Returns the directory for temporary files that can't be in the backup's own.
     pub fn temp_dir(&self) -> PathBuf {
         self.temp_dir.clone().unwrap_or_else(env::temp_dir)
@@ -249,7 +262,8 @@ impl Chain {
     fn on_disk(&self, databases: u32, at_ms: u64, memory: u64) -> Result<Rebuilt, BackupError> {
         let elsewhere = || temporary_directory(&self.resources.temp_dir());
         // The system's directory comes last, since it is often in memory.
-        let directory = match self.resources.temp_dir.is_none() && self.backup.bucket.is_none() {
+        let is_plain_directory = self.backup.bucket.is_none() && self.backup.key.is_none();
+        let directory = match self.resources.temp_dir.is_none() && is_plain_directory {
             true => temporary_directory(&self.backup.path).or_else(|_| elsewhere()),
             false => elsewhere(),
         };

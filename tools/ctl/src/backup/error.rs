@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 
 use super::bucket::BucketError;
+use super::encryption::KeyError;
 use crate::client::ClientError;
 
 /// The problem of a file with the right checksum that can't be decoded.
@@ -17,6 +18,8 @@ pub enum BackupError {
     Client(#[from] ClientError),
     #[error(transparent)]
     Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Encryption(#[from] KeyError),
     #[error("{0}:// is not supported: a backup is in a directory, or at s3://bucket/prefix")]
     Scheme(String),
     #[error("{}: {source}", path.display())]

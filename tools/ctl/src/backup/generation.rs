@@ -5,14 +5,19 @@
 //! all but the manifest are in a subfolder. Fields of the manifest that are optional or have a default may be missing.
 //!
 //! Since format 2, the files of partitions and bridges are compressed with Zstandard.
+//!
+//! In an encrypted generation, each file is one of age, and sizes and checksums are those of its contents. The JSON of its manifest
+//! has only a `format`, and the real manifest as `encrypted`, in Base64.
 
 use std::ops::RangeInclusive;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_engine::engine::backup::{Position, TransactionRecord};
 use coterie_executor::node::indexes::Catalog;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::encryption::KeyError;
 use super::error::BackupError;
 use super::files::{self, Stored};
 use super::location::Location;
@@ -21,6 +26,8 @@ use super::policies::Policy;
 
 /// The format that this program writes, and the newest that it reads. Raise it whenever an older one would misread a backup.
 pub const FORMAT: u64 = 2;
+/// The format around an encrypted manifest. An earlier program refuses that, while it would clean up a damaged one.
+const ENCRYPTED_FORMAT: u64 = 3;
 pub const FUNCTIONS: &str = "functions";
 pub const INDEXES: &str = "indexes";
 pub const USERS: &str = "users";
@@ -161,14 +168,23 @@ impl Generation {
 
     /// Reads and checks the manifest of a generation.
     pub fn open(backup: &Location, number: u32) -> Result<Generation, BackupError> {
-        let folder = Generation::folder(backup, number);
-        let file = folder.join(MANIFEST);
+        let mut folder = Generation::folder(backup, number);
+        let file = folder.join(MANIFEST).unencrypted();
         let text = String::from_utf8(file.read()?).unwrap_or_default();
         let (json, checksum) = text.trim_end().rsplit_once('\n').unwrap_or_default();
         if files::checksum(json.as_bytes()) != checksum {
             return Err(BackupError::damaged(&file.path, "has the wrong checksum"));
         }
-        let value: Value = serde_json::from_str(json).unwrap_or_default();
+        let mut value: Value = serde_json::from_str(json).unwrap_or_default();
+        match (value["encrypted"].as_str(), &backup.key) {
+            (None, _) => folder = folder.unencrypted(),
+            (Some(_), None) => return Err(KeyError::Missing(file.path).into()),
+            (Some(text), Some(key)) => {
+                let encrypted = BASE64_STANDARD.decode(text).unwrap_or_default();
+                let json = files::read(&file.path, key.decrypt(&file.path, &encrypted[..])?)?;
+                value = serde_json::from_slice(&json).unwrap_or_default();
+            }
+        }
         if let Some(format) = value["format"].as_u64().filter(|it| *it > FORMAT) {
             let path = folder.path;
             return Err(BackupError::Newer { path, format });
@@ -191,7 +207,13 @@ impl Generation {
     /// Notes the checksum of the manifest. Returns the text of its file.
     pub fn seal(&mut self) -> Result<String, BackupError> {
         let json = serde_json::to_string(&self.manifest);
-        let json = json.map_err(|error| BackupError::at(&self.files.path)(error.into()))?;
+        let mut json = json.map_err(|error| BackupError::at(&self.files.path)(error.into()))?;
+        if let Some(key) = &self.files.key {
+            let encrypted = key.encrypt(json.as_bytes(), Vec::new());
+            let encrypted =
+                BASE64_STANDARD.encode(encrypted.map_err(BackupError::at(&self.files.path))?);
+            json = json!({"format": ENCRYPTED_FORMAT, "encrypted": encrypted}).to_string();
+        }
         self.checksum = files::checksum(json.as_bytes());
         Ok(format!("{json}\n{}\n", self.checksum))
     }

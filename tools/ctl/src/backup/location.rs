@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::bucket::{Bucket, BucketError, READS};
+use super::encryption::Key;
 use super::error::BackupError;
 use super::files;
 
@@ -13,6 +14,8 @@ pub struct Location {
     /// A URL, if there is a bucket.
     pub path: PathBuf,
     pub bucket: Option<Rc<Bucket>>,
+    /// The key with which files are encrypted here.
+    pub key: Option<Rc<Key>>,
 }
 
 /// Waits until a file can be read.
@@ -31,17 +34,31 @@ impl Location {
         let url = rest.strip_prefix("//").ok_or(BucketError::Url)?;
         let (bucket, path) = Bucket::open(url, temp_dir)?;
         let bucket = Some(Rc::new(bucket));
-        Ok(Location { path, bucket })
+        Ok(Location {
+            path,
+            bucket,
+            key: None,
+        })
     }
 
     pub fn local(path: PathBuf) -> Location {
-        Location { path, bucket: None }
+        Location {
+            path,
+            bucket: None,
+            key: None,
+        }
+    }
+
+    /// Returns the same location for files that are read as they are.
+    pub fn unencrypted(self) -> Location {
+        Location { key: None, ..self }
     }
 
     pub fn join(&self, name: impl AsRef<Path>) -> Location {
         Location {
             path: self.path.join(name),
             bucket: self.bucket.clone(),
+            key: self.key.clone(),
         }
     }
 
@@ -67,9 +84,13 @@ impl Location {
     }
 
     fn begin_to_open(&self) -> Opening<'_> {
-        match &self.bucket {
+        let stored: Opening<'_> = match &self.bucket {
             Some(bucket) => Box::new(bucket.download(&self.path)),
             None => Box::new(|| files::open(&self.path)),
+        };
+        match &self.key {
+            Some(key) => Box::new(move || key.decrypt(&self.path, stored()?)),
+            None => stored,
         }
     }
 

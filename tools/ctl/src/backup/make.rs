@@ -31,10 +31,15 @@ pub fn make(
     is_full: bool,
 ) -> Result<Generation, BackupError> {
     let last = Generation::numbers(backup)?.pop();
-    let before = last
-        .filter(|_| !is_full)
-        .map(|last| Generation::open(backup, last))
-        .transpose()?;
+    let before = match last.map(|last| Generation::open(backup, last)).transpose() {
+        // A forgotten key must not turn encryption off.
+        Err(error) if !is_full || matches!(error, BackupError::Encryption(_)) => return Err(error),
+        before => before.unwrap_or_default(),
+    };
+    // An encrypted generation needs no unencrypted ones, so that those can be deleted.
+    let is_full =
+        is_full || backup.key.is_some() && before.as_ref().is_some_and(|it| it.files.key.is_none());
+    let before = before.filter(|_| !is_full);
     let generation = last.map_or(1, |last| last.saturating_add(1));
     let mut run = Run::new(cluster, folder, generation, before.as_ref());
     let _holds = run.hold_logs();

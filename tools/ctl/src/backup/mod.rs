@@ -4,6 +4,7 @@ mod bridge;
 mod bucket;
 mod chain;
 pub mod destination;
+mod encryption;
 mod error;
 mod files;
 mod generation;
@@ -97,7 +98,7 @@ pub struct Restore {
 
 pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let (resources, Question { target, json }) = (&arguments.resources, &arguments.question);
-    let backup = Location::parse(&arguments.location, resources.temp_dir())?;
+    let backup = resources.locate(&arguments.location)?;
     if arguments.list || arguments.verify {
         return report::list(&backup, resources, arguments.verify, *json, output);
     }
@@ -165,7 +166,7 @@ fn record(target: &Target, new: &Generation) {
 }
 
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let backup = Location::parse(&arguments.location, arguments.resources.temp_dir())?;
+    let backup = arguments.resources.locate(&arguments.location)?;
     let chain = Chain::of(&backup, choose(&backup, arguments)?, &arguments.resources)?;
     let scope = Scope {
         until_ms: arguments.until,

@@ -74,7 +74,7 @@ impl<'a> Writer<'a> {
     ) -> Result<Generation, BackupError> {
         self.remove_draft()?;
         create_private(&self.draft())?;
-        let added = make(&self.draft()).and_then(|mut new| {
+        let added = self.fill_draft(make).and_then(|mut new| {
             match self.kind {
                 Kind::Directory { .. } => self.rename(&mut new)?,
                 Kind::Bucket { bucket, .. } => self.upload(bucket, &mut new)?,
@@ -89,12 +89,26 @@ impl<'a> Writer<'a> {
         })
     }
 
+    fn fill_draft(
+        &self,
+        make: impl FnOnce(&Path) -> Result<Generation, BackupError>,
+    ) -> Result<Generation, BackupError> {
+        let Some(key) = &self.backup.key else {
+            return make(&self.draft());
+        };
+        let plain =
+            files::temporary_directory(&key.temp_dir).map_err(BackupError::at(&key.temp_dir))?;
+        let new = make(plain.path())?;
+        key.encrypt_folder(plain.path(), &self.draft())?;
+        Ok(new)
+    }
+
     fn rename(&self, new: &mut Generation) -> Result<(), BackupError> {
         let (draft, folder) = (self.draft(), Generation::folder(self.backup, new.number()));
+        new.files = folder.clone();
         files::write(draft.join(MANIFEST), new.seal()?.as_bytes())?;
         files::sync(&draft)?;
         fs::rename(&draft, &folder.path).map_err(BackupError::at(&folder.path))?;
-        new.files = folder;
         files::sync(&self.backup.path)
     }
 
@@ -132,7 +146,7 @@ impl<'a> Writer<'a> {
         let Err(error) = bucket.create(&manifest.path, &text) else {
             return Ok(());
         };
-        match manifest.read() {
+        match manifest.unencrypted().read() {
             Ok(found) if found == text.as_bytes() => Ok(()),
             Ok(_) => Err(overtaken),
             Err(BackupError::Damaged { .. }) if error.is_refusal() => Err(error),
