@@ -103,6 +103,16 @@ pub enum BackupError {
         "{0}\nIf the bucket has Object Lock, make --keep longer than its retention period. Each run tries again."
     )]
     NotDeleted(Box<BackupError>),
+    #[error(
+        "generation {chosen} has {keys} keys, and generation {other} is of another cluster with {other_keys} keys, which \
+         may be the one that was lost. --generation chooses either"
+    )]
+    OtherCluster {
+        chosen: u32,
+        keys: u64,
+        other: u32,
+        other_keys: u64,
+    },
     #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
     BackupGivenUp(Box<BackupError>),
     #[error(

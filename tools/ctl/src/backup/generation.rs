@@ -75,7 +75,11 @@ impl Manifest {
 
     fn is_sound(&self, number: u32) -> bool {
         let is_based = |part: &Part| {
-            part.base <= number && part.bridged.is_none_or(|it| it.generation < part.base)
+            part.base <= number
+                && part
+                    .bridged
+                    .or(part.may_bridge)
+                    .is_none_or(|it| it.generation < part.base)
         };
         let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '-';
         self.generation == number
@@ -122,6 +126,8 @@ pub struct Part {
     pub position: Option<Position>,
     /// The earliest base that bridges connect this history with.
     pub bridged: Option<Origin>,
+    /// The same in a full generation, which needs the earlier ones only for a time before its own.
+    pub may_bridge: Option<Origin>,
     /// The changes since the generation before, if this one has the base and there were any.
     pub bridge: Option<Stored>,
 }
@@ -220,6 +226,31 @@ impl Generation {
 
     pub fn number(&self) -> u32 {
         self.manifest.generation
+    }
+
+    pub fn keys(&self) -> u64 {
+        self.manifest
+            .parts
+            .iter()
+            .map(|it| it.keys)
+            .fold(0, u64::saturating_add)
+    }
+
+    /// The earliest programs did not record the cluster.
+    pub fn is_of_other_cluster(&self, other: &Generation) -> bool {
+        let clusters = self
+            .manifest
+            .cluster
+            .as_ref()
+            .zip(other.manifest.cluster.as_ref());
+        clusters.is_some_and(|(own, other)| own != other)
+    }
+
+    /// Makes a full generation reach back to the one before, as far as it has bridges.
+    pub fn use_bridges(&mut self) {
+        for part in &mut self.manifest.parts {
+            part.bridged = part.bridged.or(part.may_bridge);
+        }
     }
 
     /// Returns the oldest generation that this one needs.

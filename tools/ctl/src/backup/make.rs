@@ -39,9 +39,11 @@ pub fn make(
     // An encrypted generation needs no unencrypted ones, so that those can be deleted.
     let is_full =
         is_full || backup.key.is_some() && before.as_ref().is_some_and(|it| it.files.key.is_none());
-    let before = before.filter(|_| !is_full);
     let generation = last.map_or(1, |last| last.saturating_add(1));
     let mut run = Run::new(cluster, folder, generation, before.as_ref());
+    if is_full {
+        run.before.fill(None);
+    }
     let _holds = run.hold_logs();
     let fetched = run.fetch_all();
     run.progress.end();
@@ -56,6 +58,9 @@ pub fn make(
     if new.needs() == generation {
         new.manifest.previous = None;
     }
+    for part in new.manifest.parts.iter_mut().filter(|_| is_full) {
+        part.may_bridge = part.bridged.take();
+    }
     Ok(new)
 }
 
@@ -68,6 +73,13 @@ fn close_gaps(
     new: &mut Generation,
 ) {
     let from = times::show(*before.times().end());
+    if before.is_of_other_cluster(new) {
+        eprintln!(
+            "Generation {} is of another cluster. If this one replaces a lost cluster, restore that generation.",
+            before.number()
+        );
+        return;
+    }
     if before.manifest.cluster == new.manifest.cluster
         && before.manifest.parts.len() == new.manifest.parts.len()
         && let Err(error) = add_bridges(backup, resources, nodes, before, new)
@@ -81,7 +93,8 @@ fn close_gaps(
     if gaps > 0 {
         eprintln!(
             "The write-ahead logs of {gaps} partitions don't reach back to the last generation, so restore --until \
-             can't restore to a time between {from} and {until}."
+             can't restore to a time between {from} and {until}. If there were more writes than backup-log-size \
+             holds, raise it or back up more often."
         );
     }
 }

@@ -3,6 +3,7 @@
 mod bridge;
 mod bucket;
 mod chain;
+mod choice;
 pub mod destination;
 mod encryption;
 mod error;
@@ -40,7 +41,6 @@ use bucket::Problem;
 use chain::{Chain, Resources};
 pub use error::BackupError;
 use generation::Generation;
-use location::Location;
 use nodes::Cluster;
 use report::Summary;
 use restore::{Restored, Scope};
@@ -138,7 +138,7 @@ fn add_generations(
         let make = |draft: &_| make::make(cluster, writer.backup, draft, resources, is_full);
         writer.add(make).inspect(|new| record(target, new))
     };
-    // A full one in its place would leave the time since the last run out of reach of `restore --until`.
+    // This one comes first, so that the latest changes are safe even if the full one fails.
     let new = match add(cluster, arguments.full) {
         Err(error) if error.problem() == Some(Problem::Archived) => {
             eprintln!("Earlier generations are archived, so a full backup is taken.");
@@ -167,7 +167,8 @@ fn record(target: &Target, new: &Generation) {
 
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let backup = arguments.resources.locate(&arguments.location)?;
-    let chain = Chain::of(&backup, choose(&backup, arguments)?, &arguments.resources)?;
+    let chosen = choice::choose(&backup, arguments.until, arguments.generation)?;
+    let chain = Chain::of(&backup, chosen, &arguments.resources)?;
     let scope = Scope {
         until_ms: arguments.until,
         users: arguments.users,
@@ -212,40 +213,4 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
     Ok(exit_code(
         users.refused.is_empty() && policies.refused.is_empty(),
     ))
-}
-
-fn choose(backup: &Location, arguments: &Restore) -> Result<Generation, BackupError> {
-    let numbers = Generation::numbers(backup)?;
-    let last = *numbers
-        .last()
-        .ok_or_else(|| BackupError::Empty(backup.path.clone()))?;
-    match (arguments.until, arguments.generation.unwrap_or(last)) {
-        (Some(until_ms), _) => best_with(backup, &numbers, until_ms),
-        (None, number) if numbers.contains(&number) => Generation::open(backup, number),
-        (None, number) => Err(BackupError::NoGeneration(number)),
-    }
-}
-
-/// Returns the first generation that has a time and has heard all replicas: it needs the fewest files. Without such a one,
-/// the last that has the time has the most writes.
-fn best_with(backup: &Location, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
-    let (mut ranges, mut damage, mut lacking) = (Vec::new(), None, None);
-    for number in numbers {
-        match Generation::open(backup, *number) {
-            Ok(generation) if !generation.times().contains(&time_ms) => {
-                ranges.push(generation.times())
-            }
-            Ok(generation) if Summary::of(&generation).unheard == 0 => return Ok(generation),
-            Ok(generation) => lacking = Some(generation),
-            // Later ones with that time need this one.
-            Err(_) if lacking.is_some() => break,
-            Err(error) => damage = Some(error),
-        }
-    }
-    lacking.ok_or_else(|| {
-        damage.unwrap_or_else(|| BackupError::OutOfRange {
-            asked: times::show(time_ms),
-            ranges: times::show_ranges(ranges.into_iter()),
-        })
-    })
 }

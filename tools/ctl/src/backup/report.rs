@@ -41,7 +41,7 @@ impl Summary {
             generation: generation.number(),
             needs: generation.needs(),
             bases: parts().filter(|it| it.base == generation.number()).count(),
-            keys: parts().map(|it| it.keys).fold(0, u64::saturating_add),
+            keys: generation.keys(),
             bytes: files.map(|it| it.bytes).fold(0, u64::saturating_add),
             unheard: parts().filter(|it| it.unheard).count(),
             has_users: generation.manifest.users.is_some(),

@@ -295,6 +295,7 @@ impl<'a> Source<'a> {
                 digest: String::new(),
                 position: self.cursors.get(usize::from(id)).and_then(|it| it.position),
                 bridged: draft.bridged,
+                may_bridge: None,
                 bridge: None,
             };
             Ok((id, part))
