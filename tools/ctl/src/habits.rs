@@ -56,6 +56,8 @@ pub fn rewrite(
     if given.is_empty() && !is_given("address") {
         given.extend(default_address.filter(|it| is_url(it)));
     }
+    let restores_all =
+        command.get_name() == "restore" && !is_given("only-key") && !is_given("only-prefix");
     for (name, word) in given
         .iter()
         .map(|it| options_of(it))
@@ -63,7 +65,8 @@ pub fn rewrite(
         .concat()
     {
         // Commands about a whole cluster have no database.
-        if name == "address" || option(command, name).is_some() && !is_given(name) {
+        let applies = option(command, name).is_some() && !(restores_all && name == "database");
+        if name == "address" || applies && !is_given(name) {
             path.push(word.into());
         }
     }
@@ -242,6 +245,11 @@ mod tests {
             ("doctor -a redis://h?db=1", "Malformed"),
             ("set k -- -a redis://h", "set k -- -a redis://h"),
             ("set k redis://h", "set k redis://h"),
+            ("restore b -a redis://h/3", "restore --address=h:6379 b"),
+            (
+                "restore b -a redis://h/3 --only-key k",
+                "restore --address=h:6379 --database=3 b --only-key k",
+            ),
             ("backup -a h:1 list", "backup -a h:1 list"),
         ] {
             assert_eq!(rewritten(typed, None), expected, "{typed}");

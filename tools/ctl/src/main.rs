@@ -71,7 +71,7 @@ enum Command {
     Clients(clients::Arguments),
     /// Backs up a running cluster into a directory or to S3; lists and verifies such a backup
     Backup(backup::Backup),
-    /// Restores a backup into an empty cluster of any size
+    /// Restores a backup into an empty cluster of any size, or some of its keys into one that is in use
     Restore(backup::Restore),
     /// Loads an RDB or append-only file of Redis or Valkey into an empty cluster
     Import(import::Arguments),

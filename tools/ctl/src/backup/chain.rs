@@ -272,7 +272,8 @@ impl Chain {
         rebuilt.map_err(BackupError::Temporary)
     }
 
-    fn all(&self) -> impl Iterator<Item = &Generation> {
+    /// Returns its generations, the oldest first.
+    pub fn all(&self) -> impl Iterator<Item = &Generation> {
         self.earlier.iter().chain([&self.last])
     }
 

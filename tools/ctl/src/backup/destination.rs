@@ -1,7 +1,8 @@
-//! An empty cluster that is filled with keys, and has a mark until it is whole.
+//! A cluster that is filled with keys. An empty one has a mark until it is whole.
 
 use std::collections::BTreeMap;
 
+use coterie_config::config::Config;
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_protocol::{DatabaseId, Frame, PartitionId, Partitions};
 use coterie_store::rdb::{self, Payloads, file::Key};
@@ -18,13 +19,17 @@ use crate::output::escaped;
 /// Number of keys for one place, and their bytes, from which on they are sent.
 const BATCH_KEYS: usize = 1000;
 const BATCH_BYTES: usize = 1 << 20;
-/// Size of the parts in which a long list or stream is sent.
+/// Size of the parts in which a large value is sent.
 const PART_BYTES: usize = 256 << 10;
+/// The same while clients use the target. They would see a value grow, so most go in one part.
+const LIVE_PART_BYTES: usize = 64 << 20;
 /// Size of all waiting keys from which on they are sent. The keys of a file come in no order.
 const WAITING_BYTES: usize = 64 << 20;
 
 /// The beginning of the error of a database that takes module values only in one piece.
 const TAKES_NO_PARTS: &str = "ERR An eventually consistent database";
+/// The same for a server of an earlier version, which takes only lists and streams in parts.
+const NOT_CONTINUED: &str = "ERR the payload does not continue";
 
 /// The answer to `COTERIE.BACKUP DIGEST`.
 pub struct Found {
@@ -70,7 +75,20 @@ impl Dumped {
         size_of::<Dumped>() + self.key.len() + self.value.len()
     }
 
-    fn command(&self) -> Vec<&[u8]> {
+    fn command(&self, argument_bytes: usize) -> Vec<&[u8]> {
+        if self.value.len() > argument_bytes {
+            let words: [&[u8]; 5] = [
+                b"COTERIE.BACKUP",
+                b"APPEND",
+                &self.key,
+                b"NEW",
+                self.expire_at.as_bytes(),
+            ];
+            return words
+                .into_iter()
+                .chain(self.value.chunks(argument_bytes))
+                .collect();
+        }
         let mut words: Vec<&[u8]> = vec![
             b"RESTORE",
             &self.key,
@@ -106,15 +124,55 @@ pub struct Destination {
     leaders: Leaders,
     waiting: BTreeMap<Place, Batch>,
     waiting_bytes: usize,
+    part_bytes: usize,
+    /// Size above which a payload is spread over several arguments.
+    argument_bytes: usize,
 }
 
 impl Destination {
     pub fn find(target: &Target) -> Result<Destination, ClientError> {
+        let leaders = Leaders::find(target)?;
+        // A server that does not tell its settings takes only one argument.
+        let argument_bytes = leaders
+            .cluster
+            .settings
+            .as_ref()
+            .map_or(usize::MAX, |settings| {
+                let own = settings
+                    .get("proto-max-bulk-len")
+                    .and_then(|it| it.parse().ok());
+                own.unwrap_or_else(|| Config::default().proto_max_bulk_len as usize)
+            });
         Ok(Destination {
-            leaders: Leaders::find(target)?,
+            leaders,
             waiting: BTreeMap::new(),
             waiting_bytes: 0,
+            part_bytes: PART_BYTES,
+            argument_bytes,
         })
+    }
+
+    /// The same for a target that clients are using.
+    pub fn find_live(target: &Target) -> Result<Destination, ClientError> {
+        Ok(Destination {
+            part_bytes: LIVE_PART_BYTES,
+            ..Destination::find(target)?
+        })
+    }
+
+    /// Returns the cluster-wide settings that were not at their defaults; `None` for a server of an earlier version.
+    pub fn settings(&self) -> Option<&BTreeMap<String, String>> {
+        self.leaders.cluster.settings.as_ref()
+    }
+
+    /// Returns how many keys the reachable nodes have evicted so far.
+    pub fn evicted(&mut self) -> u64 {
+        self.leaders
+            .cluster
+            .nodes()
+            .iter()
+            .filter_map(|it| it.state.evicted)
+            .sum()
     }
 
     pub fn layout(&self) -> Partitions {
@@ -246,16 +304,17 @@ impl Destination {
         }
     }
 
-    /// The same for a key of a backup. A long list, stream or module value is sent in parts, since it may be larger than memory.
+    /// The same for a key of a backup. A large value is sent in parts, since it may be larger than a request, or than memory.
     pub fn add_entry(
         &mut self,
         database: DatabaseId,
         entry: &Entry,
         progress: &mut Progress,
     ) -> Result<(), BackupError> {
-        match self.add_parts(database, entry, PART_BYTES, progress) {
+        match self.add_parts(database, entry, self.part_bytes, progress) {
             Err(BackupError::Key { error, .. })
                 if is_unavailable(&error, "append")
+                    || error.starts_with(NOT_CONTINUED) && !entry.has_cold_shelves()
                     || entry.module_tag().is_some() && error.starts_with(TAKES_NO_PARTS) =>
             {
                 self.add_parts(database, entry, usize::MAX, progress)
@@ -271,7 +330,11 @@ impl Destination {
         part_bytes: usize,
         progress: &mut Progress,
     ) -> Result<(), BackupError> {
-        for part in Payloads::of(entry, part_bytes) {
+        let parts: &mut dyn Iterator<Item = _> = match rdb::split_collection(entry, part_bytes) {
+            Some(parts) => &mut parts.into_iter().map(Ok),
+            None => &mut Payloads::of(entry, part_bytes),
+        };
+        for part in parts {
             let (index, payload) = part.map_err(BackupError::Temporary)?;
             progress.add_bytes(payload.len());
             match index {
@@ -282,7 +345,7 @@ impl Destination {
         Ok(())
     }
 
-    /// Adds the elements of a payload to a list or stream of which `index` elements have been written.
+    /// Adds the elements of a payload to a value of which `index` elements have been written.
     pub fn append(
         &mut self,
         database: DatabaseId,
@@ -292,12 +355,11 @@ impl Destination {
     ) -> Result<(), BackupError> {
         self.flush()?;
         let (id, index) = (self.layout().partition_of_key(key), index.to_string());
+        let mut words: Vec<&[u8]> = vec![b"COTERIE.BACKUP", b"APPEND", key, index.as_bytes()];
+        words.extend(payload.chunks(self.argument_bytes));
         let appended = self.leaders.at(id, |client| {
             client.call(&["SELECT", &database.0.to_string()])?;
-            call(
-                client,
-                &[b"COTERIE.BACKUP", b"APPEND", key, index.as_bytes(), payload],
-            )
+            call(client, &words)
         });
         if let Err(BackupError::Client(ClientError::Refused(error))) = appended {
             let (key, database) = (escaped(key), database.0);
@@ -322,7 +384,10 @@ impl Destination {
         batch: &Batch,
     ) -> Result<(), BackupError> {
         self.waiting_bytes -= batch.bytes;
-        match self.leaders.at(id, |it| put(it, database, &batch.keys))? {
+        match self
+            .leaders
+            .at(id, |it| put(it, database, &batch.keys, self.argument_bytes))?
+        {
             None => Ok(()),
             Some((key, error)) => Err(BackupError::Key {
                 key,
@@ -338,9 +403,10 @@ fn put(
     client: &mut Client,
     database: u16,
     keys: &[Dumped],
+    argument_bytes: usize,
 ) -> Result<Option<(String, String)>, ClientError> {
     client.call(&["SELECT", &database.to_string()])?;
-    let commands: Vec<_> = keys.iter().map(Dumped::command).collect();
+    let commands: Vec<_> = keys.iter().map(|it| it.command(argument_bytes)).collect();
     for (dumped, answer) in keys.iter().zip(client.call_all(&commands)?) {
         if let Frame::SimpleError { data, .. } = answer {
             let error = ClientError::Refused(data);

@@ -113,6 +113,14 @@ pub enum BackupError {
         other: u32,
         other_keys: u64,
     },
+    #[error(
+        "the backup has no such keys in database {0}. Choose another --database, --generation or time with --until"
+    )]
+    NoSuchKeys(u16),
+    #[error(
+        "{0}\nSome of the keys may have been restored, and a very large one only in part. Run the same command again."
+    )]
+    SubsetGivenUp(Box<BackupError>),
     #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
     BackupGivenUp(Box<BackupError>),
     #[error(

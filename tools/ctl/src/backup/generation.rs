@@ -1,7 +1,7 @@
 //! A generation: what one run has added to a backup, in a folder that is named by its number.
 //!
 //! The folder has a file for each partition with a base or with changes (see `coterie_engine::engine::backup`), one of the same format
-//! for each bridge, `functions`, `indexes`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. In a bucket,
+//! for each bridge, `functions`, `indexes`, `users`, `metadata`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. In a bucket,
 //! all but the manifest are in a subfolder. Fields of the manifest that are optional or have a default may be missing.
 //!
 //! Since format 2, the files of partitions and bridges are compressed with Zstandard.
@@ -14,11 +14,12 @@ use std::ops::RangeInclusive;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_engine::engine::backup::{Position, TransactionRecord};
 use coterie_executor::node::indexes::Catalog;
+use coterie_executor::node::metadata_history::History;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::encryption::KeyError;
-use super::error::BackupError;
+use super::error::{BackupError, MALFORMED};
 use super::files::{self, Stored};
 use super::location::Location;
 use super::log::Bookmarks;
@@ -30,6 +31,7 @@ pub const FORMAT: u64 = 2;
 const ENCRYPTED_FORMAT: u64 = 3;
 pub const FUNCTIONS: &str = "functions";
 pub const INDEXES: &str = "indexes";
+pub const METADATA: &str = "metadata";
 pub const USERS: &str = "users";
 pub const MANIFEST: &str = "MANIFEST";
 
@@ -47,6 +49,8 @@ pub struct Manifest {
     pub parts: Vec<Part>,
     /// `ACL LIST`.
     pub users: Option<Stored>,
+    /// `COTERIE.BACKUP METADATA` of each node since the generation before, as a list in postcard.
+    pub metadata: Option<Stored>,
     #[serde(default)]
     pub policies: Vec<Policy>,
     /// Id of the cluster. Positions mean nothing in another one.
@@ -312,6 +316,14 @@ impl Generation {
         let bytes = self.read(self.manifest.indexes.as_ref(), INDEXES)?;
         let damaged = || BackupError::damaged(&self.files.path.join(INDEXES), "is malformed");
         super::indexes::decode(&bytes).ok_or_else(damaged)
+    }
+
+    pub fn metadata(&self) -> Result<Vec<History>, BackupError> {
+        let Some(stored) = &self.manifest.metadata else {
+            return Ok(Vec::new());
+        };
+        let histories = postcard::from_bytes(&self.read(Some(stored), METADATA)?);
+        histories.map_err(|_| BackupError::damaged(&self.files.path.join(METADATA), MALFORMED))
     }
 
     fn read(&self, stored: Option<&Stored>, name: &str) -> Result<Vec<u8>, BackupError> {

@@ -12,7 +12,7 @@ use coterie_engine::engine::backup::TransactionRecord;
 use super::bridge::add_bridges;
 use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
-use super::generation::{FORMAT, FUNCTIONS, Generation, INDEXES, Manifest, Part, USERS};
+use super::generation::{FORMAT, FUNCTIONS, Generation, INDEXES, METADATA, Manifest, Part, USERS};
 use super::location::Location;
 use super::log::{Bookmark, Bookmarks, Cursor};
 use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
@@ -50,7 +50,13 @@ pub fn make(
     fetched?;
     let mut nodes = run.cluster.nodes();
     run.move_bookmarks(&mut nodes);
-    let draft = run.into_draft(before.as_ref().map(|it| it.checksum.clone()))?;
+    // Of equally recent histories, a restore takes the last.
+    nodes.sort_by_key(|it| it.target.address == run.cluster.target.address);
+    let mut draft = run.into_draft(before.as_ref().map(|it| it.checksum.clone()))?;
+    let since_ms = before
+        .as_ref()
+        .map_or(*draft.times().start(), |it| *it.times().end());
+    add_metadata(&mut nodes, since_ms, &mut draft)?;
     let mut new = with_digests(Chain::of(backup, draft, resources)?)?;
     if let Some(before) = before.filter(|_| new.manifest.gaps().next().is_some()) {
         close_gaps(backup, resources, &mut nodes, before, &mut new);
@@ -62,6 +68,27 @@ pub fn make(
         part.may_bridge = part.bridged.take();
     }
     Ok(new)
+}
+
+/// Adds the nodes' histories of their metadata. Without them, a generation still has what [`Metadata`] has.
+fn add_metadata(
+    nodes: &mut [Node],
+    since_ms: u64,
+    draft: &mut Generation,
+) -> Result<(), BackupError> {
+    let mut histories = Vec::new();
+    for node in nodes {
+        match node.metadata_since(since_ms) {
+            Ok(history) => histories.push(history),
+            Err(error) => eprintln!(
+                "The backup lacks the settings of {}, and its metadata between backups: {error}",
+                node.target.address
+            ),
+        }
+    }
+    let bytes = postcard::to_stdvec(&histories).expect("all lengths are known");
+    draft.manifest.metadata = files::write(draft.files.path.join(METADATA), &bytes)?;
+    Ok(())
 }
 
 /// Adds bridges, and says if a gap remains. That is no reason to give up a whole copy of the present.
@@ -253,6 +280,7 @@ impl<'a> Run<'a> {
             indexes: files::write(self.folder.join(INDEXES), &metadata.indexes)?,
             parts: self.parts.into_values().collect(),
             users,
+            metadata: None,
             policies: metadata.policies,
             was_single: metadata.is_single,
             cluster: Some(self.cluster.topology.cluster),
@@ -362,6 +390,11 @@ impl<'a> Run<'a> {
         let is_given = node.target.address == self.cluster.target.address;
         if !node.state.led.is_empty() && (is_given || self.metadata.is_none()) {
             self.metadata = Some(Metadata::ask(&mut node.client)?);
+        }
+        // Before the first backup, only this makes the node keep its WAL and metadata. A refusal is reported later.
+        match node.metadata_since(i64::MAX as u64) {
+            Ok(_) | Err(ClientError::Refused(_)) => {}
+            Err(error) => return Err(error),
         }
         let cursors = match node.cursors() {
             // The server is of an earlier version.

@@ -9,11 +9,13 @@ mod encryption;
 mod error;
 mod files;
 mod generation;
+mod headroom;
 pub mod indexes;
 pub mod leaders;
 mod location;
 mod log;
 mod make;
+mod metadata;
 pub mod nodes;
 mod outcome;
 mod pending;
@@ -21,13 +23,15 @@ mod policies;
 mod report;
 mod restore;
 mod retention;
+mod settings;
 mod source;
 mod splice;
+mod subset;
 mod times;
 mod users;
 mod writer;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -90,6 +94,11 @@ pub struct Restore {
     /// Don't restore the policies of databases
     #[arg(long)]
     no_policies: bool,
+    /// Don't restore the cluster-wide settings
+    #[arg(long)]
+    no_settings: bool,
+    #[command(flatten)]
+    subset: subset::Subset,
     #[command(flatten)]
     resources: Resources,
     #[command(flatten)]
@@ -173,12 +182,13 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
         until_ms: arguments.until,
         users: arguments.users,
         has_policies: !arguments.no_policies,
+        has_settings: !arguments.no_settings,
     };
-    let Restored {
-        keys,
-        users,
-        policies,
-    } = restore::restore(&arguments.question.target, &chain, &scope)?;
+    let target = &arguments.question.target;
+    let restored = match arguments.subset.is_chosen() {
+        true => arguments.subset.restore(target, &chain, arguments.until)?,
+        false => restore::restore(target, &chain, &scope)?,
+    };
     let (generation, unheard) = (chain.last.number(), Summary::of(&chain.last).unheard);
     if unheard > 0 {
         eprintln!(
@@ -186,31 +196,47 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
              lack any writes that only it had."
         );
     }
-    if arguments.question.json {
-        write_json(
+    match arguments.question.json {
+        true => write_json(
             output,
-            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys, "unheard": unheard,
-                "users": users, "policies": policies}),
-        )?;
-    } else {
-        for (kind, names) in [
-            ("users", &users.restored),
-            ("policies of databases", &policies.restored),
-        ] {
-            if !names.is_empty() {
-                writeln!(output, "Restored {kind}: {}.", names.join(", "))?;
-            }
-        }
-        let until = arguments
-            .until
-            .map(|at| format!(" as of {}", times::show(at)));
-        let until = until.unwrap_or_default();
-        writeln!(
-            output,
-            "Restored {keys} keys of generation {generation}{until}. The digests are equal."
-        )?;
+            &json!({"generation": generation, "until_ms": arguments.until, "keys": restored.keys,
+                "evicted": restored.evicted, "unheard": unheard, "users": restored.users,
+                "policies": restored.policies, "settings": restored.settings}),
+        )?,
+        false => write_restored(arguments, generation, &restored, output)?,
     }
-    Ok(exit_code(
-        users.refused.is_empty() && policies.refused.is_empty(),
-    ))
+    Ok(exit_code(restored.is_complete()))
+}
+
+fn write_restored(
+    arguments: &Restore,
+    generation: u32,
+    restored: &Restored,
+    output: &mut dyn Write,
+) -> io::Result<()> {
+    for (kind, outcome) in [
+        ("users", &restored.users),
+        ("policies of databases", &restored.policies),
+        ("settings", &restored.settings),
+    ] {
+        if !outcome.restored.is_empty() {
+            writeln!(output, "Restored {kind}: {}.", outcome.restored.join(", "))?;
+        }
+    }
+    write!(
+        output,
+        "Restored {} keys of generation {generation}",
+        restored.keys
+    )?;
+    if let Some(time_ms) = arguments.until {
+        write!(output, " as of {}", times::show(time_ms))?;
+    }
+    match restored.evicted {
+        _ if arguments.subset.is_chosen() => writeln!(output, "."),
+        0 => writeln!(output, ". The digests are equal."),
+        evicted => writeln!(
+            output,
+            ". The target has evicted {evicted} others, which its maxmemory has no room for."
+        ),
+    }
 }

@@ -1,5 +1,6 @@
 //! Finds the nodes of a cluster and the partitions that they lead, and speaks `COTERIE.BACKUP` with them.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::{Frame, Partitions};
@@ -60,6 +61,21 @@ impl Fields<'_> {
         text(field(self.0, name)?)
     }
 
+    pub fn bytes(&self, name: &str) -> Option<&[u8]> {
+        match field(self.0, name)? {
+            Frame::BlobString { data, .. } => Some(data),
+            _ => None,
+        }
+    }
+
+    /// Returns a list of names and values.
+    fn pairs(&self, name: &str) -> Option<BTreeMap<String, String>> {
+        let pairs = list(field(self.0, name)?)?.as_chunks().0.iter();
+        pairs
+            .map(|[name, value]| text(name).zip(text(value)))
+            .collect()
+    }
+
     pub fn numbers<T: TryFrom<i64>>(&self, name: &str) -> Option<Vec<T>> {
         let numbers = list(field(self.0, name)?)?.iter();
         numbers.map(|it| integer(it)?.try_into().ok()).collect()
@@ -117,6 +133,10 @@ pub struct State {
     /// Whether the node leads the partition with the mark of a restore, and has that.
     pub is_restoring: bool,
     pub led: Vec<u16>,
+    /// Number of evicted keys. Earlier servers tell neither this nor their settings.
+    pub evicted: Option<u64>,
+    /// The cluster-wide settings that are not at their defaults.
+    pub settings: Option<BTreeMap<String, String>>,
 }
 
 impl State {
@@ -132,6 +152,8 @@ impl State {
                 end: fields.number("end")?,
                 is_restoring: fields.number("restoring")? != 0,
                 led: fields.partitions("led").filter(is_known)?,
+                evicted: fields.number("evicted"),
+                settings: fields.pairs("settings"),
             })
         })
     }
@@ -153,6 +175,8 @@ pub struct Cluster {
     pub partitions: Partitions,
     pub databases: u32,
     pub topology: Topology,
+    /// [`State::settings`] of the given node.
+    pub settings: Option<BTreeMap<String, String>>,
     /// Time of the first failure since the last progress.
     failing_since: Option<Instant>,
     /// The last thing that failed.
@@ -168,6 +192,7 @@ impl Cluster {
             target: target.clone(),
             partitions: state.partitions,
             databases: state.databases,
+            settings: state.settings,
             topology: ask_topology(&mut client)?,
             failing_since: None,
             setback: None,

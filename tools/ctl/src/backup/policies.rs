@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use coterie_cluster::topology::{self, Refusal};
-use coterie_protocol::Frame;
+use coterie_protocol::{DatabaseId, Frame};
 use serde::{Deserialize, Serialize};
 
 use super::destination::Destination;
@@ -26,7 +26,7 @@ const FIELDS: [&str; 6] = [
 /// Time for which a policy waits for the rebalancing that an earlier one has caused.
 const REBALANCED_WITHIN: Duration = Duration::from_secs(300);
 
-#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     /// A number, or `default`.
     database: String,
@@ -49,9 +49,11 @@ impl Policy {
         })
     }
 
-    /// Whether it is the default policy of a cluster that was never given another.
-    fn is_built_in(&self) -> bool {
-        let policy = topology::Policy::default();
+    pub fn of(
+        database: Option<DatabaseId>,
+        policy: topology::Policy,
+        keeps_siblings: bool,
+    ) -> Policy {
         let switch = |is_on| if is_on { "yes" } else { "no" };
         let values: [&str; 6] = [
             &policy.replicas.to_string(),
@@ -61,7 +63,21 @@ impl Policy {
             switch(policy.sloppy_quorum),
             policy.durability.map_or("default", |it| it.name()),
         ];
-        self.database == "default" && self.fields.iter().map(|[_, it]| it.as_str()).eq(values)
+        let fields = FIELDS
+            .into_iter()
+            .zip(values)
+            .chain(keeps_siblings.then_some(("conflicts", "siblings")));
+        Policy {
+            database: database.map_or("default".to_owned(), |it| it.0.to_string()),
+            fields: fields
+                .map(|(name, value)| [name.to_owned(), value.to_owned()])
+                .collect(),
+        }
+    }
+
+    /// Whether it is the default policy of a cluster that was never given another.
+    fn is_built_in(&self) -> bool {
+        *self == Policy::of(None, topology::Policy::default(), false)
     }
 
     fn set(&self, destination: &mut Destination) -> Result<Result<(), String>, BackupError> {

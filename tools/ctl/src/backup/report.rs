@@ -34,6 +34,7 @@ impl Summary {
         let files = parts()
             .flat_map(|it| it.file.iter().chain(&it.bridge))
             .chain(&generation.manifest.users)
+            .chain(&generation.manifest.metadata)
             .chain(&generation.manifest.indexes)
             .chain(&generation.manifest.functions);
         let times = generation.times();
@@ -186,6 +187,7 @@ fn verify(
     is_replayed: bool,
 ) -> Result<(), BackupError> {
     generation.users()?;
+    generation.metadata()?;
     let count = generation.manifest.parts.len();
     check_files((0..count).filter_map(|it| generation.bridge(it)))?;
     if is_replayed {

@@ -1,18 +1,18 @@
 //! Writes a backup into an empty cluster of any size, and compares the two.
 
 use coterie_engine::engine::backup::ConsistentCut;
-use coterie_lua::lua::functions;
 use coterie_protocol::PartitionId;
 use coterie_store::store::Checksum;
 
 use super::chain::{Chain, checksum_of, each_partition, visit};
 use super::destination::{Destination, Found};
-use super::error::{BackupError, MALFORMED};
-use super::generation::FUNCTIONS;
+use super::error::BackupError;
+use super::headroom::with_headroom;
+use super::metadata::Metadata;
 use super::nodes::ask_topology;
 use super::outcome::Outcome;
-use super::policies::{self, Policy};
 use super::users::{Plan, Selection};
+use super::{policies, settings};
 use crate::client::Target;
 use crate::cluster::progress::Progress;
 
@@ -21,110 +21,143 @@ pub struct Scope {
     pub until_ms: Option<u64>,
     pub users: Selection,
     pub has_policies: bool,
+    pub has_settings: bool,
 }
 
+impl Scope {
+    fn metadata(&self, chain: &Chain) -> Result<Metadata, BackupError> {
+        let mut metadata = match self.until_ms {
+            Some(time_ms) => Metadata::at(chain, time_ms)?,
+            None => Metadata::of(&chain.last)?,
+        };
+        if !self.has_policies {
+            metadata.policies.clear();
+        }
+        if !self.has_settings {
+            metadata.settings.clear();
+        }
+        Ok(metadata)
+    }
+}
+
+#[derive(Default)]
 pub struct Restored {
     pub keys: u64,
+    /// Number of keys that the target has evicted for lack of memory.
+    pub evicted: u64,
     pub users: Outcome,
     pub policies: Outcome,
+    pub settings: Outcome,
+    /// Whether the backup may lack metadata, part of a transaction, or a key that was asked for.
+    pub is_doubtful: bool,
+}
+
+impl Restored {
+    pub fn is_complete(&self) -> bool {
+        let outcomes = [&self.users, &self.policies, &self.settings];
+        !self.is_doubtful && self.evicted == 0 && outcomes.iter().all(|it| it.refused.is_empty())
+    }
 }
 
 /// Restores the last generation of a chain.
 pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored, BackupError> {
-    let until_ms = scope.until_ms;
-    let mut restore = Restore {
-        destination: Destination::find(target)?,
-        chain,
-        until_ms,
-        cut: None,
-    };
-    if restore
-        .destination
-        .look_at(PartitionId(0))?
-        .digest
-        .is_none()
-    {
+    let (until_ms, mut destination) = (scope.until_ms, Destination::find(target)?);
+    if destination.look_at(PartitionId(0))?.digest.is_none() {
         return Err(BackupError::SomeKeys);
     }
-    let mark = restore.mark();
-    let is_begun = restore.destination.check_target(&mark)?;
+    let mark = mark_of(chain, until_ms);
+    let is_begun = destination.check_target(&mark)?;
     let (contents, cut) = chain.check(until_ms)?;
-    // Only an earlier version has made such a generation.
-    if !cut.is_exact() || until_ms.is_none() && chain.last.manifest.may_split_transactions {
-        eprintln!(
-            "The restored data may have only part of a transaction across partitions. To avoid that, choose another \
-             generation or a later time."
-        );
-    }
-    restore.cut = Some(cut);
-    let (used, configured) = (contents.highest_database, restore.destination.databases());
+    let may_split = warn_of_split(chain, until_ms, &cut);
+    let (used, configured) = (contents.highest_database, destination.databases());
     if u32::from(used) >= configured {
         return Err(BackupError::Databases { used, configured });
     }
     if is_begun {
         eprintln!("Resuming an unfinished restore.");
     }
-    let saved = chain.last.users()?;
-    let mut users = Plan::make(&mut restore.destination, &saved, scope.users)?;
-    let policies = match scope.has_policies {
-        true => &chain.last.manifest.policies[..],
-        false => &[],
+    let metadata = scope.metadata(chain)?;
+    let mut users = Plan::make(&mut destination, &metadata.users, scope.users)?;
+    let mut restore = Restore {
+        destination,
+        chain,
+        until_ms,
+        cut,
+        mark,
     };
-    restore.destination.begin(&mark)?;
-    let filled = restore.fill(policies, &mut users);
-    let (keys, policies) = filled.map_err(|error| BackupError::RestoreGivenUp(error.into()))?;
-    let users = users.finish(&mut restore.destination)?;
+    let restored = with_headroom(target, || {
+        restore.destination.begin(&restore.mark)?;
+        let filled = restore.fill(&metadata, &mut users);
+        filled.map_err(|error| BackupError::RestoreGivenUp(error.into()))
+    })?;
     Ok(Restored {
-        keys,
-        users,
-        policies,
+        users: users.finish(&mut restore.destination)?,
+        is_doubtful: may_split || metadata.may_be_outdated,
+        ..restored
     })
+}
+
+/// Returns whether a generation may have part of a transaction, and says so. Only an earlier version has made such a one.
+pub fn warn_of_split(chain: &Chain, until_ms: Option<u64>, cut: &ConsistentCut) -> bool {
+    let may_split =
+        !cut.is_exact() || until_ms.is_none() && chain.last.manifest.may_split_transactions;
+    if may_split {
+        eprintln!(
+            "The restored data may have only part of a transaction across partitions. To avoid that, choose another \
+             generation or a later time."
+        );
+    }
+    may_split
+}
+
+/// Returns the value of the mark, which tells this restore from others.
+fn mark_of(chain: &Chain, until_ms: Option<u64>) -> String {
+    let until = until_ms.map_or("its end".to_owned(), |at| at.to_string());
+    format!(
+        "generation {} ({}) until {until}",
+        chain.last.number(),
+        chain.last.checksum
+    )
 }
 
 struct Restore<'a> {
     destination: Destination,
     chain: &'a Chain,
     until_ms: Option<u64>,
-    /// Known once the backup is checked.
-    cut: Option<ConsistentCut>,
+    cut: ConsistentCut,
+    mark: String,
 }
 
 impl Restore<'_> {
-    /// Returns the value of the mark, which tells this restore from others.
-    fn mark(&self) -> String {
-        let last = &self.chain.last;
-        let until = self
-            .until_ms
-            .map_or("its end".to_owned(), |at| at.to_string());
-        format!(
-            "generation {} ({}) until {until}",
-            last.number(),
-            last.checksum
-        )
-    }
-
-    /// Writes everything, and removes the mark if the target is equal to the backup. Returns the number of keys, and what
-    /// became of the policies.
-    fn fill(
-        &mut self,
-        policies: &[Policy],
-        users: &mut Plan<'_>,
-    ) -> Result<(u64, Outcome), BackupError> {
+    /// Writes everything, and removes the mark if the target is equal to the backup but for evicted keys.
+    fn fill(&mut self, metadata: &Metadata, users: &mut Plan<'_>) -> Result<Restored, BackupError> {
         // Policies come first, since the keys may fit only with their number of replicas.
-        let policies = policies::restore(&mut self.destination, policies)?;
+        let policies = policies::restore(&mut self.destination, &metadata.policies)?;
+        let mut settings = settings::Plan::make(&self.destination, &metadata.settings);
+        settings.begin(&mut self.destination)?;
         self.compare_layout()?;
-        self.load_libraries()?;
-        super::indexes::restore(&mut self.destination, &self.chain.last.indexes()?)?;
+        for code in &metadata.libraries {
+            self.destination.load_library(code)?;
+        }
+        super::indexes::restore(&mut self.destination, &metadata.catalog)?;
+        let evicted_before = self.destination.evicted();
         each_partition(
             "partitions written",
             self.chain.partitions(),
             |it, progress| self.write(it, progress),
         )?;
-        let keys = self.compare()?;
+        let (keys, evicted) = self.compare(evicted_before)?;
+        let settings = settings.finish(&mut self.destination)?;
         // Users come last, so that their applications can't log in to half of the data.
         users.restore_others(&mut self.destination)?;
         self.destination.finish()?;
-        Ok((keys, policies))
+        Ok(Restored {
+            keys,
+            evicted,
+            policies,
+            settings,
+            ..Restored::default()
+        })
     }
 
     /// Warns if applications may miss the source's layout. It is not restored, since the target's nodes may be smaller.
@@ -140,26 +173,21 @@ impl Restore<'_> {
         Ok(())
     }
 
-    fn load_libraries(&mut self) -> Result<(), BackupError> {
-        let last = &self.chain.last;
-        let codes = functions::decode(&last.functions()?)
-            .map_err(|_| BackupError::damaged(&last.files.path.join(FUNCTIONS), MALFORMED))?;
-        let mut codes = codes.iter();
-        codes.try_for_each(|code| self.destination.load_library(code))
-    }
-
     fn write(&mut self, partition: usize, progress: &mut Progress) -> Result<(), BackupError> {
         let rebuilt = self
             .chain
-            .rebuild(partition, self.until_ms, self.cut.as_ref(), progress)?;
+            .rebuild(partition, self.until_ms, Some(&self.cut), progress)?;
         visit(&rebuilt, |database, entry| {
             self.destination.add_entry(database, entry, progress)
         })?;
-        self.destination.flush()
+        self.destination.flush()?;
+        // A cache would evict the mark first, as its oldest key.
+        self.destination.begin(&self.mark)
     }
 
-    /// Compares each partition of the target with the keys of the backup that belong there. Returns their number.
-    fn compare(&mut self) -> Result<u64, BackupError> {
+    /// Compares each partition of the target with the keys of the backup that belong there. Returns how many it has, and
+    /// how many it has evicted.
+    fn compare(&mut self, evicted_before: u64) -> Result<(u64, u64), BackupError> {
         let layout = self.destination.layout();
         let mut found: Vec<Found> = Vec::new();
         each_partition("digests fetched", layout.count().into(), |id, _| {
@@ -173,7 +201,7 @@ impl Restore<'_> {
             |partition, progress| {
                 let rebuilt =
                     self.chain
-                        .rebuild(partition, self.until_ms, self.cut.as_ref(), progress)?;
+                        .rebuild(partition, self.until_ms, Some(&self.cut), progress)?;
                 visit(&rebuilt, |database, entry| {
                     let home = layout.partition_of_key(entry.key()).index();
                     if let Some(checksum) = checksum_of(database, entry, found[home].time_ms)? {
@@ -184,8 +212,12 @@ impl Restore<'_> {
                 })
             },
         )?;
+        let (evictions, mut missing) =
+            (self.destination.evicted().saturating_sub(evicted_before), 0);
         for (partition, (found, (expected, digest))) in found.iter().zip(expected).enumerate() {
-            if found.digest != Some(digest.text()) {
+            missing += u64::saturating_sub(expected, found.keys);
+            let is_evicted = found.keys < expected && missing <= evictions;
+            if found.digest != Some(digest.text()) && !is_evicted {
                 return Err(BackupError::Differs {
                     partition,
                     found: found.keys,
@@ -193,6 +225,6 @@ impl Restore<'_> {
                 });
             }
         }
-        Ok(found.iter().map(|it| it.keys).sum())
+        Ok((found.iter().map(|it| it.keys).sum(), missing))
     }
 }

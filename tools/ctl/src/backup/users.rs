@@ -119,7 +119,7 @@ impl<'a> Plan<'a> {
         }
         if !plan.outcome.skipped.is_empty() {
             eprintln!(
-                "--users all restores every user. Their rules are in the generation's file \"users\"."
+                "--users all restores every user. Their last rules are in the generation's file \"users\"."
             );
         }
         Ok(plan)

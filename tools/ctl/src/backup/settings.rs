@@ -1,0 +1,80 @@
+//! Restores the cluster-wide settings that the target has left at their defaults.
+
+use std::collections::BTreeMap;
+
+use super::destination::Destination;
+use super::error::BackupError;
+use super::outcome::Outcome;
+
+const KIND: &str = "setting";
+/// The setting that decides what becomes of keys that don't fit. Others could only slow down or refuse their restore.
+const BEFORE_KEYS: &str = "maxmemory-policy";
+/// Settings that would make a standalone server act as a node of the source.
+const FOR_CLUSTERS: [&str; 3] = ["cluster-enabled", "redirect", "leader-zone"];
+
+/// The settings that are still to be restored.
+#[derive(Default)]
+pub struct Plan {
+    settings: BTreeMap<String, String>,
+    outcome: Outcome,
+}
+
+impl Plan {
+    /// Compares the saved settings with those of the target, and says which are left out. Changes nothing.
+    pub fn make(destination: &Destination, saved: &BTreeMap<String, String>) -> Plan {
+        let mut plan = Plan::default();
+        for (name, value) in saved.clone() {
+            match destination.settings().map(|it| it.get(&name)) {
+                None => plan.outcome.note(
+                    KIND,
+                    name,
+                    Err("the target is too old to tell its own".to_owned()),
+                ),
+                Some(Some(own)) if *own == value => {}
+                Some(Some(own)) => {
+                    let reason =
+                        format!("the target keeps its own {own:?}, and the backup has {value:?}");
+                    plan.outcome.skip(KIND, name, &reason);
+                }
+                Some(None)
+                    if destination.is_single_server() && FOR_CLUSTERS.contains(&&name[..]) =>
+                {
+                    plan.outcome.skip(KIND, name, "the target is no cluster");
+                }
+                Some(None) => _ = plan.settings.insert(name, value),
+            }
+        }
+        plan
+    }
+
+    /// Restores what the keys need.
+    pub fn begin(&mut self, destination: &mut Destination) -> Result<(), BackupError> {
+        let setting = self.settings.remove_entry(BEFORE_KEYS);
+        setting.map_or(Ok(()), |it| self.set(destination, it))
+    }
+
+    /// Restores the others.
+    pub fn finish(mut self, destination: &mut Destination) -> Result<Outcome, BackupError> {
+        while let Some(setting) = self.settings.pop_first() {
+            self.set(destination, setting)?;
+        }
+        // A cluster stores its settings itself.
+        if !self.outcome.restored.is_empty() && destination.is_single_server() {
+            eprintln!(
+                "Run CONFIG REWRITE, so that the server has the restored settings at its next start."
+            );
+        }
+        Ok(self.outcome)
+    }
+
+    fn set(
+        &mut self,
+        destination: &mut Destination,
+        (name, value): (String, String),
+    ) -> Result<(), BackupError> {
+        let answer =
+            destination.attempt(|it| it.call(&["CONFIG", "SET", &name, &value]).map(drop))?;
+        self.outcome.note(KIND, name, answer);
+        Ok(())
+    }
+}
