@@ -31,6 +31,7 @@ fn faults_never_damage_a_backup() {
         backup,
     };
     scene.refusals_are_explained();
+    scene.a_refused_manifest_leaves_no_upload();
     scene.retries_are_bounded();
     scene.a_lost_answer_to_the_manifest_is_no_failure();
     scene.an_unconfirmed_generation_keeps_its_files();
@@ -101,6 +102,12 @@ impl Scene {
         self.fails(&nobody, None, &["unreachable", "Connection refused"]);
     }
 
+    fn a_refused_manifest_leaves_no_upload(&self) {
+        let denied = Fault::Error(403, "AccessDenied");
+        let (_relay, backup) = self.relayed(move |it| puts(it, "/MANIFEST ").then_some(denied));
+        self.fails(&backup, None, &["access is denied", "Nothing was added"]);
+    }
+
     fn retries_are_bounded(&self) {
         for (fault, limit, phrase) in [
             (Fault::Error(503, "SlowDown"), "60s", "overloaded"),
@@ -118,7 +125,10 @@ impl Scene {
         // Each request fails once.
         let seen = Mutex::new(BTreeSet::new());
         let (_relay, backup) = self.relayed(move |request| {
-            let is_new = seen.lock().expect("a lock").insert(request.to_owned());
+            let is_new = seen
+                .lock()
+                .expect("a lock")
+                .insert(request.lines().next().map(str::to_owned));
             is_new.then_some(Fault::Error(503, "SlowDown"))
         });
         backup.run("backup", &self.original);

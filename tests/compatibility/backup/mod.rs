@@ -1,6 +1,7 @@
 //! Backups in a real S3 server.
 
 mod faults;
+mod providers;
 mod relay;
 mod store;
 mod tool;
@@ -33,6 +34,9 @@ fn backups_in_a_bucket() {
     expired_generations_are_deleted(&store);
     damage_is_found_without_a_restore(&store);
     listings_may_have_several_pages(&store);
+    providers::demands_and_hiccups_need_no_variables(&store);
+    providers::a_locked_generation_keeps_only_what_it_needs(&store);
+    providers::archived_objects_are_named_and_not_built_on(&store);
 }
 
 fn increments_are_restored_to_any_time(store: &Store) {

@@ -10,7 +10,7 @@ use coterie_harness::free_port;
 
 #[derive(Clone, Copy)]
 pub enum Fault {
-    /// Answers in the server's place, with a status and an error code.
+    /// Answers in the server's place, with a status and an error code, which a space and a message may follow.
     Error(u16, &'static str),
     /// Neither forwards nor answers.
     Silence,
@@ -24,7 +24,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// `choose` gets the first line of each request, and may hold it up.
+    /// `choose` gets the head of each request, and may hold it up.
     pub fn start(
         server: u16,
         choose: impl Fn(&str) -> Option<Fault> + Send + Sync + 'static,
@@ -56,13 +56,17 @@ fn serve(
     choose: &dyn Fn(&str) -> Option<Fault>,
 ) -> io::Result<()> {
     let (head, body) = read_request(&client)?;
-    let limit = match choose(head.lines().next().unwrap_or_default()) {
+    let limit = match choose(&head) {
         None => u64::MAX,
         Some(Fault::CutAnswer(bytes)) => bytes,
         Some(Fault::Silence) => return client.read(&mut [0]).map(drop),
         Some(Fault::Error(status, code)) => {
             let head = format!("HTTP/1.1 {status} Error\r\nConnection: close\r\n\r\n");
-            return write!(client, "{head}<Error><Code>{code}</Code></Error>");
+            let (code, message) = code.split_once(' ').unwrap_or((code, "Injected"));
+            return write!(
+                client,
+                "{head}<Error><Code>{code}</Code><Message>{message}</Message></Error>"
+            );
         }
     };
     let mut server = TcpStream::connect(("127.0.0.1", server))?;

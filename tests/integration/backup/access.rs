@@ -74,6 +74,7 @@ fn the_documented_permissions_suffice() {
         &mut original.connect(),
         &[
             "COTERIE.POLICY SET 1 durability always",
+            "CONFIG SET maxmemory-samples 7",
             "SELECT 1",
             "MSET a 1 b 2",
         ],
@@ -111,6 +112,10 @@ fn the_documented_permissions_suffice() {
             backup.run("backup --user admin", original.port())["has_users"],
             has_users
         );
+        let client = &mut original.connect();
+        client.expect_ok("AUTH admin any");
+        let history = client.run("COTERIE.BACKUP METADATA 0").items()[1].text();
+        assert_eq!(history.contains("user backup on"), has_users);
     }
 }
 
@@ -136,7 +141,7 @@ fn copies_keep_to_key_patterns() {
         assert!(!admin.run("ACL LOG").items().is_empty());
         let client = &mut server.connect();
         run(client, &["AUTH app any"]);
-        for words in ["BASE 0", "LOG 0 0 11", "READ"] {
+        for words in ["BASE 0", "LOG 0 0 11", "READ", "METADATA 0"] {
             assert!(
                 client
                     .run(&format!("COTERIE.BACKUP {words}"))

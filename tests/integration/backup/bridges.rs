@@ -6,11 +6,7 @@ use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
 
 use super::clusters::agreed_digest;
 use super::data::{digest, moment, run, write_all_types};
-use super::tool::{Backup, number, options};
-
-fn small_server() -> Server {
-    Server::start(options().flag("partitions", "2"))
-}
+use super::tool::{Backup, number, options, small_server};
 
 /// Checks that the backup has these digests at these times.
 #[track_caller]

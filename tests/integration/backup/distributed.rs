@@ -8,6 +8,7 @@ use std::{fs, thread};
 
 use coterie_harness::{Cluster, Link, Reply, Setup};
 
+use super::data::{moment, run};
 use super::tool::{Backup, number};
 use crate::cluster::two_phase::{pause, texts};
 
@@ -115,4 +116,58 @@ fn a_backup_during_the_death_of_a_leader_splits_no_transaction() {
             "{number}"
         );
     }
+}
+
+/// Starts two nodes that accept clocks which are hours apart.
+fn tolerant(layout: &str) -> Cluster {
+    let setup = Setup::new(2, Link::Loopback).flag("partitions", "2");
+    Cluster::start(
+        setup
+            .flag("layout", layout)
+            .flag("max-drift-ms", "86400000"),
+    )
+}
+
+#[test]
+fn a_partition_whose_clock_is_ahead_splits_no_transaction_of_its_group() {
+    let (cluster, backup) = (tolerant("single"), Backup::new());
+    let (client, port) = (
+        &mut cluster.client(cluster.only_leader()),
+        cluster.address(0).port(),
+    );
+    client.expect_ok("MSET a old b old");
+    backup.run("backup", port);
+    run(
+        client,
+        &[
+            "DEBUG CLOCK-OFFSET 3600000",
+            "SET {a}ahead 1",
+            "DEBUG CLOCK-OFFSET 0",
+            "MSET a new b new",
+        ],
+    );
+    backup.run("backup", port);
+    run(client, &["APPEND b er"]);
+    let line = format!("restore --until {}", moment());
+    backup.run("backup", port);
+    let values = texts(&backup.restored(&line).connect().run("MGET a b"));
+    assert!(["old old", "new newer"].contains(&&values[..]), "{values}");
+}
+
+#[test]
+fn a_time_that_a_base_may_be_ahead_of_is_refused() {
+    let (cluster, backup) = (tolerant("sharded"), Backup::new());
+    cluster.wait_until_all_lead();
+    let (client, port) = (&mut cluster.client(0), cluster.address(0).port());
+    client.expect_ok("DEBUG CLOCK-OFFSET 3600000");
+    backup.run("backup", port);
+    cluster.client(1).expect_ok("DEBUG CLOCK-OFFSET 3600000");
+    client.expect_ok("MSET a 1 b 1");
+    let from_ms = number(&backup.run("backup", port), "from_ms");
+    let target = super::tool::small_server();
+    backup.refuses(
+        &format!("restore --until {from_ms}"),
+        target.port(),
+        "Choose a time after",
+    );
 }

@@ -73,6 +73,7 @@ fn damage_is_named_before_anything_is_written() {
         "000002/MANIFEST",
         "000002/functions",
         "000002/users",
+        "000002/metadata",
     ] {
         let (path, sound) = (
             backup.path(name),
@@ -289,6 +290,8 @@ fn a_backup_needs_the_rights_of_an_administrator() {
         "CUT",
         "DIGEST 0",
         "DONE 1",
+        "METADATA 0",
+        "HEADROOM 1",
     ] {
         assert!(
             client

@@ -110,7 +110,11 @@ fn outgrow_the_log(client: &mut Connection) -> i64 {
 #[test]
 fn a_log_that_is_gone_gives_new_bases() {
     let (mut original, backup) = (
-        Server::start(options().flag("log-segment-size", "1mb")),
+        Server::start(
+            options()
+                .flag("log-segment-size", "1mb")
+                .flag("backup-log-size", "2mb"),
+        ),
         Backup::new(),
     );
     let client = &mut original.connect();
@@ -131,6 +135,31 @@ fn a_log_that_is_gone_gives_new_bases() {
         digest(&mut backup.restored("restore").connect()),
         digest(&mut original.connect())
     );
+}
+
+#[test]
+fn the_time_between_backups_outlasts_checkpoints_a_restart_and_a_full_backup() {
+    let options = options()
+        .flag("partitions", "2")
+        .flag("log-segment-size", "1mb");
+    let (mut original, backup) = (Server::start(options), Backup::new());
+    backup.run("backup", original.port());
+    run(&mut original.connect(), &["SET order paid"]);
+    outgrow_the_log(&mut original.connect());
+    original.kill();
+    original.restart();
+    let client = &mut original.connect();
+    // A backup to another place must not release the WAL.
+    outgrow_the_log(client);
+    Backup::new().run("backup", original.port());
+    let (before_mistake, time_ms) = (digest(client), moment());
+    run(client, &["DEL order", "SAVE"]);
+    assert_eq!(
+        number(&backup.run("backup --full", original.port()), "needs"),
+        2
+    );
+    let restored = backup.restored(&format!("restore --until {time_ms}"));
+    assert_eq!(digest(&mut restored.connect()), before_mistake);
 }
 
 #[test]

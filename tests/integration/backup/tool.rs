@@ -12,6 +12,10 @@ pub fn server() -> Server {
     Server::start(options())
 }
 
+pub fn small_server() -> Server {
+    Server::start(options().flag("partitions", "2"))
+}
+
 pub fn options() -> Options {
     Options::new(Program::Subject).flag("partitions", "16")
 }
@@ -58,6 +62,19 @@ impl Backup {
     #[track_caller]
     pub fn refuses(&self, line: &str, port: u16, words: &str) {
         assert_fails(&self.output(line, port), words);
+    }
+
+    /// Runs a command that must finish with exit code 3, and say these words.
+    #[track_caller]
+    pub fn warns(&self, line: &str, port: u16, words: &str) {
+        let output = self.output(line, port);
+        let has_words = [&output.stdout, &output.stderr]
+            .iter()
+            .any(|it| String::from_utf8_lossy(it).contains(words));
+        assert!(
+            output.status.code() == Some(3) && has_words,
+            "no {words:?}: {output:?}"
+        );
     }
 
     /// Restores it into a new single server.

@@ -1,0 +1,70 @@
+//! Encrypted backups.
+
+use std::fs;
+
+use super::data::{digest, moment, run};
+use super::tool::{Backup, number, small_server};
+
+/// Keys whose bytes are all 1, and all 2.
+const KEY: &str = "AGE-SECRET-KEY-1QYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZ9K4CN";
+const OTHER_KEY: &str =
+    "AGE-SECRET-KEY-1QGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQ0N3JDM";
+
+#[test]
+fn an_encrypted_backup_is_read_and_continued_only_with_its_key() {
+    let (original, target, backup) = (small_server(), small_server(), Backup::new());
+    let (port, client) = (original.port(), &mut original.connect());
+    let [key, other, empty] =
+        [("key", KEY), ("other", OTHER_KEY), ("empty", "")].map(|(name, text)| {
+            fs::write(backup.path(name), text).expect("a file");
+            format!("--encryption-key {}", backup.path(name).display())
+        });
+    backup.run("backup", port);
+    run(client, &["MSET a 1 b 2"]);
+    assert_eq!(
+        number(&backup.run(&format!("backup {key}"), port), "needs"),
+        2
+    );
+    fs::remove_dir_all(backup.path("000001")).expect("a generation");
+    run(client, &["SET c 3"]);
+    let (before_mistake, time_ms) = (digest(client), moment());
+    run(client, &["FLUSHALL"]);
+    assert_eq!(
+        number(&backup.run(&format!("backup {key}"), port), "bases"),
+        0
+    );
+    for path in ["000002", "000003"]
+        .iter()
+        .flat_map(|it| coterie_harness::pages::files(backup.path(it)))
+    {
+        let text = String::from_utf8_lossy(&fs::read(&path).expect("a file")).into_owned();
+        match path.ends_with("MANIFEST") {
+            true => assert!(!text.contains("\"digest\""), "{text}"),
+            false => assert!(text.starts_with("age-encryption.org/v1"), "{path:?}"),
+        }
+    }
+    for line in ["backup --full", "backup --list", "restore"] {
+        backup.refuses(line, port, "is encrypted. Give its key");
+        backup.refuses(
+            &format!("{line} {other}"),
+            port,
+            "encrypted with another key",
+        );
+    }
+    backup.refuses(
+        &format!("backup {empty}"),
+        port,
+        "needs a file with a secret key",
+    );
+    backup.run(&format!("restore --until {time_ms} {key}"), target.port());
+    assert_eq!(digest(&mut target.connect()), before_mistake);
+
+    let path = backup.path("000002/partition-00001");
+    let bytes = fs::read(&path).expect("a file");
+    fs::write(&path, &bytes[..bytes.len() - 1]).expect("a file");
+    backup.refuses(
+        &format!("backup --verify {key}"),
+        port,
+        "partition-00001 can't be decrypted",
+    );
+}
