@@ -153,8 +153,6 @@ impl Feed {
         let (_, end) = self.extent();
         if replica.follows {
             replica.position.store(end, Relaxed);
-            let address = replica.address();
-            self.state.lock().missing.retain(|it| it.0 != address);
         }
         end
     }
@@ -183,6 +181,11 @@ impl Feed {
     fn check_probes(&self, replica: &Replica, offset: u64) -> Option<Module> {
         let answers = replica.offset().map(|before| [before, offset]);
         let mut state = self.state.lock();
+        if answers.is_none() {
+            // Only now has it loaded its copy. After one that was broken off, it would ask to resume with its gaps.
+            let address = replica.address();
+            state.missing.retain(|it| it.0 != address);
+        }
         let failed = state.probes.iter().find(|it| Some(it.failure) == answers);
         let module = failed?.module;
         if state.missing.insert((replica.address(), module)) {
