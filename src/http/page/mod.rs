@@ -40,12 +40,11 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// The routes that show no keys, values or commands, and change nothing. Like metrics, they need no TLS.
-const WITHOUT_DATA: [&str; 5] = [
+const WITHOUT_DATA: [&str; 4] = [
     "/api/cluster",
     "/api/nodes",
     "/api/load",
     "/api/cluster-load",
-    "/api/graphs",
 ];
 
 /// Returns the routes of the page.

@@ -120,7 +120,6 @@ fn a_node_without_a_plain_port_gives_data_only_over_tls() {
             "api/nodes",
             "api/load",
             "api/cluster-load",
-            "api/graphs",
         ] {
             let text = plain(&format!("GET /{path}"));
             assert!(
