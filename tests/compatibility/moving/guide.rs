@@ -105,5 +105,5 @@ fn redis_8_gets_back_all_that_a_client_saw() {
 
 #[test]
 fn valkey_gets_back_all_that_a_client_saw() {
-    assert_only_the_writes_differ(redis(Program::Valkey, true));
+    assert_only_the_writes_differ(redis(Program::Valkey, false));
 }
