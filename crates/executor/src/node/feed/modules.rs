@@ -114,6 +114,12 @@ impl Module {
         self != Module::SEARCH
     }
 
+    /// Returns whether it stands for a later version of another.
+    #[doc(hidden)]
+    pub fn is_version(self) -> bool {
+        [Module::SERIES_WITH_IGNORE, Module::SERIES_WITH_NAN].contains(&self)
+    }
+
     /// Returns whether a command of a master's stream only belongs to a probe.
     pub fn is_probe(name: &[u8]) -> bool {
         MODULES.iter().any(|it| it.command[0] == name)

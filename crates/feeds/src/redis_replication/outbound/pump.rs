@@ -12,8 +12,9 @@ use super::{FeedError, indexes};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::feed::source::{Ask, CopyPlan, limit_bytes};
-use crate::node::feed::{Begun, Chunk, Deferred, Feed, Module, Replica, Wish, Writer};
+use crate::node::feed::{Audience, Begun, Chunk, Deferred, Feed, Module, Replica, Wish, Writer};
 use crate::node::indexes::Catalog;
+use crate::rdb::export::Format;
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
@@ -229,9 +230,20 @@ impl Pump {
     }
 
     fn probe(&mut self, module: Module) {
-        if !self.probed.contains(&module) {
-            self.probed.push(module);
-            self.append_chunk(self.feed.probe(module));
+        if self.probed.contains(&module) {
+            return;
+        }
+        self.probed.push(module);
+        if !module.is_version() {
+            return self.append_chunk(self.feed.probe(module));
+        }
+        // Earlier versions of Coterie, which ask for Valkey's format, would stop at this probe.
+        for format in [Format::Redis7, Format::Redis8] {
+            let audience = Audience {
+                address: None,
+                format: Some(format),
+            };
+            self.append_chunk(self.feed.probe(module).only_for(audience));
         }
     }
 
