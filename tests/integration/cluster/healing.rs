@@ -238,7 +238,7 @@ fn row(cluster: &Cluster, through: usize, id: &str) -> Vec<String> {
         .collect()
 }
 
-fn wait_for_row(cluster: &Cluster, through: usize, id: &str, expected: [&str; 3]) {
+pub(super) fn wait_for_row(cluster: &Cluster, through: usize, id: &str, expected: [&str; 3]) {
     cluster.eventually(|| match row(cluster, through, id) {
         row if row.len() > 7 && [&row[4], &row[5], &row[7]] == expected => Ok(()),
         row => Err(format!("{row:?} instead of {expected:?}")),

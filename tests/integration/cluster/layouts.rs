@@ -9,6 +9,7 @@ use coterie_protocol::internal::handshake::{Introduction, Purpose};
 use coterie_protocol::internal::{LAYOUT_VERSION, Secret};
 use serde_json::{Value, json};
 
+use super::healing::wait_for_row;
 use super::one_leader::await_master;
 
 fn setup(nodes: usize, layout: &str) -> Setup {
@@ -227,14 +228,12 @@ fn a_spare_that_returns_does_not_shard_the_cluster() {
 fn healing_leaves_a_sharded_cluster_sharded() {
     let mut cluster = Cluster::start(setup(4, "sharded").flag("heal-after", "1"));
     cluster.operate(0, &["cluster", "layout", "auto"]);
+    let lost = cluster.node_id(3);
     cluster.terminate(3);
-    wait_until("the others have its partitions", || {
-        let holders = cluster.try_holders(0);
-        holders.is_ok_and(|all| all.iter().all(|it| !it.contains(&3)))
-    });
+    wait_for_row(&cluster, 0, &lost, ["draining", "down", "0"]);
     assert!(!cluster.is_single(0));
     cluster.restart(3);
-    cluster.wait_for_log(0, &["a node has returned"]);
+    wait_for_row(&cluster, 0, &lost, ["normal", "up", "6"]);
     cluster.wait_for_layout("sharded");
 }
 
