@@ -17,10 +17,10 @@ pub const LEASE_NS: u64 = 2_000_000_000;
 pub const RENEW_EVERY_NS: u64 = LEASE_NS / 4;
 /// A longer gap between two signs of life means that the process stood still.
 const FROZEN_AFTER_NS: u64 = 2 * RENEW_EVERY_NS;
-/// Time that a node has to hear from the others, after it has started or stood still.
-const HEARD_WITHIN_NS: u64 = 1_000_000_000;
-/// Time that a node has to apply the changes that it has missed.
-const APPLIED_WITHIN_NS: u64 = 5_000_000_000;
+/// Time that a node has to connect to the others, after it has started or stood still.
+const CONNECTED_WITHIN_NS: u64 = 1_000_000_000;
+/// Time that a node has to learn what it has missed from those that are connected, and again to apply it.
+const CAUGHT_UP_WITHIN_NS: u64 = 5_000_000_000;
 /// Pause between the checks of a login that waits.
 const LOGIN_PAUSE: Duration = Duration::from_millis(2);
 
@@ -124,9 +124,13 @@ impl MetadataLease {
         let mut renewal = self.renewal.lock();
         // Requests do this too, so that their wait ends even if a script blocks the task that renews.
         renewal.note_running(now);
+        let patience = match renewal.contact {
+            Contact::Minority => CONNECTED_WITHIN_NS,
+            Contact::Majority | Contact::Reconnecting => CAUGHT_UP_WITHIN_NS,
+        };
         match renewal.behind_since_ns {
-            _ if now < renewal.running_since_ns + HEARD_WITHIN_NS => MetadataState::CatchingUp,
-            Some(since) if now < since + APPLIED_WITHIN_NS => MetadataState::CatchingUp,
+            _ if now < renewal.running_since_ns + patience => MetadataState::CatchingUp,
+            Some(since) if now < since + CAUGHT_UP_WITHIN_NS => MetadataState::CatchingUp,
             Some(_) => MetadataState::Stale,
             None => MetadataState::Unconfirmed(renewal.contact),
         }
