@@ -63,6 +63,9 @@ impl Continuation {
                 None,
                 None,
             ) if entry.value_type() == kind => {
+                if elements.is_empty() {
+                    return Ok(None);
+                }
                 let (value, expire_at) = (Value::Collection(kind, elements, attributes), None);
                 return Ok(Some(Continuation(Copied { value, expire_at })));
             }
