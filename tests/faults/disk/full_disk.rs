@@ -45,6 +45,19 @@ fn history_is_dropped_before_a_write_is_refused() {
 }
 
 #[test]
+fn the_log_for_the_next_backup_never_fills_the_disk() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject).flag("log-segment-size", "1mb");
+    let server = on_small_disk(options, temporary.path());
+    let (mut client, value) = (server.connect(), "x".repeat(100_000));
+    assert!(!client.run("COTERIE.BACKUP METADATA 0").is_error(""));
+    for _ in 0..600 {
+        let reply = client.call(&["SET", "big", &value]);
+        assert!(reply.is_ok(), "{reply}");
+    }
+}
+
+#[test]
 fn writes_are_refused_and_resume() {
     refuse_and_resume("os");
     refuse_and_resume("everysec");

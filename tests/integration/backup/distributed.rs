@@ -6,10 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{fs, thread};
 
-use coterie_harness::{Cluster, Link, Reply, Setup};
+use coterie_harness::{Cluster, Link, Reply, Setup, wait_until};
 
 use super::data::{moment, run};
-use super::tool::{Backup, number};
+use super::faults::rewrite;
+use super::tool::{Backup, number, small_server};
 use crate::cluster::two_phase::{pause, texts};
 
 fn sharded() -> Cluster {
@@ -118,34 +119,43 @@ fn a_backup_during_the_death_of_a_leader_splits_no_transaction() {
     }
 }
 
-/// Starts two nodes that accept clocks which are hours apart.
-fn tolerant(layout: &str) -> Cluster {
-    let setup = Setup::new(2, Link::Loopback).flag("partitions", "2");
-    Cluster::start(
-        setup
-            .flag("layout", layout)
-            .flag("max-drift-ms", "86400000"),
-    )
+/// Shifts the clocks of all nodes. A node ignores a jump until the others confirm it.
+fn shift_clocks(cluster: &Cluster, hours: u64) {
+    let mut clients = Vec::from_iter(cluster.running().into_iter().map(|it| cluster.client(it)));
+    let expected = moment() / 1000 + hours * 3600;
+    for client in &mut clients {
+        client.expect_ok(&format!("DEBUG CLOCK-OFFSET {}", hours * 3_600_000));
+    }
+    for client in &mut clients {
+        wait_until("the node follows its clock", || {
+            let seconds: u64 = client.run("TIME").items()[0]
+                .text()
+                .parse()
+                .expect("a time");
+            seconds.abs_diff(expected) < 1800
+        });
+    }
 }
 
 #[test]
 fn a_partition_whose_clock_is_ahead_splits_no_transaction_of_its_group() {
-    let (cluster, backup) = (tolerant("single"), Backup::new());
+    let setup = Setup::new(2, Link::Loopback)
+        .flag("partitions", "2")
+        .flag("layout", "single");
+    let (cluster, backup) = (
+        Cluster::start(setup.flag("max-drift-ms", "86400000")),
+        Backup::new(),
+    );
     let (client, port) = (
         &mut cluster.client(cluster.only_leader()),
         cluster.address(0).port(),
     );
     client.expect_ok("MSET a old b old");
     backup.run("backup", port);
-    run(
-        client,
-        &[
-            "DEBUG CLOCK-OFFSET 3600000",
-            "SET {a}ahead 1",
-            "DEBUG CLOCK-OFFSET 0",
-            "MSET a new b new",
-        ],
-    );
+    shift_clocks(&cluster, 1);
+    client.expect_ok("SET {a}ahead 1");
+    shift_clocks(&cluster, 0);
+    client.expect_ok("MSET a new b new");
     backup.run("backup", port);
     run(client, &["APPEND b er"]);
     let line = format!("restore --until {}", moment());
@@ -156,18 +166,22 @@ fn a_partition_whose_clock_is_ahead_splits_no_transaction_of_its_group() {
 
 #[test]
 fn a_time_that_a_base_may_be_ahead_of_is_refused() {
-    let (cluster, backup) = (tolerant("sharded"), Backup::new());
-    cluster.wait_until_all_lead();
-    let (client, port) = (&mut cluster.client(0), cluster.address(0).port());
-    client.expect_ok("DEBUG CLOCK-OFFSET 3600000");
+    let (cluster, target, backup) = (sharded(), small_server(), Backup::new());
+    let port = cluster.address(0).port();
     backup.run("backup", port);
-    cluster.client(1).expect_ok("DEBUG CLOCK-OFFSET 3600000");
-    client.expect_ok("MSET a 1 b 1");
-    let from_ms = number(&backup.run("backup", port), "from_ms");
-    let target = super::tool::small_server();
+    let before = moment();
+    // As if a leader's clock had been ahead while the bases were taken.
+    rewrite(&backup, 2, &|_, part| {
+        part["latest_ms"] = (before + 1).into()
+    });
+    cluster
+        .client(0)
+        .expect_ok("MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1");
+    backup.run("backup", port);
     backup.refuses(
-        &format!("restore --until {from_ms}"),
+        &format!("restore --until {before}"),
         target.port(),
         "Choose a time after",
     );
+    backup.run(&format!("restore --until {}", before + 1), target.port());
 }

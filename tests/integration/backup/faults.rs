@@ -195,7 +195,7 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Rewrites the manifest of a backup's only generation with a format, and changes the entry of each partition.
-fn rewrite(backup: &Backup, format: u32, change: &dyn Fn(usize, &mut Value)) {
+pub(super) fn rewrite(backup: &Backup, format: u32, change: &dyn Fn(usize, &mut Value)) {
     let path = backup.path("000001/MANIFEST");
     let text = fs::read_to_string(&path).expect("a file");
     let mut manifest: Value = text.lines().next().expect("a line").parse().expect("JSON");
