@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 pub use builder::Builder;
 pub use database::Database;
 
-use coterie_executor::executor::readiness::{obstacles, unserved};
+use coterie_executor::executor::readiness::failures;
 use coterie_executor::node;
 use coterie_executor::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
 
@@ -97,9 +97,7 @@ impl Node {
 
     fn readiness(&self, members: usize) -> Result<(), NotReady> {
         let view = ClusterView::of(&self.shared);
-        let mut reasons = obstacles(&self.shared, &view);
-        let failing = unserved(&self.shared, &view);
-        reasons.extend(failing.filter(|it| !reasons.contains(it)));
+        let mut reasons = failures(&self.shared, &view);
         let joined = view.topology.members.len();
         if joined < members {
             reasons.push(format!("The cluster has {joined} of {members} members."));

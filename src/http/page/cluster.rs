@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use coterie_cluster::topology::{Member, MemberState, Policy, Step, Wait};
 use coterie_commands::commands::replicaof::report::Summary;
-use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::executor::readiness::failures;
 use coterie_executor::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
 use coterie_executor::node::leads::{Lead, leads};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
@@ -40,7 +40,7 @@ pub async fn cluster(
         "hasQuorum": view.has_quorum,
         "toleratedFailures": view.tolerated_failures(),
         "fewestCopies": fewest_copies(&view),
-        "obstacles": obstacles(&site.node, &view),
+        "obstacles": failures(&site.node, &view),
         "following": Summary::of(&site.node).map(|it| json!({"isUp": it.is_up(), "text": it.sentence()})),
         "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),

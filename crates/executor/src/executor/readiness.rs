@@ -45,8 +45,16 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     found
 }
 
+/// Returns the obstacles, and also names lost partitions while others are served.
+pub fn failures(node: &Node, view: &ClusterView) -> Vec<String> {
+    let mut found = obstacles(node, view);
+    let unserved = unserved(node, view).filter(|it| !node.is_removed() && !found.contains(it));
+    found.extend(unserved);
+    found
+}
+
 /// Returns a sentence about the partitions whose requests fail at this node, if there are any.
-pub fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
+fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
     let (slots, all) = (Slots::count(view), view.topology.placements.len());
     if slots.failed > 0 {
         return Some(format!(
