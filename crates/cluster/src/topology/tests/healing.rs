@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use super::{describe, node};
 use crate::config::Layout;
 use crate::topology::healing::{Cause, Observed, Remedy, Room};
-use crate::topology::{Amendment, Change, MemberState, Policy, Quorum, Stage, Topology};
+use crate::topology::{Amendment, Change, MemberState, Policy, Quorum, Stage, Step, Topology};
 
 const PARTITIONS: u16 = 16;
 const PARTITION_BYTES: u64 = 100;
@@ -81,6 +81,24 @@ impl World {
             false => Change::Plan { moves },
         });
         self.topology.epoch != before
+    }
+
+    /// Rolls the moves back that are under way, or completes them, as the mover does when their target fails.
+    fn end_moves(&mut self) {
+        for partition in (0..PARTITIONS).map(coterie_protocol::PartitionId) {
+            if let Some(change) = self.topology.placement(partition).under_way() {
+                let (step, since) = (change.step, change.since);
+                let stages = vec![Stage {
+                    partition,
+                    step,
+                    since,
+                }];
+                self.apply(match step {
+                    Step::WriteBothReadNew => Change::Advance { stages },
+                    _ => Change::RollBack { stages },
+                });
+            }
+        }
     }
 
     fn observed(&self) -> BTreeMap<NodeId, Observed> {
@@ -460,4 +478,34 @@ fn whatever_happens_one_node_is_replaced_at_a_time_and_the_cluster_ends_whole() 
         assert_eq!(states, vec![MemberState::Normal; count], "seed {seed}");
     }
     assert!(replaced > 100);
+}
+
+#[test]
+fn a_member_that_returns_at_any_step_of_its_replacement_takes_its_place_again() {
+    let (old, new) = (node(3), node(4));
+    for (layout, steps) in (0..5).flat_map(|it| [(Layout::Single, it), (Layout::Sharded, it)]) {
+        let mut world = World::new(layout, &["", "", ""]);
+        (world.down, world.is_steady) = ([old].into(), false);
+        world.apply(Change::AddMember {
+            node: new,
+            description: describe(3, ""),
+        });
+        while world.treat() == Ok(true) {}
+        assert_eq!(
+            world.topology.members[&old].state,
+            MemberState::Replaced(new)
+        );
+        (0..steps).for_each(|_| _ = world.migrate());
+
+        world.down = [new].into();
+        let from = world.topology.members[&old].actor;
+        world.apply(Change::RenewActor { node: old, from });
+        world.end_moves();
+        assert_eq!(world.heal(), Ok(()), "{layout:?}, {steps}");
+        assert!(
+            !world.topology.members.contains_key(&new),
+            "{layout:?}, {steps}"
+        );
+        assert_eq!(world.topology.holds(old), usize::from(PARTITIONS));
+    }
 }
