@@ -64,6 +64,8 @@ fn settings_are_compared_and_judged() {
             .flag("partitions", "16")
             .flag("zone", "north"),
     );
+    diagnosis(&cluster, 3, &["one-zone", "too-few-nodes"]);
+    cluster.set_policy("DEFAULT", "replicas 2");
     diagnosis(&cluster, 3, &["one-zone"]);
     let durability = ("durability".to_owned(), "always".to_owned());
     cluster.setup_mut().node_flags.insert(1, vec![durability]);
