@@ -248,7 +248,9 @@ impl Partition {
         } else {
             term
         };
-        let standing = node.copy.promise(term).ok()?;
+        let mut standing = node.copy.promise(term).ok()?;
+        // Real records end at even offsets, and an odd one marks a repaired log.
+        standing.position.end = LogOffset::from_u64(2 * standing.position.end.to_u64());
         node.promised_durably = term;
         node.candidate = None;
         Some(Vote {
