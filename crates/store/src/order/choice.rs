@@ -85,9 +85,33 @@ pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
 pub struct Vote {
     pub node: NodeSet,
     pub actor: Actor,
-    /// Before this election, it has voted in no later term than this.
+    /// It has voted in no later term than this, except for the candidate.
     pub voted: Term,
     pub standing: Standing,
+}
+
+/// What a replica had voted for before its latest votes, which were all for one candidate. That one knows which of its own terms
+/// have begun, so its failed elections need not keep it from [vouching](vouch). This is not stored.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct RecentVotes {
+    before: Term,
+    latest: Term,
+}
+
+impl RecentVotes {
+    /// Returns [`Vote::voted`] of a replica that has promised a term.
+    pub fn voted(&self, promised: Term, candidate: Actor) -> Term {
+        match promised == self.latest && promised.leader() == candidate {
+            true => self.before,
+            false => promised,
+        }
+    }
+
+    /// Notes a vote in the `next` term, and returns its [`Vote::voted`].
+    pub fn note(&mut self, promised: Term, next: Term) -> Term {
+        (self.before, self.latest) = (self.voted(promised, next.leader()), next);
+        self.before
+    }
 }
 
 /// Returns the standings to [`choose`] from, in which the last leader vouches for replicas with possible log loss (R11).
@@ -217,6 +241,20 @@ mod tests {
             choose(&sets, &[(1, short), (2, short), (4, whole)]),
             Choice::Wait
         );
+    }
+
+    #[test]
+    fn a_failed_election_is_hidden_only_from_its_candidate() {
+        let (mut recent, first) = (RecentVotes::default(), Term::ZERO.next(Actor(1)));
+        let second = first.next(Actor(1));
+        let third = second.next(Actor(1));
+        assert_eq!(
+            [recent.note(first, second), recent.note(second, third)],
+            [first; 2]
+        );
+        let rival = third.next(Actor(2));
+        assert_eq!(recent.note(third, rival), third);
+        assert_eq!(recent.voted(rival, Actor(1)), rival);
     }
 
     #[test]

@@ -33,7 +33,7 @@ mod model;
 mod reads;
 mod term;
 
-pub use choice::{Choice, NodeSet, Sets, Vote, choose, vouch};
+pub use choice::{Choice, NodeSet, RecentVotes, Sets, Vote, choose, vouch};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use lease::Bitmap;
 pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};

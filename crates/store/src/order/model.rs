@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::Actor;
 
 use super::{
-    Choice, Joined, NodeSet, PartitionCopy, Position, Sets, Standing, Start, State, Term, Vote,
-    choose, vouch,
+    Choice, Joined, NodeSet, PartitionCopy, Position, RecentVotes, Sets, Standing, Start, State,
+    Term, Vote, choose, vouch,
 };
 use crate::wal::LogOffset;
 
@@ -76,6 +76,7 @@ struct Node {
     history: Vec<Entry>,
     /// The last term promised on the disk, rather than with a start.
     promised_durably: Term,
+    recent_votes: RecentVotes,
     /// Its own log. A record ends at its index plus one.
     log: Vec<(Term, Record)>,
     /// How far it has followed the logs of the others.
@@ -103,7 +104,7 @@ impl Node {
             copy.state(),
             copy.is_short(),
         );
-        self.candidate = None;
+        (self.candidate, self.recent_votes) = Default::default();
         self.leases = [false; NODES_MAX];
     }
 
@@ -244,7 +245,7 @@ impl Partition {
         let node = &mut world.nodes[number];
         // Without power loss, it would only multiply the states.
         let voted = if self.losses > 0 {
-            node.copy.promised()
+            node.recent_votes.note(node.copy.promised(), term)
         } else {
             term
         };

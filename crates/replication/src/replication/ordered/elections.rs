@@ -23,7 +23,7 @@ use super::leaderless::Leaderless;
 use crate::engine::Takeover;
 use crate::lock::Mutex;
 use crate::order::group::Ballot;
-use crate::order::{Choice, NodeSet, Position, Sets, Term, Vote, choose, vouch};
+use crate::order::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
 use crate::transport::Service;
@@ -56,6 +56,7 @@ pub(super) struct Elections {
     told: AtomicU64,
     /// Terms that have begun, for the next [`Ask::Leading`].
     pub untold: Mutex<Vec<(PartitionId, u64, u64)>>,
+    pub recent_votes: Mutex<HashMap<PartitionId, RecentVotes>>,
     pub leaderless: Mutex<Leaderless>,
 }
 
@@ -236,9 +237,11 @@ impl Replication {
             match group.unwrap_or_else(|| self.partition_choice(partition, &claims)) {
                 Choice::Wait => {}
                 Choice::Best(OWN, _) => {
-                    let promised = claims[&partition].iter().map(|(_, claim)| claim.promised());
-                    let term = promised.max().unwrap_or(Term::ZERO).next(own);
-                    terms.push((partition, term, released));
+                    terms.push((
+                        partition,
+                        self.last_vote(partition, &claims).next(own),
+                        released,
+                    ));
                 }
                 Choice::Best(node, _) => {
                     better.entry(node).or_default().push((partition, released));
@@ -254,13 +257,19 @@ impl Replication {
         if terms.len() == routes.topology.placements.len()
             && (group.is_some() || routes.wants_group())
         {
-            let promised = claims.values().flatten().map(|(_, claim)| claim.promised());
+            let promised = terms.iter().map(|(id, ..)| self.last_vote(*id, &claims));
             let common = promised.max().unwrap_or(Term::ZERO).next_grouped(own);
             terms.iter_mut().for_each(|(_, term, _)| *term = common);
         }
         if !terms.is_empty() {
             self.collect_promises(&terms, claims).await;
         }
+    }
+
+    /// Returns the latest term that a replica has voted in. The answers may leave out those of this node.
+    fn last_vote(&self, partition: PartitionId, claims: &Claims) -> Term {
+        let told = claims[&partition].iter().map(|(_, claim)| claim.promised());
+        told.fold(self.engine.store().promised(partition).0, Term::max)
     }
 
     /// Collects promises for terms, and begins those that a majority has promised. `earlier` has what replicas told before.

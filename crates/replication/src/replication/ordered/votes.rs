@@ -61,12 +61,19 @@ impl Replication {
             .actor()
             .filter(|_| self.may_lead(partition, to, released))?;
         let copy = self.engine.copy_of(partition);
+        let recent = self
+            .ordered
+            .elections
+            .recent_votes
+            .lock()
+            .get(&partition)
+            .copied();
         let lender = self.ordered.leases.lender.lock();
         lender
             .may_promise((partition, &copy), (own, to), released, now_ns())
             .then(|| {
                 Claim::new(
-                    copy.promised(),
+                    recent.unwrap_or_default().voted(copy.promised(), to),
                     self.engine.vote_of(partition, copy.standing()),
                 )
             })
@@ -90,8 +97,14 @@ impl Replication {
         }
         self.ordered.leaders.claim(partition);
         let (standing, end) = self.engine.promise(partition, term).ok()?;
+        let recent = &self.ordered.elections.recent_votes;
+        let voted = recent
+            .lock()
+            .entry(partition)
+            .or_default()
+            .note(copy.promised(), term);
         Some((
-            Claim::new(copy.promised(), self.engine.vote_of(partition, standing)),
+            Claim::new(voted, self.engine.vote_of(partition, standing)),
             end,
         ))
     }

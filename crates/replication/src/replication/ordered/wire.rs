@@ -98,8 +98,8 @@ impl Claim {
         }
     }
 
-    /// Returns the highest term that the replica had promised when it was asked. With a vote, earlier versions
-    /// tell the new term instead.
+    /// Returns the highest term that the replica had promised when it was asked, perhaps apart from the asker's.
+    /// With a vote, earlier versions tell the new term instead.
     pub fn promised(&self) -> Term {
         Term::from_bits(self.promised)
     }
