@@ -11,8 +11,10 @@ use coterie_config::config::Config;
 use coterie_disk::wal::{Hold, LogOffset};
 use coterie_engine::engine::ExpiryCycle;
 use coterie_engine::engine::history::history_start;
+use coterie_executor::executor::readiness::catching_up;
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::latency::EXPIRE_CYCLE;
 use coterie_executor::node::resources::Resources;
 use coterie_executor::node::{last_backup, rates};
@@ -121,7 +123,9 @@ pub async fn sample(node: Arc<Node>) {
         statistics.rates.link_input.sample(received, elapsed);
         statistics.rates.link_output.sample(sent, elapsed);
         // Health checks may be rare, and must not take a later index for one that the start has left unfinished.
-        node.indexes.check_rebuild(&node);
+        if !node.indexes.are_rebuilt() {
+            catching_up(&node, &ClusterView::of(&node));
+        }
         if polls.is_due(&node) {
             node.note_memory(node.used_memory());
         }

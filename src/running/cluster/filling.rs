@@ -4,8 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_cluster::topology::{MemberState, Placement};
-use coterie_executor::executor::readiness::is_relayed;
-use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::cluster_view::{Cluster, ClusterView};
 use coterie_protocol::PartitionId;
 use coterie_replication::replication::ordered::catching_up::Lag;
 
@@ -75,7 +74,7 @@ impl ClusterNode {
         self.node().others()?;
         let is_behind = |id: &PartitionId| {
             view.topology.placement(*id).replicas.contains(&self.own)
-                && (self.check_replica(*id) != Lag::Leaderless || is_relayed(view))
+                && (self.check_replica(*id) != Lag::Leaderless || self.has_unreachable_replica(*id))
                 && self.in_sync_credit[id.index()].load(Relaxed) == 0
         };
         let count = self
@@ -95,9 +94,7 @@ impl ClusterNode {
             &self.in_sync_credit[partition.index()],
         );
         match lag {
-            Lag::CaughtUp if credit.swap(CREDIT_CHECKS, Relaxed) == 0 => {
-                self.node().indexes.expect_rebuild()
-            }
+            Lag::CaughtUp => credit.store(CREDIT_CHECKS, Relaxed),
             Lag::Leaderless => credit.store(0, Relaxed),
             _ => {}
         }

@@ -10,7 +10,7 @@ use coterie_disk::wal::{Durability, LogOffset};
 use coterie_executor::node::cluster_view::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
 };
-use coterie_protocol::{ClusterId, NodeId};
+use coterie_protocol::{ClusterId, NodeId, PartitionId};
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
@@ -60,6 +60,19 @@ impl cluster_view::Cluster for ClusterNode {
 
     fn awaited_data(&self, view: &ClusterView) -> Option<String> {
         self.lacking(view)
+    }
+
+    fn has_unreachable_replica(&self, partition: PartitionId) -> bool {
+        let is_unreachable = |id: &NodeId| {
+            let peer = self.replication.peers.find(*id).filter(|_| *id != self.own);
+            self.membership.state(*id) == membership::Liveness::Up
+                && peer.is_some_and(|it| !it.is_connected())
+        };
+        self.topology()
+            .placement(partition)
+            .replicas
+            .iter()
+            .any(is_unreachable)
     }
 
     fn healing_blocked(&self) -> Option<coterie_cluster::topology::healing::Blocked> {

@@ -16,6 +16,12 @@ fn start(durability: &str) -> (Cluster, [usize; 3]) {
 
 fn expect_service(cluster: &Cluster, keys: usize) {
     for node in cluster.running() {
+        cluster.eventually(
+            || match cluster.cluster_info(node, "coterie_partitions_stalled") {
+                Some(count) if count != "0" => Err(format!("{count} stalled partitions")),
+                _ => Ok(()),
+            },
+        );
         cluster.wait_until_healthy(node);
         expect_keys(&mut cluster.client(node), keys);
     }
@@ -55,6 +61,9 @@ fn two_of_three_serve_after_reboots_that_cannot_have_lost_a_write() {
 /// Leaves all nodes down, and acknowledged keys only on the first.
 fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
     let (mut cluster, nodes @ [leader, second, third]) = start("os");
+    // It needs no leader, which must not hide that the others do.
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
     // An election counts as stalled sooner.
     cluster.set_detection(Detection::Moderate);
     cluster.kill(third);

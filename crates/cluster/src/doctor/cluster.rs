@@ -84,7 +84,7 @@ fn stalled(heard: &Heard<'_>) -> Option<Finding> {
     Some(Failure.of(
         "stalled-election",
         format!("{count} partitions can't elect a leader: their running replicas may lack acknowledged writes, as after a power loss."),
-        "Start the nodes that are down, which loses nothing. To give them up, with the writes that only they have, run: coterie-ctl cluster recover",
+        "Start the nodes that are down, or repair the network. To give those nodes up, with the writes that only they have, run: coterie-ctl cluster recover",
     ))
 }
 

@@ -37,7 +37,8 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
         found.push(format!("The node's topology is stale: {failure}."));
     }
     // Otherwise, the loss of one partition would take all nodes out of a load balancer.
-    let is_served = |id| has_quorum(view, id) && !is_stalled(node, view, id);
+    let needs_no_leader = node.engine.store().merging_partitions() > 0;
+    let is_served = |id| has_quorum(view, id) && (needs_no_leader || !is_stalled(node, id));
     if !view.partitions().iter().any(is_served) {
         found.extend(unserved(node, view));
     }
@@ -84,23 +85,25 @@ pub fn obstacles_line(node: &Node, view: &ClusterView) -> String {
 
 /// Returns the number of partitions that have a quorum, and whose requests fail for lack of a leader.
 pub fn stalled_partitions(node: &Node, view: &ClusterView) -> usize {
+    let topology = &view.topology;
+    if topology
+        .policies
+        .values()
+        .chain([&topology.default_policy])
+        .all(|it| it.merges())
+    {
+        return 0;
+    }
     let ids = view.partitions().iter();
-    ids.filter(|id| is_stalled(node, view, *id) && has_quorum(view, *id))
+    ids.filter(|id| is_stalled(node, *id) && has_quorum(view, *id))
         .count()
 }
 
-/// Returns whether requests may reach a leader only through a third node (R15).
-pub fn is_relayed(view: &ClusterView) -> bool {
-    view.peers
-        .values()
-        .any(|it| !it.answers && it.liveness == Liveness::Up)
-}
-
-fn is_stalled(node: &Node, view: &ClusterView, partition: PartitionId) -> bool {
-    // Eventually consistent databases need no leader.
+fn is_stalled(node: &Node, partition: PartitionId) -> bool {
     node.others().is_some_and(|it| it.is_stalled(partition))
-        && !is_relayed(view)
-        && node.engine.store().merging_partitions() == 0
+        && !node
+            .cluster()
+            .is_some_and(|it| it.has_unreachable_replica(partition))
 }
 
 fn has_quorum(view: &ClusterView, partition: PartitionId) -> bool {

@@ -67,6 +67,12 @@ pub trait Cluster: Send + Sync {
         None
     }
 
+    /// Internal: returns whether a replica of a partition runs, but only other nodes reach it. It may be the leader (R15).
+    #[doc(hidden)]
+    fn has_unreachable_replica(&self, _partition: coterie_protocol::PartitionId) -> bool {
+        false
+    }
+
     /// Returns why a lost member is not replaced. Only the metadata leader knows.
     fn healing_blocked(&self) -> Option<crate::topology::healing::Blocked> {
         None

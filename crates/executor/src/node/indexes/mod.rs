@@ -39,7 +39,7 @@ pub struct Indexes {
     /// The indexes whose writers have to wait for the indexer.
     lagging: ArcSwap<Vec<(DatabaseId, Arc<Subscription>)>>,
     is_any_lagging: AtomicBool,
-    /// Whether all have been complete at some time since the node started, or last caught up.
+    /// Whether all have been complete at some time since the node started and caught up.
     are_rebuilt: AtomicBool,
     /// The memory that compaction will free, in bytes.
     pub garbage_bytes: AtomicUsize,
@@ -48,23 +48,17 @@ pub struct Indexes {
 }
 
 impl Indexes {
-    /// Notes that the node has received data which its indexes may lack.
-    pub fn expect_rebuild(&self) {
-        self.are_rebuilt.store(false, Relaxed);
+    pub fn are_rebuilt(&self) -> bool {
+        self.are_rebuilt.load(Relaxed)
     }
 
-    /// Returns the number of indexes that the node has yet to rebuild. Once that was zero, further builds don't count: a new
-    /// index is built on all nodes at once.
+    /// Returns the number of indexes that a node which has caught up has yet to rebuild. Once that was zero, further builds
+    /// don't count: a new index is built on all nodes at once.
     pub fn check_rebuild(&self, node: &Node) -> usize {
-        let indexer = self
-            .indexer
-            .get()
-            .filter(|_| !self.are_rebuilt.load(Relaxed));
-        let count = indexer.map(|it| it.building(node));
-        if count == Some(0) {
-            self.are_rebuilt.store(true, Relaxed);
-        }
-        count.unwrap_or(0)
+        let indexer = self.indexer.get().filter(|_| !self.are_rebuilt());
+        let count = indexer.map_or(0, |it| it.building(node));
+        self.are_rebuilt.fetch_or(count == 0, Relaxed);
+        count
     }
 
     /// Returns the catalog in force.
