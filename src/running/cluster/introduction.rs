@@ -25,7 +25,6 @@ const ASK_AGAIN: Duration = Duration::from_secs(5);
 /// that it has removed, which may be before that node has heard of it.
 pub(super) async fn keep_introduced(upkeep: Upkeep) {
     introduce(&upkeep).await;
-    upkeep.cluster.reclaim_name(&upkeep.first_topology).await;
     while !upkeep.cluster.node().is_removed() {
         tokio::time::sleep(ASK_AGAIN).await;
         let current = upkeep.topology.current();

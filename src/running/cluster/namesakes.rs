@@ -3,43 +3,60 @@
 //! The topology looks the same in both cases while that member is down. But a node can never meet its former self.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use coterie_base::aside::aside;
-use coterie_cluster::topology::{self, Change, Topology, TopologyHandle};
+use coterie_cluster::topology::{self, Change, ProposeError, TopologyHandle};
 use coterie_protocol::NodeId;
 
+use super::upkeep::Upkeep;
 use super::{ClusterNode, is_connected};
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Makes this node the successor of those that have joined under its name while it was down, as when it was started without
+/// its volume.
+pub(super) async fn reclaim_name(upkeep: Upkeep) {
+    let (cluster, node, before) = (
+        &upkeep.cluster,
+        upkeep.cluster.own,
+        &upkeep.first_topology.members,
+    );
+    // Nobody can join while the only member is down.
+    if before.len() == 1 {
+        return;
+    }
+    let latest = loop {
+        match cluster.topology.latest().await {
+            Some(latest) => break latest,
+            None => tokio::time::sleep(RETRY_AFTER).await,
+        }
+    };
+    let namesakes = Vec::from_iter(latest.namesakes(node));
+    let was_stand_in =
+        |id: &NodeId| !before.contains_key(id) && !is_connected(&cluster.transport, *id);
+    if namesakes.is_empty() || !namesakes.iter().all(was_stand_in) {
+        return;
+    }
+    let directory = topology::directory(&cluster.node().config.load().dir);
+    if let Err(error) = aside(move || TopologyHandle::note_successor(&directory)).await {
+        tracing::warn!(%error, "can't record that this node replaces another");
+    }
+    cluster.is_successor.store(true, Relaxed);
+    // Of two namesakes, the one with the later actor is the successor.
+    let renewal = Change::RenewActor {
+        node,
+        from: latest.members[&node].actor,
+    };
+    while let Err(ProposeError::Unavailable(_)) = cluster.topology.propose(renewal.clone()).await {
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
 
 impl ClusterNode {
     /// Returns whether this node has joined under the name of a member, and has never met a node of that name.
     pub(super) fn is_successor(&self) -> bool {
         self.is_successor.load(Relaxed)
-    }
-
-    /// Becomes the successor of the nodes that have joined under this one's name while it was down, as when it was started
-    /// without its volume. `before` is the topology that it knew at its start.
-    pub(super) async fn reclaim_name(&self, before: &Topology) {
-        let (node, current) = (self.own, self.topology.current());
-        let namesakes = Vec::from_iter(current.namesakes(node));
-        let was_stand_in =
-            |id: &NodeId| !before.members.contains_key(id) && !is_connected(&self.transport, *id);
-        if namesakes.is_empty() || !namesakes.iter().all(was_stand_in) {
-            return;
-        }
-        let directory = topology::directory(&self.node().config.load().dir);
-        if let Err(error) = aside(move || TopologyHandle::note_successor(&directory)).await {
-            tracing::warn!(%error, "can't record that this node replaces another");
-        }
-        self.is_successor.store(true, Relaxed);
-        // Of two namesakes, the one with the later actor is the successor.
-        let from = current.members[&node].actor;
-        if let Err(error) = self
-            .topology
-            .propose(Change::RenewActor { node, from })
-            .await
-        {
-            tracing::warn!(%error, "the node that ran in this one's place stays a member: remove it with coterie-ctl node remove");
-        }
     }
 
     /// Gives up the claim to another member's place for good if a node with this one's name is connected, or none is left.

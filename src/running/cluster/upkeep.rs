@@ -12,8 +12,8 @@ use coterie_executor::node::messages;
 use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
-    ClusterNode, agreement, filling, healing, introduction, layout, metadata_lease, ports, removal,
-    search, secrets, sharding, stretch,
+    ClusterNode, agreement, filling, healing, introduction, layout, metadata_lease, namesakes,
+    ports, removal, search, secrets, sharding, stretch,
 };
 use crate::running::background;
 
@@ -72,6 +72,7 @@ impl Upkeep {
         });
         self.keep("actor", renew_actor);
         self.keep("introduction", introduction::keep_introduced);
+        self.keep("namesakes", namesakes::reclaim_name);
         self.keep("client-ports", ports::announce);
         self.keep("search", search::search);
         self.keep("secrets", secrets::renew);
