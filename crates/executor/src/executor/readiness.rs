@@ -71,6 +71,9 @@ fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
 
 /// Returns a sentence about what the node has yet to receive or build, before another one may be stopped.
 pub fn catching_up(node: &Node, view: &ClusterView) -> Option<String> {
+    if !node.has_current_metadata() {
+        return Some("The node is catching up on users, functions and indexes.".to_owned());
+    }
     let data = node.cluster().and_then(|it| it.awaited_data(view));
     data.or_else(|| match node.indexes.check_rebuild(node) {
         0 => None,
