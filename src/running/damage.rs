@@ -1,14 +1,16 @@
 //! Sets the damaged files of a member aside at its start, if the other members can replace them.
 
+use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_cluster::topology::healing::Cause;
 use coterie_cluster::topology::{self, Topology};
 use coterie_config::config::Config;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal::checkpoint::CheckpointError;
-use coterie_disk::wal::{self, LogOffset, OpenError, RepairStep};
+use coterie_disk::wal::{self, LogOffset, OpenError};
 use coterie_engine::engine::{RecoveryError, value_files};
 use coterie_executor::node::cluster_view::own_id;
 
@@ -24,8 +26,8 @@ pub(super) fn heal_data(
         return false;
     };
     tracing::warn!(%error, "the data directory is damaged: asking whether the other nodes have its data");
-    let repaired =
-        check_others(config, certificates, &topology).and_then(|()| repair(&config.dir, &topology));
+    let repaired = check_others(config, certificates, &topology)
+        .and_then(|()| repair(&config.dir, &topology).map_err(io::Error::other));
     repaired
         .inspect_err(|reason| tracing::warn!("this node does not repair itself: {reason}"))
         .is_ok()
@@ -75,35 +77,39 @@ fn check_others(
     certificates: Option<&Arc<Certificates>>,
     topology: &Topology,
 ) -> io::Result<()> {
-    let mut policies = topology.policies.values().chain([&topology.default_policy]);
-    if policies.any(|it| it.replicas < 3) {
-        return Err(io::Error::other("a database has fewer than three replicas"));
-    }
-    let asked = cluster::wait(cluster::others_have_everything(
+    let asked = cluster::wait(cluster::intact_without_this_node(
         config,
         certificates,
         topology,
     ))?;
-    match asked.map_err(io::Error::other)? {
-        true => Ok(()),
-        false => Err(io::Error::other(
-            "the nodes that answer may lack acknowledged writes. Start all others, and then this one again",
-        )),
+    let latest = asked.map_err(io::Error::other)?.ok_or_else(|| {
+        io::Error::other(
+            "the nodes that answer may lack acknowledged writes. Start all others, and then this one again. If they run \
+             but wait for this one, repair it by hand, or give it up with `coterie-ctl cluster recover`",
+        )
+    })?;
+    let mut policies = latest.policies.values().chain([&latest.default_policy]);
+    match policies.any(|it| it.merges() || it.replicas < 3) {
+        true => Err(io::Error::other(Cause::WeakPolicy)),
+        false => Ok(()),
     }
 }
 
-fn repair(directory: &Path, topology: &Topology) -> io::Result<()> {
+fn repair(directory: &Path, topology: &Topology) -> Result<(), Box<dyn Error + Send + Sync>> {
     let (format, mut steps) = (directory.join("FORMAT"), Vec::new());
-    let is_member = |it: wal::Inspection| topology.members.contains_key(&own_id(it.log_id));
     // The node's id follows from that file, which the repair can write anew from a segment.
-    if format.exists() && !wal::inspect(directory, LogOffset::ZERO).is_ok_and(is_member) {
-        steps.push(wal::move_away(&format).map_err(io::Error::other)?);
+    let is_wrong = match wal::inspect(directory, LogOffset::ZERO) {
+        Err(OpenError::NotALog { .. }) => true,
+        found => !topology.members.contains_key(&own_id(found?.log_id)),
+    };
+    if is_wrong && format.exists() {
+        let _lock = wal::DirectoryLock::acquire(directory)?;
+        steps.push(wal::move_away(&format)?);
     }
-    steps.extend(wal::repair(directory).map_err(io::Error::other)?);
-    let has_moved = steps
-        .iter()
-        .any(|it| matches!(it, RepairStep::Moved { .. }));
-    let replaced = value_files::repair(directory, has_moved)?;
+    steps.extend(wal::repair(directory)?);
+    // Even if only values are missing, the node must neither vote nor be ready until it is resynchronized.
+    wal::note_repair(directory)?;
+    let replaced = value_files::repair(directory, true)?;
     for step in steps.iter().map(ToString::to_string).chain(replaced) {
         tracing::warn!("automatic repair: {step}");
     }

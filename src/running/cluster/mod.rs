@@ -38,7 +38,7 @@ use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
 
-pub(super) use recovery::others_have_everything;
+pub(super) use recovery::intact_without_this_node;
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
 pub(super) use start::{

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use coterie_harness::{Cluster, Link, Setup};
+use coterie_harness::{Cluster, Link, Setup, cold, wait_until};
 
 /// The node that loses files.
 const DAMAGED: usize = 0;
@@ -285,6 +285,42 @@ fn a_node_repairs_itself_while_the_others_go_on() {
 }
 
 #[test]
+fn a_node_without_one_of_its_value_files_is_ready_only_with_the_values() {
+    let setup = Setup::new(3, Link::Loopback);
+    let mut cluster = Cluster::start(
+        cold::FLAGS
+            .iter()
+            .fold(setup, |it, (name, value)| it.flag(name, value)),
+    );
+    let values = cluster.dir(DAMAGED).join("values");
+    write(&cluster, WITNESS, "new");
+    // Each run begins a file.
+    for run in 1..=2 {
+        assert!(
+            cluster
+                .client(DAMAGED)
+                .call(&["SET", &run.to_string(), &value("other")])
+                .is_ok()
+        );
+        wait_until("values are on disk", || {
+            values.exists() && files(&values, "").len() >= run
+        });
+        cluster.client(DAMAGED).expect_ok("SAVE");
+        cluster.terminate(DAMAGED);
+        if run == 2 {
+            fs::remove_file(&files(&values, "")[0]).unwrap();
+        }
+        cluster.client(WITNESS).expect_ok("SET both 1");
+        cluster.restart(DAMAGED);
+        cluster.wait_until_healthy(DAMAGED);
+    }
+    cluster.wait_for_log(DAMAGED, &["automatic repair", "missing"]);
+    let mut client = cluster.client(DAMAGED);
+    client.expect_ok("READONLY");
+    assert!((0..KEYS).all(|key| client.run(&format!("GET key:{key}")).text() == value("new")));
+}
+
+#[test]
 fn a_node_does_not_repair_itself_while_it_may_have_the_only_copy() {
     let mut cluster = start();
     write_on_two(&mut cluster);
@@ -310,6 +346,7 @@ fn a_database_that_replicas_merge_is_made_whole_too() {
         cluster.wait_until_replicas_agree(3);
         cluster.kill(DAMAGED);
         damage(&cluster.dir(DAMAGED));
+        repair(&mut cluster);
         cluster.restart(DAMAGED);
         cluster.wait_until_merging(true);
         cluster.wait_until_replicas_agree(3);

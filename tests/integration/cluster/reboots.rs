@@ -67,6 +67,9 @@ fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
     // An election counts as stalled sooner.
     cluster.set_detection(Detection::Moderate);
     cluster.kill(third);
+    let mut client = cluster.client(leader);
+    client.expect_ok("SELECT 2");
+    client.expect_ok("SET earlier 1");
     cluster.stop(second);
     let lose_later_writes = cluster.snapshot_disk(second);
     cluster.cont(second);
@@ -111,12 +114,15 @@ fn an_operator_can_accept_the_loss_and_still_read_the_writes() {
         "fewer nodes than the policy has replicas",
     );
     cluster.restart(absent);
-    cluster.wait_for_log(absent, &["acknowledged writes", "wal dump"]);
-    let dump = Cluster::ctl_command()
-        .args(["wal", "dump"])
-        .arg(cluster.dir(absent))
-        .output();
-    assert!(String::from_utf8_lossy(&dump.unwrap().stdout).contains(r#"put "99" "99""#));
+    expect_saved_writes(&cluster, absent);
+}
+
+fn expect_saved_writes(cluster: &Cluster, node: usize) {
+    cluster.wait_for_log(node, &["saved the writes"]);
+    let files = fs::read_dir(cluster.dir(node).join("discarded")).unwrap();
+    let text = String::from_iter(files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()));
+    let has = |key| text.contains(&format!(r#"database=0 put "{key}" "{key}""#));
+    assert!((0..KEYS).all(has) && !text.contains("earlier"), "{text}");
 }
 
 /// Without a reboot, the follower can't know that its directory is an old copy.
@@ -128,13 +134,6 @@ fn a_returning_node_saves_the_writes_that_it_discards() {
     expect_service(&cluster, 0);
     cluster.restart(leader);
     expect_service(&cluster, 0);
-    let files = fs::read_dir(cluster.dir(leader).join("discarded")).unwrap();
-    let text = String::from_iter(files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()));
-    for key in 0..KEYS {
-        assert!(
-            text.contains(&format!(r#"database=0 put "{key}" "{key}""#)),
-            "{text}"
-        );
-    }
+    expect_saved_writes(&cluster, leader);
     doctor(&cluster, second, "has discarded writes");
 }

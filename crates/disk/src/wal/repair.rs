@@ -145,6 +145,12 @@ fn identify(directory: &Path, steps: &mut Vec<RepairStep>) -> Result<u128, OpenE
     Ok(id)
 }
 
+/// Has the next start take a directory for repaired, because data outside its log is about to be given up.
+pub fn note_repair(directory: &Path) -> Result<(), OpenError> {
+    let _lock = DirectoryLock::acquire(directory)?;
+    note_loss(directory, identify(directory, &mut Vec::new())?)
+}
+
 /// Notes a loss before it happens. Older programs would overlook the note, so the format keeps them out.
 fn note_loss(directory: &Path, log_id: u128) -> Result<(), OpenError> {
     directory::raise_format_unopened(&SystemFiles, directory, log_id)?;

@@ -1,4 +1,4 @@
-//! Saves the changes that a replica discards because its new leader lacks them (R18).
+//! Saves the changes that a replica discards because its new leader lacks them (R18), or the survivors of a recovery did.
 //!
 //! After an ordinary failover, none of them was acknowledged. But the replica can't tell that from an election among replicas
 //! that had lost them, such as by an earlier version or from old copies of their directories.
@@ -8,12 +8,13 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use coterie_protocol::{Actor, Stamp};
+use coterie_protocol::{Actor, PartitionId, Stamp};
 
 use super::Engine;
 use super::effect_text::print_effects;
 use super::history::LoggedChange;
 use crate::clock::Clock;
+use crate::order::Position;
 use crate::store::divergence::is_replayed;
 use crate::store::effect::Effects;
 use crate::wal::durable::{self, Readers};
@@ -42,6 +43,19 @@ impl Engine {
             path: self.log.directory().join(FOLDER).join(name),
             file: None,
         }
+    }
+
+    /// Internal: saves the changes after a position in each partition. Returns whether the log still has all of them. Blocks.
+    #[doc(hidden)]
+    pub fn save_changes_after(&self, mut kept: Vec<(PartitionId, Position)>) -> bool {
+        kept.retain(|(id, position)| *position < self.copy_of(*id).position());
+        let Ok(mut history) = self.history(kept.iter().copied()) else {
+            return false;
+        };
+        let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
+        while history.read(end, |_, change| discarded.add(&change)) {}
+        discarded.finish();
+        kept.iter().all(|(id, _)| history.position(*id).is_some())
     }
 
     /// Internal: returns how many files with discarded changes this process has written.
@@ -73,10 +87,10 @@ impl Discarded<'_> {
         match saved {
             Ok(()) => {
                 self.engine.discarded_files.fetch_add(1, Relaxed);
-                tracing::warn!(%path, "saved the writes that this node discards because the new leader lacks them");
+                tracing::warn!(%path, "saved the writes of this node that the cluster goes on without");
             }
             Err(error) => {
-                tracing::error!(%path, %error, "can't save the writes that this node discards because the new leader lacks them");
+                tracing::error!(%path, %error, "can't save the writes of this node that the cluster goes on without");
             }
         }
     }

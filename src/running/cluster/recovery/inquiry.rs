@@ -1,74 +1,111 @@
-//! Lets a member that can't open its data find out whether the others have all of it.
+//! Lets a node that can't take part in its cluster find out what the members have.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
 use coterie_cluster::topology::{RecoveryPlan, Remains, Survivors, Topology};
 use coterie_cluster::transport::{CallId, Handler, Inbound, Service, Transport};
 use coterie_config::config::Config;
 use coterie_config::tls::Certificates;
 use coterie_protocol::{NodeId, Partitions};
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
-use super::survivor::{Report, Request, Response, decode, encode};
+use super::lost_writes::Baseline;
+use super::survivor::{Report, decode, encode};
 use crate::running::cluster::start::transport_options;
-use crate::running::cluster::{ClusterError, seed};
+use crate::running::cluster::{ClusterError, ClusterNode, seed};
 
+/// It begins like the requests of a recovery. Earlier versions give an empty answer.
+pub(super) const QUESTION: &[u8] = b"recovery 1 inquiry";
 const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
-/// Returns whether the members that answer have every write that a majority has acknowledged.
-pub(crate) async fn others_have_everything(
+#[derive(Serialize, Deserialize)]
+pub(super) struct Answer {
+    topology: Topology,
+    report: Report,
+    pub baseline: Option<Baseline>,
+}
+
+impl ClusterNode {
+    pub(super) async fn answer_inquiry(&self) -> Vec<u8> {
+        let cluster = self.clone();
+        let answer = move || Answer {
+            topology: Topology::clone(&cluster.topology.current()),
+            report: cluster.report(),
+            baseline: Baseline::read(&cluster.replication.engine),
+        };
+        encode(&aside(answer).await)
+    }
+}
+
+/// Returns the latest topology, if the members that answer have every write that a majority has acknowledged.
+pub(crate) async fn intact_without_this_node(
+    config: &Config,
+    certificates: Option<&Arc<Certificates>>,
+    stored: &Topology,
+) -> Result<Option<Topology>, ClusterError> {
+    let mut answers = ask(config, certificates, stored).await?;
+    let newest = answers
+        .iter()
+        .map(|it| &it.topology)
+        .max_by_key(|it| it.epoch);
+    let latest = newest
+        .filter(|it| it.epoch > stored.epoch)
+        .unwrap_or(stored)
+        .clone();
+    if latest.members != stored.members {
+        answers = ask(config, certificates, &latest).await?;
+    }
+    let reports = answers.iter().map(|it| &it.report);
+    let others: Survivors = reports
+        .filter(|it| {
+            latest.members.contains_key(&it.node) && it.replicas.len() == latest.placements.len()
+        })
+        .map(|it| {
+            (
+                it.node,
+                it.replicas.iter().map(|it| it.standing()).collect(),
+            )
+        })
+        .collect();
+    let remains = || RecoveryPlan::new(&latest, &others).remains;
+    let is_intact = !others.is_empty() && remains().iter().all(|it| *it == Remains::Intact);
+    Ok(is_intact.then_some(latest))
+}
+
+/// Asks the members of a topology, and the nodes in `join`, since the members may have new addresses.
+pub(super) async fn ask(
     config: &Config,
     certificates: Option<&Arc<Certificates>>,
     topology: &Topology,
-) -> Result<bool, ClusterError> {
-    let count = topology.placements.len();
-    let Some(partitions) = u16::try_from(count).ok().and_then(Partitions::new) else {
-        return Ok(false);
+) -> Result<Vec<Answer>, ClusterError> {
+    let Some(partitions) = Partitions::new(config.partitions) else {
+        return Ok(Vec::new());
     };
-    // Its own id may be unreadable, and the others must not take it for running.
-    let mut options = transport_options(config, NodeId(rand::random()), partitions, certificates)?;
-    options.listen.clear();
-    let transport = Transport::start(options, Arc::new(OnlyCalls)).await?;
-    transport.set_cluster(topology.cluster);
-    let mut reports = ask_all(&transport, config, topology).await;
-    transport.stop().await;
-    reports.retain(|it| topology.members.contains_key(&it.node) && it.replicas.len() == count);
-    let standings = |it: &Report| {
-        (
-            it.node,
-            it.replicas.iter().map(|it| it.standing()).collect(),
-        )
-    };
-    let others = Survivors::from_iter(reports.iter().map(standings));
-    let is_intact = |it: &Remains| *it == Remains::Intact;
-    Ok(!others.is_empty()
-        && RecoveryPlan::new(topology, &others)
-            .remains
-            .iter()
-            .all(is_intact))
-}
-
-async fn ask_all(transport: &Transport, config: &Config, topology: &Topology) -> Vec<Report> {
     let mut addresses = BTreeSet::from_iter(topology.members.values().map(|it| it.internal));
-    // The members may have new addresses.
     for name in &config.join {
         let found = lookup_host(name).await.into_iter().flatten();
         addresses.extend(found.map(|it| seed::usual(it, config)));
     }
-    let (request, deadline) = (encode(&Request::Inquire), Instant::now() + RESPOND_WITHIN);
-    let ask = async |address| {
-        let answer = transport.call_address(address, Service::Membership, &request, deadline);
-        decode::<Response>(&answer.await.ok()?)?.ok()
-    };
-    join_all(addresses.into_iter().map(ask))
-        .await
-        .into_iter()
+    // Its own id may be unreadable, and the others must not take it for a running member.
+    let mut options = transport_options(config, NodeId(rand::random()), partitions, certificates)?;
+    options.listen.clear();
+    let transport = Transport::start(options, Arc::new(OnlyCalls)).await?;
+    transport.set_cluster(topology.cluster);
+    let deadline = Instant::now() + RESPOND_WITHIN;
+    let call = |address| transport.call_address(address, Service::Membership, QUESTION, deadline);
+    let answers = join_all(addresses.into_iter().map(call)).await;
+    transport.stop().await;
+    Ok(answers
+        .iter()
         .flatten()
-        .collect()
+        .filter_map(|it| decode(it))
+        .collect())
 }
 
 /// The handler of a transport without a port and without links.

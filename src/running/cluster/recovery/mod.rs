@@ -6,7 +6,8 @@
 
 mod coordinator;
 mod inquiry;
+mod lost_writes;
 mod survivor;
 
-pub(crate) use inquiry::others_have_everything;
+pub(crate) use inquiry::intact_without_this_node;
 pub(super) use survivor::{PREFIX, install};

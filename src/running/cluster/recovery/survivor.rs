@@ -11,6 +11,8 @@ use coterie_protocol::{ClusterId, Epoch, NodeId};
 use coterie_replication::replication::ordered::wire::Claim;
 use serde::{Deserialize, Serialize};
 
+use super::inquiry;
+use super::lost_writes::Baseline;
 use crate::running::cluster::{ClusterNode, removal};
 
 /// Beginning of requests and responses. Earlier versions answer as to a search for members.
@@ -21,8 +23,6 @@ pub(super) enum Request {
     Report,
     Prepare(Box<RecoveryPlan>),
     Commit(ClusterId),
-    /// Asks for the report, whether or not the node could restart.
-    Inquire,
 }
 
 /// The state of the node after the request, or why it can't take part.
@@ -50,6 +50,9 @@ pub(super) fn decode<'b, T: Deserialize<'b>>(body: &'b [u8]) -> Option<T> {
 impl ClusterNode {
     /// Answers a call of the coordinator.
     pub(in crate::running::cluster) async fn answer_recovery(&self, body: &[u8]) -> Vec<u8> {
+        if body == inquiry::QUESTION {
+            return self.answer_inquiry().await;
+        }
         let Some(request) = decode(body) else {
             return Vec::new();
         };
@@ -66,7 +69,6 @@ impl ClusterNode {
         let cluster = self.clone();
         let done = try_aside(move || {
             match request {
-                Request::Inquire => {}
                 Request::Report => cluster.check_restart()?,
                 Request::Prepare(plan) => {
                     check_plan(&plan, &cluster.node())?;
@@ -99,10 +101,12 @@ impl ClusterNode {
         // If the commit or the restart is not possible now, the next handshake leads here again.
         match committed.unwrap_or_else(|error| Err(error.into())) {
             Ok(true) => _ = self.node().restart(),
+            // Another handshake has been faster.
+            Ok(false) if self.node().is_removed() => {}
             Ok(false) => {
-                tracing::error!(%peer, %successor, "the cluster was recovered without this node, which may have acknowledged writes that the cluster lacks: \
-                     its data directory is kept, and `coterie-ctl wal dump DIR` prints its last writes");
+                tracing::error!(%peer, %successor, "the cluster was recovered without this node");
                 removal::note(&self.node(), &self.topology).await;
+                self.save_lost_writes(successor).await;
             }
             Err(error) => {
                 tracing::error!(%error, "can't commit the plan of the cluster's recovery")
@@ -127,7 +131,7 @@ impl ClusterNode {
         Err(io::Error::other(obstacle))
     }
 
-    fn report(&self) -> Report {
+    pub(super) fn report(&self) -> Report {
         let (engine, links) = (&self.replication.engine, self.transport.links());
         let copies = engine.store().ids().map(|id| engine.copy_of(id));
         let partial = engine.is_partial().then(|| engine.group_standing());
@@ -167,6 +171,7 @@ pub(in crate::running::cluster) async fn install(
     let (engine, log) = (&node.engine, node.engine.log());
     let own = own_id(log.id());
     let actor = plan.topology.members[&own].actor;
+    Baseline::store(plan, engine)?;
     engine.abandon_partial(actor);
     for partition in engine.store().ids() {
         match plan.keeps(own, partition.index()) {

@@ -1,0 +1,83 @@
+//! Lets a member that a recovery has given up save the writes that the survivors lacked.
+
+use std::io;
+use std::time::Duration;
+
+use coterie_base::aside::aside;
+use coterie_cluster::topology::{RecoveryPlan, Topology};
+use coterie_disk::wal::durable::{self, Readers};
+use coterie_engine::engine::Engine;
+use coterie_protocol::{ClusterId, NodeId};
+use coterie_store::order::Position;
+use serde::{Deserialize, Serialize};
+
+use super::inquiry;
+use crate::running::cluster::ClusterNode;
+
+const FILE: &str = "RECOVERED";
+/// The survivors may still be starting.
+const ATTEMPTS: usize = 30;
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// What a survivor had at its last recovery.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Baseline {
+    lost: Vec<NodeId>,
+    /// By partition; `None` where it had no complete replica.
+    positions: Vec<Option<Position>>,
+}
+
+impl Baseline {
+    pub(super) fn store(plan: &RecoveryPlan, engine: &Engine) -> io::Result<()> {
+        let (is_partial, ids) = (engine.is_partial(), engine.store().ids());
+        let standings = ids.map(|id| engine.copy_of(id).standing());
+        let baseline = Baseline {
+            lost: plan.lost.iter().map(|(id, _)| *id).collect(),
+            positions: standings
+                .map(|it| (it.is_complete() && !is_partial).then_some(it.position))
+                .collect(),
+        };
+        let bytes = postcard::to_stdvec(&baseline).map_err(io::Error::other)?;
+        durable::replace(&engine.log().directory().join(FILE), &bytes, Readers::Usual).map(drop)
+    }
+
+    pub(super) fn read(engine: &Engine) -> Option<Baseline> {
+        postcard::from_bytes(&std::fs::read(engine.log().directory().join(FILE)).ok()?).ok()
+    }
+}
+
+impl ClusterNode {
+    pub(super) async fn save_lost_writes(&self, successor: ClusterId) {
+        let (baselines, engine) = (self.baselines(successor).await, self.node().engine.clone());
+        let kept = Vec::from_iter(engine.store().ids().map(|id| {
+            let positions = baselines
+                .iter()
+                .filter_map(|it| *it.positions.get(id.index())?);
+            (id, positions.max().unwrap_or(Position::ZERO))
+        }));
+        if baselines.is_empty() || !aside(move || engine.save_changes_after(kept)).await {
+            tracing::error!(
+                "can't tell all writes that the recovered cluster lacks: keep this node's data directory, which has them"
+            );
+        }
+    }
+
+    /// Returns those of the survivors that answer first. With only some of them, more writes seem lost, but never fewer.
+    async fn baselines(&self, cluster: ClusterId) -> Vec<Baseline> {
+        let node = self.node();
+        let topology = Topology {
+            cluster,
+            ..Topology::clone(&self.topology.current())
+        };
+        for _ in 0..ATTEMPTS {
+            let answers =
+                inquiry::ask(&node.config.load_full(), node.certificates.get(), &topology).await;
+            if let Some(answers) = answers.ok().filter(|it| !it.is_empty()) {
+                let baselines = answers.into_iter().filter_map(|it| it.baseline);
+                return baselines.filter(|it| it.lost.contains(&self.own)).collect();
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Vec::new()
+    }
+}
