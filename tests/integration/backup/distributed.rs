@@ -10,7 +10,7 @@ use coterie_harness::{Cluster, Link, Reply, Setup, wait_until};
 
 use super::data::{moment, run};
 use super::faults::rewrite;
-use super::tool::{Backup, number, small_server};
+use super::tool::{Backup, assert_fails, number, small_server};
 use crate::cluster::two_phase::{pause, texts};
 
 fn sharded() -> Cluster {
@@ -162,6 +162,43 @@ fn a_partition_whose_clock_is_ahead_splits_no_transaction_of_its_group() {
     backup.run("backup", port);
     let values = texts(&backup.restored(&line).connect().run("MGET a b"));
     assert!(["old old", "new newer"].contains(&&values[..]), "{values}");
+}
+
+#[test]
+fn a_transaction_that_came_with_the_start_of_a_term_is_not_split() {
+    let setup = Setup::new(3, Link::Loopback)
+        .flag("partitions", "2")
+        .flag("layout", "single");
+    let mut cluster = Cluster::start(setup.flag("max-drift-ms", "86400000"));
+    let (first, backup, target) = (cluster.only_leader(), Backup::new(), small_server());
+    let (second, third) = ((first + 1) % 3, (first + 2) % 3);
+    let (client, port) = (&mut cluster.client(first), cluster.address(third).port());
+    client.expect_ok("MSET a old b old");
+    backup.run("backup", port);
+    shift_clocks(&cluster, 1);
+    client.expect_ok("SET {a}ahead 1");
+    shift_clocks(&cluster, 0);
+    cluster.wait_until_replicas_agree(3);
+    cluster.kill(third);
+    client.expect_ok("MSET a new b new");
+    let line = format!("restore --until {}", moment());
+    // The third gets it from the second's election, and then leads, so that the bridge is from its log.
+    for (leaving, returning) in [(first, third), (second, first)] {
+        cluster.kill(leaving);
+        cluster.restart(returning);
+        wait_until("a new leader commits", || {
+            cluster.client(third).run("MSET {a}2 1 {b}2 1").is_ok()
+        });
+    }
+    backup.run("backup", port);
+    let output = backup.output(&line, target.port());
+    if output.status.code() == Some(1) {
+        assert_fails(&output, "clocks differed during a failover");
+    } else {
+        // It was resynchronized instead.
+        let values = texts(&target.connect().run("MGET a b"));
+        assert!(["old old", "new new"].contains(&&values[..]), "{values}");
+    }
 }
 
 #[test]

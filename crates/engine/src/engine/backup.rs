@@ -32,7 +32,7 @@ pub use replicas::{MergedWrite, Position};
 pub use scratch::Directory;
 pub(super) use scratch::Scratch;
 #[doc(hidden)]
-pub use times::align_times;
+pub use times::{Unaligned, align_times};
 
 /// Key in database 0 that exists while a restore is not finished.
 pub const UNFINISHED_RESTORE: &str = "coterie:unfinished-restore";

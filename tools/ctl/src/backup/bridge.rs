@@ -70,6 +70,9 @@ pub fn add_bridges(
         }
         Ok(())
     })?;
+    new.manifest
+        .split_times
+        .extend(nodes.iter().flat_map(|it| it.unaligned.split_times()));
     each_partition("partition logs merged", ids.len(), |index, progress| {
         let logs = fetched.iter().filter_map(|it| it.get(&ids[index]));
         let logs: Vec<_> = logs

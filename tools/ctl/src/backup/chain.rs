@@ -323,6 +323,13 @@ impl Chain {
         let cut = ConsistentCut::find(traces, &self.last.manifest.beyond);
         if let Some(until_ms) = until_ms {
             self.check_bases(until_ms, &cut)?;
+            let mut splits = self.all().flat_map(|it| &it.manifest.split_times);
+            if let Some(split) = splits.find(|it| it.contains(&until_ms)) {
+                return Err(BackupError::SplitPeriod {
+                    from: times::show(split.start),
+                    until: times::show(split.end),
+                });
+            }
         }
         Ok((total, cut))
     }

@@ -56,6 +56,11 @@ pub enum BackupError {
          whole generation"
     )]
     SplitTransaction(String),
+    #[error(
+        "the backup may have only part of a transaction at that time, since clocks differed during a failover. Choose a \
+         time before {from} or after {until}, or a whole generation"
+    )]
+    SplitPeriod { from: String, until: String },
     #[error("partition {partition} has no reachable leader; the last error was: {reason}")]
     Unavailable { partition: u16, reason: String },
     #[error(

@@ -9,7 +9,7 @@
 //! In an encrypted generation, each file is one of age, and sizes and checksums are those of its contents. The JSON of its manifest
 //! has only a `format`, and the real manifest as `encrypted`, in Base64.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_engine::engine::backup::{Position, TransactionRecord};
@@ -66,6 +66,9 @@ pub struct Manifest {
     /// Whether that is incomplete, since a leader changed.
     #[serde(default)]
     pub may_split_transactions: bool,
+    /// Times at which its changes have only part of a transaction of a group.
+    #[serde(default)]
+    pub split_times: Vec<Range<u64>>,
     /// The subfolder with the files, if the generation was written to a bucket.
     pub upload: Option<String>,
 }

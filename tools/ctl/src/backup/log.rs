@@ -96,7 +96,7 @@ impl Node {
             Ok(())
         })?;
         let changes = decode(&bytes).ok_or_else(|| self.client.unexpected())?;
-        let bytes = align_times(&changes, &mut self.floors_ms);
+        let bytes = align_times(&changes, &mut self.floors_ms, &mut self.unaligned);
         take(&decode(&bytes).ok_or_else(|| self.client.unexpected())?)?;
         Ok((next, more != 0))
     }

@@ -5,6 +5,7 @@
 //! different rounds could split a transaction. If a leader fails or changes, the next round goes on with the other histories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::Path;
 
 use coterie_engine::engine::backup::TransactionRecord;
@@ -190,6 +191,7 @@ struct Run<'a> {
     /// The cursors from before all cuts, by the runs of the nodes.
     cursors: BTreeMap<String, Vec<Cursor>>,
     beyond: Vec<TransactionRecord>,
+    split_times: Vec<Range<u64>>,
     progress: Progress,
 }
 
@@ -217,6 +219,7 @@ impl<'a> Run<'a> {
             bookmarks: bookmarks.unwrap_or_default(),
             cursors: BTreeMap::new(),
             beyond: Vec::new(),
+            split_times: Vec::new(),
             progress: Progress::of("partitions fetched"),
         }
     }
@@ -287,6 +290,7 @@ impl<'a> Run<'a> {
             bookmarks: self.bookmarks,
             beyond: self.beyond,
             may_split_transactions: false,
+            split_times: self.split_times,
             upload: None,
         };
         Ok(Generation {
@@ -335,6 +339,11 @@ impl<'a> Run<'a> {
         self.with_each(&mut sources, |source| source.go_on_from(&before))?;
         self.take_bases(&mut sources)?;
         self.with_each(&mut sources, Source::cut)?;
+        self.split_times.extend(
+            sources
+                .iter()
+                .flat_map(|it| it.node.unaligned.split_times()),
+        );
         Ok(sources)
     }
 

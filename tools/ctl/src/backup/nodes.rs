@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use coterie_engine::engine::backup::Unaligned;
 use coterie_protocol::{Frame, Partitions};
 
 use super::error::BackupError;
@@ -167,6 +168,7 @@ pub struct Node {
     pub state: State,
     /// By partition: the earliest time that the next change from its log gets.
     pub floors_ms: Vec<u64>,
+    pub unaligned: Unaligned,
 }
 
 /// A cluster, or a single server.
@@ -240,6 +242,7 @@ impl Cluster {
             target,
             client,
             state,
+            unaligned: Unaligned::default(),
             floors_ms: vec![0; self.partitions.count().into()],
         }))
     }

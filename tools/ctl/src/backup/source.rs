@@ -61,7 +61,7 @@ struct Draft {
 }
 
 pub struct Source<'a> {
-    node: Node,
+    pub node: Node,
     folder: &'a Path,
     /// The partitions that it is asked for.
     pub partitions: Vec<u16>,
