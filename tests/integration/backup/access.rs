@@ -120,6 +120,21 @@ fn the_documented_permissions_suffice() {
 }
 
 #[test]
+fn only_a_user_who_writes_all_keys_gets_headroom() {
+    let server = Server::start(small());
+    for (keys, is_denied) in [("%R~*", true), ("%R~* ~app:*", true), ("~*", false)] {
+        let user = format!("ACL SETUSER app reset on nopass +coterie.backup {keys}");
+        let client = &mut server.connect();
+        run(client, &[&user, "AUTH app any"]);
+        assert_eq!(
+            client.run("COTERIE.BACKUP HEADROOM 1").is_error("NOPERM"),
+            is_denied,
+            "{keys}"
+        );
+    }
+}
+
+#[test]
 fn copies_keep_to_key_patterns() {
     let (server, backup) = (Server::start(small()), Backup::new());
     let (port, admin) = (server.port(), &mut server.connect());

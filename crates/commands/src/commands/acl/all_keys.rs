@@ -1,7 +1,7 @@
-//! Checks key patterns for commands that hand out all keys without naming any: backups, exports and replication.
+//! Checks key patterns for commands that concern all keys without naming any: backups, restores, exports and replication.
 
 use crate::acl::log::Context;
-use crate::acl::{Denied, Selector};
+use crate::acl::{Access, Denied, Selector};
 use crate::executor::admission::access::Checked;
 use crate::executor::admission::permissions::note;
 use crate::executor::{CommandError, CommandResult, Control, table};
@@ -17,13 +17,29 @@ pub fn reads_all_keys(call: &Control<'_, '_>) -> bool {
 
 /// Admits a request for a backup or an export.
 pub fn admit_copy(call: &Control<'_, '_>) -> CommandResult {
-    refuse_unless(reads_all_keys(call), call)
+    refuse_unless(reads_all_keys(call), call, SOME_KEYS)
+}
+
+/// Admits a request that only the restore of all keys needs.
+pub fn admit_restore(call: &Control<'_, '_>) -> CommandResult {
+    let access = Access {
+        reads: false,
+        writes: true,
+    };
+    let error = CommandError::line(
+        "NOPERM This is for restores, so its user needs the permission to write all keys (~*)",
+    );
+    refuse_unless(
+        has_selector(call, |it| it.allows_prefix(b"", access)),
+        call,
+        error,
+    )
 }
 
 /// Admits a replica. Redis' manual gives its user no key pattern at all, so only one that is limited to some keys is refused.
 pub fn admit_replica(call: &Control<'_, '_>) -> CommandResult {
     let fits = |it: &Selector| it.reads_all_keys() || it.key_rules().is_empty();
-    refuse_unless(has_selector(call, fits), call)
+    refuse_unless(has_selector(call, fits), call, SOME_KEYS)
 }
 
 /// Returns whether one of the selectors that allow the request fits. Permissions of different selectors don't add up.
@@ -38,7 +54,7 @@ fn has_selector(call: &Control<'_, '_>, fits: impl Fn(&Selector) -> bool) -> boo
     })
 }
 
-fn refuse_unless(is_allowed: bool, call: &Control<'_, '_>) -> CommandResult {
+fn refuse_unless(is_allowed: bool, call: &Control<'_, '_>, error: CommandError) -> CommandResult {
     if is_allowed {
         return Ok(());
     }
@@ -52,5 +68,5 @@ fn refuse_unless(is_allowed: bool, call: &Control<'_, '_>) -> CommandResult {
         denied,
         Context::TopLevel,
     );
-    Err(SOME_KEYS)
+    Err(error)
 }

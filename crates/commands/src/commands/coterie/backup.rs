@@ -63,6 +63,7 @@ const HELP: &[&str] = &[
     "HEADROOM <seconds>",
     "    Let this node exceed maxmemory by a tenth, or by up to 8 MiB if that is more, for at most",
     "    60 seconds from now. The backup of a full server then fits into an equal one.",
+    "    This needs the permission to write all keys.",
     "    Reply: OK.",
     "INDEXES",
     "    Return the definitions and aliases of all indexes.",
@@ -199,6 +200,7 @@ pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
 
 pub fn headroom(call: &mut Control<'_, '_>) -> CommandResult {
     const SECONDS_MAX: u64 = 60;
+    acl::admit_restore(call)?;
     let until_ms = call.node.now_ms() + number(call, 2)?.min(SECONDS_MAX) * 1000;
     call.node.grant_headroom(until_ms);
     call.reply.ok();
