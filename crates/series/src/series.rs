@@ -31,6 +31,12 @@ impl Series {
         self.labels.iter()
     }
 
+    /// Returns the keys at the other ends of its compaction rules.
+    pub fn linked_keys(&self) -> impl Iterator<Item = &[u8]> {
+        let destinations = self.rules.iter().map(|it| &*it.destination);
+        destinations.chain(self.source.as_deref())
+    }
+
     pub(crate) fn rule_for(&self, destination: &[u8]) -> Option<&Rule> {
         self.rules.iter().find(|it| *it.destination == *destination)
     }

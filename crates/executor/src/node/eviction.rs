@@ -50,6 +50,13 @@ impl Node {
         (settings.limit_bytes).min(self.shared_limit_bytes.load(Ordering::Relaxed))
     }
 
+    /// Returns how many bytes of data and indexes fit without headroom or evictions; `None` without a limit.
+    #[doc(hidden)]
+    pub fn capacity(&self, config: &Config) -> Option<u64> {
+        let own = config.maxmemory.saturating_sub(self.lasting_overhead());
+        Some(self.eviction_limit(&self.eviction(config)?).min(own) + self.index_bytes())
+    }
+
     /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
     #[inline]
     pub fn evict(&self, settings: &EvictionSettings, moment: Moment) -> Result<usize, OutOfMemory> {

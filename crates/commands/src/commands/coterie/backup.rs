@@ -101,7 +101,9 @@ const HELP: &[&str] = &[
     "    Reply: a map of `run` (the run id), the numbers of `partitions` and `databases`, the",
     "    offsets `oldest` and `end`, `restoring` (1 during an unfinished restore), `led`,",
     "    `tiered` (1 if the disk tier is on), `evicted` (a number of keys) and `settings` (names",
-    "    and values of the cluster-wide ones that are not at their defaults).",
+    "    and values of the cluster-wide ones that are not at their defaults). In bytes, it has",
+    "    the largest `request`, the memory `used` by keys and indexes, and the `capacity` for",
+    "    them if maxmemory limits that.",
     "TOPOLOGY",
     "    Return the same as COTERIE.TOPOLOGY, for users who may only run backup commands.",
     "    Reply: a topology map.",
@@ -138,8 +140,10 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
             let is_restoring =
                 led.contains(&home) && partition.find(DatabaseId::DEFAULT, key, 0).is_some();
             drop(partition);
-            let settings = changed_settings(&node.config.load()).into_iter();
-            Ok(vec![
+            let config = node.config.load();
+            let settings = changed_settings(&config).into_iter();
+            let used = store.allocated_bytes() as u64 + node.index_bytes();
+            let mut fields = vec![
                 ("run", Field::Text(node.run_id.clone())),
                 ("partitions", Field::Number(store.layout().count().into())),
                 ("databases", Field::Number(store.databases().into())),
@@ -159,7 +163,14 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
                     "settings",
                     Field::Texts(settings.flat_map(<[String; 2]>::from).collect()),
                 ),
-            ])
+                ("request", Field::Number(config.client_query_buffer_limit)),
+                ("used", Field::Number(used)),
+            ];
+            fields.extend(
+                node.capacity(&config)
+                    .map(|it| ("capacity", Field::Number(it))),
+            );
+            Ok(fields)
         }),
     ))
 }
