@@ -121,7 +121,8 @@ async fn obstacle(upkeep: &Upkeep, topology: &Topology) -> Option<String> {
     let asked =
         members.filter(|(id, it)| it.state == MemberState::Normal || upkeep.cluster.is_live(**id));
     let answers = join_all(Vec::from_iter(asked.map(|(id, _)| ask(upkeep, *id)))).await;
-    answers.into_iter().flatten().next()
+    let distinct = BTreeSet::from_iter(answers.into_iter().flatten());
+    (!distinct.is_empty()).then(|| Vec::from_iter(distinct).join(", and "))
 }
 
 async fn ask(upkeep: &Upkeep, id: NodeId) -> Option<String> {

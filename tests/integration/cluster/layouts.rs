@@ -202,12 +202,16 @@ fn auto_warns_instead_of_sharding_while_clients_need_one_leader() {
     for _ in 0..200 {
         assert_eq!(reader.run("MGET a b").items().len(), 2);
     }
+    (0..4).for_each(|node| cluster.client(node).expect_ok("CONFIG RESETSTAT"));
     let keys = fill_to(&cluster, 84);
     expect_no_sharding(&cluster, "requests across partitions");
+    for node in 0..4 {
+        let reason = cluster.cluster_info(node, "coterie_layout_reason").unwrap();
+        assert!(!reason.contains("fits"), "{reason}");
+    }
 
     let script = ["EVAL", "return #redis.call('KEYS', '*')", "0"];
     assert_eq!(cluster.client(3).call(&script).integer(), Some(keys));
-    (0..4).for_each(|node| cluster.client(node).expect_ok("CONFIG RESETSTAT"));
     expect_no_sharding(&cluster, "clients use keys");
 }
 

@@ -1,10 +1,12 @@
 //! How near a node's data is to the size from which `layout auto` shards, and what that would mean for its clients.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Node;
 use super::memory::total_system_bytes;
+use super::statistics::Baseline;
 use crate::lock::Mutex;
 
 /// Number of recent requests across partitions from which they count as an application's, and not as typed by a person.
@@ -12,7 +14,12 @@ const SPANNING_MIN: u64 = 100;
 
 /// The requests that this node has executed in a group. They cover the present period and the one before.
 #[derive(Default)]
-pub struct Sharding(Mutex<[Period; 2]>);
+pub struct Sharding {
+    periods: Mutex<[Period; 2]>,
+    /// The counts that `CONFIG RESETSTAT` has taken from the statistics.
+    cleared_commands: AtomicU64,
+    cleared_spanning: AtomicU64,
+}
 
 #[derive(Default)]
 struct Period {
@@ -37,18 +44,18 @@ impl Sharding {
     /// Notes that a node is down or has returned. Its counts of requests are lost, and its load is on the others.
     #[doc(hidden)]
     pub fn note_failure(&self) {
-        self.0.lock()[1].has_failure = true;
+        self.periods.lock()[1].has_failure = true;
     }
 
     /// Notes a command that a sharded cluster may refuse.
     #[cold]
     pub(crate) fn note_refusable(&self, command: &'static str) {
-        self.0.lock()[1].refusable.insert(command);
+        self.periods.lock()[1].refusable.insert(command);
     }
 
     /// Returns the recent ones, in upper case and separated by spaces.
     pub fn refusable(&self) -> String {
-        let [earlier, present] = &*self.0.lock();
+        let [earlier, present] = &*self.periods.lock();
         let names = Vec::from_iter(earlier.refusable.union(&present.refusable).copied());
         names.join(" ").to_uppercase()
     }
@@ -56,28 +63,39 @@ impl Sharding {
 
 impl Node {
     fn request_counts(&self) -> (u64, u64) {
-        let (all, spanning) = (
-            &self.statistics.commands_processed,
-            &self.statistics.spanning,
-        );
-        (all.load(Relaxed), spanning.load(Relaxed))
+        let (statistics, sharding) = (&self.statistics, &self.sharding);
+        (
+            statistics.commands_processed.load(Relaxed) + sharding.cleared_commands.load(Relaxed),
+            statistics.spanning.load(Relaxed) + sharding.cleared_spanning.load(Relaxed),
+        )
+    }
+
+    /// Resets the statistics, but keeps the recent requests, which decide about sharding.
+    #[doc(hidden)]
+    pub fn reset_statistics(&self, baseline: Baseline) {
+        let (commands, spanning) = self.request_counts();
+        self.sharding.cleared_commands.fetch_max(commands, Relaxed);
+        self.sharding.cleared_spanning.fetch_max(spanning, Relaxed);
+        self.statistics.reset(baseline);
     }
 
     /// Begins a period, and forgets the one before the last.
     pub fn begin_sharding_period(&self) {
-        let [earlier, present] = &mut *self.sharding.0.lock();
+        let [earlier, present] = &mut *self.sharding.periods.lock();
         *earlier = std::mem::take(present);
         present.began_at = self.request_counts();
     }
 
     /// Returns the recent number of commands, and of the requests among them that span partitions.
     pub fn recent_requests(&self) -> (u64, u64) {
-        let (now, before) = (self.request_counts(), self.sharding.0.lock()[0].began_at);
-        // The statistics may have been reset since.
-        match now.0 >= before.0 && now.1 >= before.1 {
-            true => (now.0 - before.0, now.1 - before.1),
-            false => now,
-        }
+        let (now, before) = (
+            self.request_counts(),
+            self.sharding.periods.lock()[0].began_at,
+        );
+        (
+            now.0.saturating_sub(before.0),
+            now.1.saturating_sub(before.1),
+        )
     }
 
     /// Returns why the cluster must not shard unasked, as far as this node knows. The text has no colon, for `CLUSTER INFO`.
@@ -92,7 +110,7 @@ impl Node {
         if spanning >= SPANNING_MIN {
             return Some("clients send requests across partitions, which would become much slower distributed transactions".into());
         }
-        let has_failure = self.sharding.0.lock().iter().any(|it| it.has_failure);
+        let has_failure = self.sharding.periods.lock().iter().any(|it| it.has_failure);
         has_failure.then(|| "a node was down or has restarted in the last 10 to 20 minutes".into())
     }
 

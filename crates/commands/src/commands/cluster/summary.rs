@@ -1,14 +1,18 @@
 //! State of the whole cluster: `CLUSTER INFO` (<https://redis.io/docs/latest/commands/cluster-info/>).
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::NodeId;
 
+use crate::config::Layout;
 use crate::executor::readiness::{catching_up, obstacles_line, stalled_partitions};
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness, Slots};
+use crate::node::sharding::Fullness;
+use crate::topology::layout::OUTGROWN_PERCENT;
 
 /// Counters of Redis' `CLUSTER MIGRATION`, which never runs here.
 const SLOT_MIGRATION: [&str; 7] = [
@@ -20,6 +24,21 @@ const SLOT_MIGRATION: [&str; 7] = [
     "stats_active_trim_completed",
     "stats_active_trim_cancelled",
 ];
+
+/// Returns why the cluster has its layout. The topology takes the data to fit until a node decides to shard.
+fn layout_reason(view: &ClusterView, Fullness { percent, limit, .. }: Fullness) -> Cow<'_, str> {
+    let (topology, down) = (&view.topology, BTreeSet::new());
+    let may_shard = topology.configured_layout() == Layout::Auto
+        && topology.has_spares(&down)
+        && topology.aims_at_single(&down);
+    if may_shard && topology.holds(view.own) == 0 {
+        "no node with data has decided to shard".into()
+    } else if may_shard && percent >= OUTGROWN_PERCENT {
+        format!("sharding is held back although this node's data takes {percent} % of {limit}; see coterie-ctl doctor").into()
+    } else {
+        topology.layout_reason()
+    }
+}
 
 /// Returns the text of `CLUSTER INFO`. The node adds what its view does not have.
 pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
@@ -84,7 +103,7 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
         let blocked = blocked.map(|it| format!("{} {}", it.node, it.cause.code()));
         field("coterie_healing_blocked", &blocked.unwrap_or_default());
         let (fullness, (commands, spanning)) = (node.fullness(), node.recent_requests());
-        field("coterie_layout_reason", &topology.layout_reason());
+        field("coterie_layout_reason", &layout_reason(view, fullness));
         field("coterie_data_percent", &fullness.percent);
         field("coterie_data_limit", &fullness.limit);
         field("coterie_recent_commands", &commands);

@@ -146,7 +146,7 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
     let totals = Totals::gather(call.node, call.view(), call.now_ms);
     let (link_input, link_output) = call.node.link_bytes();
     call.node.feeds.reset_counters();
-    call.node.statistics.reset(Baseline {
+    call.node.reset_statistics(Baseline {
         expired: totals.expired,
         expired_fields: totals.expired_fields,
         evicted_scripts: call.node.scripts.evicted(),
