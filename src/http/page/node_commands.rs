@@ -58,6 +58,9 @@ pub async fn node_command(
 ) -> Result<Json<Vec<Value>>, Refusal> {
     let request = request_of(&command).ok_or(Refusal::Parameter("command"))?;
     console::admit(&site.node, request.request())?;
+    site.node
+        .check_users()
+        .map_err(|error| Refusal::Command(error.to_string().into()))?;
     visitor.check_right(&Vec::from_iter(command.iter().map(String::as_str)))?;
     let user = visitor.account().name().to_vec();
     let question = [

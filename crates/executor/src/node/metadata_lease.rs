@@ -138,7 +138,7 @@ impl MetadataLease {
 }
 
 impl Node {
-    fn metadata_state(&self) -> MetadataState {
+    pub(crate) fn metadata_state(&self) -> MetadataState {
         match self.others() {
             Some(_) => self.agreed.lease.state(now_ns()),
             None => MetadataState::Current,

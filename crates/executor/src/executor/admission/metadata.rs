@@ -38,9 +38,9 @@ pub(super) fn check(
     let waits = match batch.metadata {
         MetadataState::Current => false,
         MetadataState::CatchingUp => true,
-        // Operators must be able to log in and repair the cluster.
+        MetadataState::Stale if !is_served_when_stale(spec.name) => return Err(STALE),
+        MetadataState::Stale => false,
         _ if !uses_data => false,
-        MetadataState::Stale => return Err(STALE),
         _ if accepts_stale_data(origin, flags, batch) => false,
         MetadataState::Unconfirmed(Contact::Reconnecting) => true,
         // These have a quorum of their own, which may outlast that of the voters.
@@ -51,6 +51,49 @@ pub(super) fn check(
     Ok(waits.then_some(Delay::Append))
 }
 
+/// Returns whether a command is open to users that may have been deleted.
+fn is_served_when_stale(name: &str) -> bool {
+    let container = name.split_once('|').map_or(name, |it| it.0);
+    match name {
+        "auth" | "hello" | "ping" | "quit" | "reset" | "client|setname" | "client|setinfo"
+        | "coterie.native" => true,
+        // After a refusal of these, the rest of a pipeline could run with another meaning.
+        "select"
+        | "multi"
+        | "discard"
+        | "watch"
+        | "unwatch"
+        | "readwrite"
+        | "client|reply"
+        | "coterie.consistency" => true,
+        // Open subscriptions and replicas go on.
+        "unsubscribe" | "punsubscribe" | "sunsubscribe" | "replconf" => true,
+        // For `doctor` and `cluster status`.
+        "info"
+        | "cluster|info"
+        | "coterie.topology"
+        | "config|get"
+        | "acl|getuser"
+        | "coterie.backup|state"
+        | "coterie.layout|get"
+        | "coterie.region|status" => true,
+        // For repairs.
+        "shutdown" | "script|kill" | "function|kill" => true,
+        _ => container == "coterie.node",
+    }
+}
+
+impl Node {
+    /// Refuses a request that is no command, and so passes no admission, while this node knows its users to be stale.
+    #[doc(hidden)]
+    pub fn check_users(&self) -> Result<(), CommandError> {
+        match self.metadata_state() {
+            MetadataState::Stale => Err(STALE),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Returns whether the database or the client has chosen availability over consistency.
 fn accepts_stale_data(origin: &Origin, flags: Flags, batch: &Batch) -> bool {
     batch.routes.as_ref().is_some_and(|(routes, _)| {
@@ -59,4 +102,21 @@ fn accepts_stale_data(origin: &Origin, flags: Flags, batch: &Batch) -> bool {
             chosen.local_reads || chosen.read.unwrap_or(policy.read_quorum) == Quorum::Count(1);
         policy.merges() || reads_one && flags.contains(Flags::READONLY)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_users_can_repair_but_get_no_data_and_no_code() {
+        for name in "auth info cluster|info coterie.backup|state coterie.node|recover".split(' ') {
+            assert!(is_served_when_stale(name), "{name}");
+        }
+        let refused = "get exec subscribe monitor function|list function|dump sync psync coterie.backup|snapshot \
+            coterie.watch slowlog|get config|set acl|setuser";
+        for name in refused.split(' ') {
+            assert!(!is_served_when_stale(name), "{name}");
+        }
+    }
 }
