@@ -190,3 +190,18 @@ fn redis_7_4_gets_the_expiry_of_fields() {
     let times = "HEXPIRETIME h FIELDS 2 copied streamed";
     assert_eq!(replica.connect().run(times), client.run(times));
 }
+
+#[test]
+fn valkey_is_never_taken_for_the_redis_in_replica_version() {
+    let master = Server::start(options().flag("replica-version", "8.8.0"));
+    let client = &mut master.connect();
+    run(client, &["SET k v", "ARSET a 0 x"]);
+    let valkey = replica_of(&master, Options::new(Program::Valkey));
+    wait_until("it is reported", || {
+        client
+            .run("INFO replication")
+            .text()
+            .contains("missing_modules=array")
+    });
+    assert_eq!(valkey.connect().run("GET k").text(), "v");
+}

@@ -29,6 +29,11 @@ fn replconf(call: &mut Control<'_, '_>) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     let handshake = call.session.handshake.get_or_insert_default();
+    if request.iter().skip(1).eq([&b"capa"[..], b"psync2"])
+        && handshake.wanted.server == Server::Unknown
+    {
+        handshake.wanted.server = Server::EarlierCoterie;
+    }
     for index in (1..request.len()).step_by(2) {
         let (name, value) = (request.arg(index), request.arg(index + 1));
         let is_acknowledgement = name.eq_ignore_ascii_case(b"ack");
@@ -84,6 +89,9 @@ fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandRe
         b"capa" => {}
         // Only Valkey tells its version.
         b"version" => {
+            if handshake.wanted.server == Server::Unknown {
+                handshake.wanted.server = Server::Valkey;
+            }
             let major = value.split(|byte| *byte == b'.').next().and_then(parse_i64);
             if major >= Some(9) {
                 handshake.format = Format::Valkey9;
@@ -155,7 +163,8 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let host = (handshake.host.take()).unwrap_or_else(|| peer.trim_matches(['[', ']']).to_owned());
     client.details.lock().is_replica = true;
     // The handshake of Redis 7.4, which has the expiry of fields, is that of 7.0.
-    let has_field_expiry = call.node.config.load().replica_version.is_at_least(7, 4);
+    let has_field_expiry = wanted.server != Server::Valkey
+        && call.node.config.load().replica_version.is_at_least(7, 4);
     if has_field_expiry && history.is_some() && handshake.format == Format::Redis7 {
         handshake.format = Format::Redis8;
     }

@@ -61,6 +61,10 @@ pub enum Server {
     Unknown,
     /// Redis 8.0 or later.
     Redis8,
+    /// Valkey 8.0 or later.
+    Valkey,
+    /// It names its capabilities one by one, as Coterie did before `capa coterie`. The version that it tells is not its own.
+    EarlierCoterie,
     /// It loads every value.
     Coterie,
 }

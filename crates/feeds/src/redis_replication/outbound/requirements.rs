@@ -9,7 +9,9 @@ use crate::rdb::requirement::Requirement;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Unmet {
-    #[error("{0}. Change or delete the key, or raise replica-version if the replica can load it")]
+    #[error(
+        "{0}. Change or delete the key, or raise replica-version if the replica is such a Redis"
+    )]
     Version(Requirement),
     #[error(
         "the key '{key}' needs the {module} module. Once the replica has that, add it to replica-modules"
@@ -45,7 +47,9 @@ impl Link {
             .number()
             .to_be_bytes();
         let proven = match self.wanted.server {
-            Server::Unknown => (7, 0),
+            // The setting is about Redis, whose later encodings Valkey lacks.
+            Server::Valkey => return (7, 0),
+            Server::Unknown | Server::EarlierCoterie => (7, 0),
             Server::Redis8 => (8, 0),
             Server::Coterie => (8, 8),
         };
