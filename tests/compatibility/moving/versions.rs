@@ -205,3 +205,31 @@ fn valkey_is_never_taken_for_the_redis_in_replica_version() {
     });
     assert_eq!(valkey.connect().run("GET k").text(), "v");
 }
+
+#[test]
+fn arrays_above_the_buffer_name_the_setting_and_disturb_no_other_replica() {
+    // A large value takes another way into a snapshot.
+    for (count, bytes) in [(200, 10_000), (4, 2_000_000)] {
+        let master = Server::start(options());
+        let client = &mut master.connect();
+        for key in 0..count {
+            client.call(&["ARSET", &format!("a{key}"), "0", &"x".repeat(bytes)]);
+        }
+        client.expect_ok("CONFIG SET client-output-buffer-limit 'replica 1mb 0 0'");
+        let _other = replica_of(&master, options());
+        run(client, &["COTERIE.WAITREPLICAS 1 0"]);
+        let redis = replica_of(&master, Options::new(Program::Redis8));
+        wait_until("it is refused", || {
+            master.log_tail().contains("replica-version 8.8.0")
+        });
+        run(
+            client,
+            &[
+                "CONFIG SET replica-version 8.8.0",
+                "COTERIE.WAITREPLICAS 2 0",
+            ],
+        );
+        assert_eq!(redis.connect().run("DBSIZE").integer(), Some(count));
+        assert!(!master.log_tail().contains("outbound replication stopped"));
+    }
+}

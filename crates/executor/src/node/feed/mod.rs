@@ -1,5 +1,6 @@
 //! State of a node as the master of Redis replicas: the stream of commands that they share, and how far each has come.
 
+mod arrays;
 mod backlog;
 mod deferred;
 mod modules;

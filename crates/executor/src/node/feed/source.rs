@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
+use super::arrays::{Encoder, HeldArrays};
 use super::walk::Walk;
 use crate::aside::try_aside;
 use crate::lock::{Mutex, place};
@@ -153,11 +154,7 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
 #[doc(hidden)]
 pub fn requirements(node: &Node, feed: u64, copy: u64) -> Result<Vec<Requirement>, SourceError> {
     let source = node.feeds.sources.0.lock().get(&feed).cloned();
-    Ok(source
-        .ok_or(Broken::Closed)?
-        .walk(copy)?
-        .encoder
-        .requirements())
+    Ok(source.ok_or(Broken::Closed)?.walk(copy)?.requirements())
 }
 
 fn clustered(node: &Node) -> Option<&Arc<Replication>> {
@@ -326,7 +323,10 @@ impl Source {
         };
         // The walk itself leaves up to a piece unread.
         let limit = (limit_bytes(node) as usize).saturating_add(2 * PIECE_BYTES);
-        let encoder = Arc::new(FileEncoder::new(style, copy.streams));
+        let encoder = Arc::new(Encoder {
+            file: FileEncoder::new(style, copy.streams),
+            left_out: Mutex::default(),
+        });
         let snapshot = Arc::new(Snapshot::new(encoder.clone(), limit));
         let mut guards = self.lock_all(node);
         let mut cut = self.outlet.cut()?;
@@ -336,7 +336,10 @@ impl Source {
         }
         drop(guards);
         let partitions = self.led.iter().map(|(id, _)| *id).collect();
-        let walk = Arc::new(Walk::new(snapshot, encoder, partitions, unheard));
+        // The leaders share half of a replica's buffer, and leave the rest to changes.
+        let per_partition = limit_bytes(node) / 2 / node.engine.store().ids().count() as u64;
+        let arrays = HeldArrays::new(per_partition * self.led.len() as u64);
+        let walk = Arc::new(Walk::new(snapshot, encoder, partitions, unheard, arrays));
         self.walks.lock().insert(copy.number, walk);
         Ok(cut)
     }

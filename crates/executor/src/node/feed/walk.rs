@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coterie_protocol::PartitionId;
 
+use super::arrays::{Encoder, HeldArrays};
 use super::source::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
 use crate::lock::Mutex;
 use crate::node::{Node, usable_memory};
 use crate::rdb::cold::{ColdKeys, Output};
 use crate::rdb::export::Tally;
-use crate::rdb::tap::FileEncoder;
+use crate::rdb::requirement::Requirement;
 use crate::store::tap::{Broken, LoadError, Snapshot};
 
 /// Time after which a piece is sent although it is not full, so that nobody times out.
@@ -20,7 +21,7 @@ const PIECE_WITHIN: Duration = Duration::from_millis(500);
 
 pub(super) struct Walk {
     snapshot: Arc<Snapshot>,
-    pub encoder: Arc<FileEncoder>,
+    encoder: Arc<Encoder>,
     /// See [`Tally::unheard`].
     unheard: u64,
     /// Taken while a piece is made, and gone if that fails.
@@ -31,6 +32,7 @@ pub(super) struct Walk {
 struct Rest {
     partitions: VecDeque<PartitionId>,
     cold: ColdKeys,
+    arrays: HeldArrays,
     /// Encoded keys that did not fit into the last piece.
     unsent: Bytes,
 }
@@ -50,12 +52,14 @@ impl Drop for Walk {
 impl Walk {
     pub fn new(
         snapshot: Arc<Snapshot>,
-        encoder: Arc<FileEncoder>,
+        encoder: Arc<Encoder>,
         partitions: VecDeque<PartitionId>,
         unheard: u64,
+        arrays: HeldArrays,
     ) -> Walk {
         let rest = Mutex::new(Some(Rest {
             partitions,
+            arrays,
             ..Rest::default()
         }));
         Walk {
@@ -66,9 +70,25 @@ impl Walk {
         }
     }
 
+    /// Returns the requirements of the keys so far.
+    pub fn requirements(&self) -> Vec<Requirement> {
+        let mut all = self.encoder.file.requirements();
+        all.extend(
+            self.rest
+                .lock()
+                .as_ref()
+                .and_then(|it| it.arrays.requirement()),
+        );
+        all
+    }
+
     /// Returns the next piece. If it `may_split` keys, it fits into a message however large they are. Blocks.
     pub fn next_piece(&self, node: &Node, may_split: bool) -> Result<Answer, SourceError> {
         let mut rest = self.rest.lock().take().ok_or(Broken::Closed)?;
+        if !rest.arrays.fit() {
+            // The feed has not heeded their requirement, and must not get a copy without them.
+            return Err(Broken::Overflow.into());
+        }
         let (mut bytes, mut tally) = (std::mem::take(&mut rest.unsent), Tally::default());
         if bytes.is_empty() {
             let keys = self.next_keys(node, &mut rest, may_split)?;
@@ -79,15 +99,15 @@ impl Walk {
             rest.unsent = bytes.split_off(PIECE_BYTES);
         }
         let is_split = !rest.unsent.is_empty() || rest.cold.is_split();
-        let has_more = is_split || rest.has_keys();
+        let has_more = is_split || rest.has_keys() || !rest.arrays.fit();
         *self.rest.lock() = Some(rest);
         Ok(Answer {
             bytes: bytes.into(),
             tally,
             has_more,
             is_split,
-            has_ambiguous_streams: self.encoder.has_ambiguous_streams(),
-            has_arrays: self.encoder.has_arrays(),
+            has_ambiguous_streams: self.encoder.file.has_ambiguous_streams(),
+            has_arrays: self.encoder.file.has_arrays(),
             ..Answer::default()
         })
     }
@@ -103,7 +123,7 @@ impl Walk {
         while rest.has_keys() && out.bytes.len() < PIECE_BYTES && began.elapsed() < PIECE_WITHIN {
             if !rest.cold.is_empty() {
                 rest.cold
-                    .advance((store, machine_bytes), &self.encoder, &mut out)?;
+                    .advance((store, machine_bytes), &self.encoder.file, &mut out)?;
             } else if let Some(&id) = rest.partitions.front() {
                 if !store.lock(id).advance_snapshot(&self.snapshot) {
                     rest.partitions.pop_front();
@@ -126,12 +146,14 @@ impl Walk {
                 return Err(LoadError::TooLarge(bytes_max).into());
             }
             rest.cold
-                .advance((store, machine_bytes), &self.encoder, &mut out)?;
+                .advance((store, machine_bytes), &self.encoder.file, &mut out)?;
         }
-        for key in &out.emptied {
-            store.lock(store.partition_of(key)).restate_streams(key);
+        out.emptied.append(&mut self.encoder.left_out.lock());
+        for key in out.emptied.drain(..) {
+            rest.arrays.add(store, key);
         }
-        if !rest.has_keys() {
+        if !rest.has_keys() && rest.arrays.fit() {
+            rest.arrays.send(store);
             out.tally.unheard = self.unheard;
         }
         Ok(out)

@@ -31,7 +31,7 @@ pub enum FeedError {
          or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
     )]
     AmbiguousStream,
-    #[error("the replica would exit on loading it, because {0}")]
+    #[error("the replica could exit on loading it, because {0}")]
     Unloadable(#[from] requirements::Unmet),
     #[error("the replica disconnected")]
     Left,

@@ -14,6 +14,11 @@ pub enum Unmet {
     )]
     Version(Requirement),
     #[error(
+        "arrays need Redis 8.8, and these are too large to follow the snapshot as commands. Set 'replica-version 8.8.0' \
+         if no Redis replica is older, or else raise 'client-output-buffer-limit replica'"
+    )]
+    Arrays,
+    #[error(
         "the key '{key}' needs the {module} module. Once the replica has that, add it to replica-modules"
     )]
     Module { key: String, module: &'static str },
@@ -26,7 +31,10 @@ impl Link {
             return Ok(());
         }
         if !requirement.is_met_by(self.oldest_version()) {
-            return Err(Unmet::Version(requirement.clone()));
+            return Err(match requirement.type_name.as_str() {
+                "array" => Unmet::Arrays,
+                _ => Unmet::Version(requirement.clone()),
+            });
         }
         match Module::of_type(&requirement.type_name) {
             Some(module) if !self.has(module) => Err(Unmet::Module {
