@@ -233,3 +233,20 @@ fn arrays_above_the_buffer_name_the_setting_and_disturb_no_other_replica() {
         assert!(!master.log_tail().contains("outbound replication stopped"));
     }
 }
+
+#[test]
+fn the_log_warns_of_a_module_that_is_only_assumed() {
+    for (modules, warnings) in [("*", 1), ("vectorset", 0)] {
+        let master = Server::start(options().flag("replica-modules", modules));
+        run(&mut master.connect(), &["VADD v VALUES 1 1 x"]);
+        let _redis = replica_of(&master, Options::new(Program::Redis8));
+        run(&mut master.connect(), &["COTERIE.WAITREPLICAS 1 0"]);
+        assert_eq!(
+            master
+                .log_tail()
+                .matches("unless it has the vectorset module")
+                .count(),
+            warnings
+        );
+    }
+}

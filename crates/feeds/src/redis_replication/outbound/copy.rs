@@ -1,6 +1,6 @@
 //! Sends a replica its copy: one RDB file with the keys of all leaders.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::leaders::{self, Leader};
 use super::link::{ALIVE_EVERY, Link};
 use crate::aside::try_aside;
 use crate::engine::backup::SNAPSHOT_FAILED;
-use crate::node::feed::Begun;
 use crate::node::feed::source::{Ask, CopyPlan};
+use crate::node::feed::{Begun, Module};
 use crate::rdb::export::Envelope;
 use crate::rdb::tap::AmbiguousStreams;
 
@@ -31,6 +31,8 @@ struct Pieces<'l> {
     /// The leaders that have more keys. They take turns, since each keeps keys that have changed until it is asked.
     leaders: VecDeque<Leader>,
     envelope: Option<Envelope>,
+    /// The modules that the log has warned of.
+    assumed: BTreeSet<Module>,
 }
 
 impl Pieces<'_> {
@@ -46,6 +48,15 @@ impl Pieces<'_> {
         let (answer, requirements) =
             leaders::ask_fully(&link.node, &leader, link.feed.number, ask).await?;
         requirements.iter().try_for_each(|it| link.check(it))?;
+        let assumed = requirements.iter().filter_map(|it| link.assumed_module(it));
+        for module in assumed.filter(|it| self.assumed.insert(*it)) {
+            tracing::warn!(
+                replica = link.replica.client.address,
+                "sending {} to an untested replica, which exits unless it has the {} module. List its modules in replica-modules",
+                module.contents(),
+                module.name()
+            );
+        }
         if answer.has_ambiguous_streams && self.refuses_ambiguous {
             return Err(FeedError::AmbiguousStream);
         }
@@ -110,6 +121,7 @@ impl Link {
             header: Some(header),
             leaders: leaders.cloned().collect(),
             envelope: Some(envelope),
+            assumed: BTreeSet::new(),
         };
         if !self.wanted.takes_mark {
             return self.send_with_length(pieces).await;

@@ -26,8 +26,7 @@ pub enum Unmet {
 
 impl Link {
     pub fn check(&self, requirement: &Requirement) -> Result<(), Unmet> {
-        // A tool that sends `SYNC` loads nothing.
-        if !self.replica.acknowledges || self.wanted.server == Server::Coterie {
+        if !self.is_checked() {
             return Ok(());
         }
         if !requirement.is_met_by(self.oldest_version()) {
@@ -64,22 +63,36 @@ impl Link {
         proven.max((major, minor))
     }
 
+    /// Returns the module that a value needs, if nothing but the `*` in `replica-modules` says that the replica has it.
+    pub fn assumed_module(&self, requirement: &Requirement) -> Option<Module> {
+        Module::of_type(&requirement.type_name)
+            .filter(|it| self.is_checked() && !self.surely_has(*it))
+    }
+
+    fn is_checked(&self) -> bool {
+        // A tool that sends `SYNC` loads nothing.
+        self.replica.acknowledges && self.wanted.server != Server::Coterie
+    }
+
     fn has(&self, module: Module) -> bool {
-        let config = self.node.config.load();
-        let is_listed = |name: &str| {
-            config
-                .replica_modules
-                .iter()
-                .any(|it| it.eq_ignore_ascii_case(name))
-        };
+        self.surely_has(module)
+            || self.is_listed("*") && !self.node.feeds.has_lacked(&self.replica, module)
+    }
+
+    fn surely_has(&self, module: Module) -> bool {
         match module.name() {
             // They come with the version.
             "array" => true,
-            "json" if is_listed("ReJSON") => true,
-            name => {
-                is_listed(name)
-                    || is_listed("*") && !self.node.feeds.has_lacked(&self.replica, module)
-            }
+            "json" if self.is_listed("ReJSON") => true,
+            name => self.is_listed(name),
         }
+    }
+
+    fn is_listed(&self, name: &str) -> bool {
+        let config = self.node.config.load();
+        config
+            .replica_modules
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name))
     }
 }
