@@ -9,18 +9,33 @@ use super::{ctl, encode, file, has, import, run, server};
 
 /// Returns a file with the hash `doc:1`, and auxiliary data of a module.
 fn snapshot(module: &str) -> Vec<u8> {
+    snapshot_with(module, b"")
+}
+
+fn snapshot_with(module: &str, fields: &[u8]) -> Vec<u8> {
     let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let id = (module.chars()).fold(0, |id, it| id << 6 | letters.find(it).unwrap() as u64) << 10;
     let hash = b"\x04\x05doc:1\x02\x01t\x08Red|blue\x01u\x03new";
     file(
         "REDIS0011",
-        &[b"\xf7\x81", &id.to_be_bytes(), b"\x02\x01\x00", hash],
+        &[
+            b"\xf7\x81",
+            &id.to_be_bytes(),
+            b"\x02\x01",
+            fields,
+            b"\x00",
+            hash,
+        ],
     )
 }
 
 /// Starts a Redis with the index `idx`, its alias `current`, and an unsupported index.
 fn redis() -> Source {
-    let source = Source::start(&snapshot("ft_index0"));
+    redis_with(&snapshot("ft_index0"))
+}
+
+fn redis_with(snapshot: &[u8]) -> Source {
+    let source = Source::start(snapshot);
     source.answer("0 INFO server", "redis_version:8.10.0");
     source.answer("0 SELECT 1", "OK");
     source.answer("0 FT._LIST", "[ shapes idx ]");
@@ -163,4 +178,40 @@ fn the_indexes_among_the_commands_of_an_append_only_file_are_imported() {
     let output = import(&server, &[snapshot("ft_index0"), commands].concat(), "");
     has(&output.unwrap(), "Vk-Search, ft_index0");
     finds(&mut client, "current", "new");
+}
+
+#[track_caller]
+fn assert_protected(client: &mut Connection, is_protected: bool) {
+    let reply = client.run("FT.DROPINDEX idx DD").to_string();
+    assert_eq!(reply.contains("SKIPINITIALSCAN"), is_protected, "{reply}");
+    assert_eq!(client.run("DBSIZE").integer(), Some(is_protected.into()));
+}
+
+#[test]
+fn a_replica_of_redis_finds_skipinitialscan_in_the_snapshot() {
+    // Two indexes with their flags, 0x1053 or 0x53, and a double between them.
+    let before = b"\x02\x02\x05\x07shapes\0\x02\x50\x53\x04\0\0\0\0\0\0\xf0\x3f\x05\x04idx\0\x02";
+    for (flags, skips) in [(b"\x50\x53", true), (b"\x40\x53", false)] {
+        let source = redis_with(&snapshot_with("ft_index0", &[&before[..], flags].concat()));
+        let (_server, mut client) = server();
+        source.attach(&mut client);
+        client.expect_ok("REPLICAOF NO ONE FORCE");
+        assert_protected(&mut client, skips);
+    }
+}
+
+#[test]
+fn an_import_protects_an_index_that_lacks_keys_at_its_source() {
+    for (last_page, skips) in [
+        ("[ 0 [ doc:2 ] ]", true),
+        ("[ 0 [ other ] ]", false),
+        ("-NOPERM", true),
+    ] {
+        let (source, (server, mut client)) = (redis(), server());
+        source.answer("0 SCAN 0 COUNT 1000 TYPE hash", "[ 7 [ doc:1 ] ]");
+        source.answer("0 SCAN 7 COUNT 1000 TYPE hash", last_page);
+        let options = format!(" --skip --indexes-from 127.0.0.1:{}", source.port);
+        import(&server, &snapshot("ft_index0"), &options).unwrap();
+        assert_protected(&mut client, skips);
+    }
 }

@@ -74,3 +74,34 @@ fn the_option_matters_only_if_some_node_has_a_key_to_skip() {
         assert_eq!(flat(&client.run("DBSIZE")), "2500");
     }
 }
+
+#[test]
+fn older_keys_are_protected_on_a_promoted_replica() {
+    let (master, replica) = (Server::start(options()), Server::start(options()));
+    let (writer, client) = (&mut master.connect(), &mut replica.connect());
+    run(writer, &["HSET doc:old n 1", SKIPPING]);
+    client.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
+    let wait = "COTERIE.WAITREPLICAS 1 0";
+    run(writer, &[wait, &SKIPPING.replace("idx", "later"), wait]);
+    client.expect_ok("REPLICAOF NO ONE");
+    for line in ["FT.DROPINDEX idx DD", "FT.DROPINDEX later DD"] {
+        refuses(client, line, "SKIPINITIALSCAN");
+    }
+}
+
+#[test]
+fn a_key_of_another_type_is_not_a_skipped_document() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(
+        client,
+        &[
+            "SET doc:count 1",
+            "JSON.SET doc:old $ {}",
+            SKIPPING,
+            "FT.DROPINDEX idx DD",
+        ],
+    );
+    client.expect_ok("FT.CREATE idx ON JSON SKIPINITIALSCAN SCHEMA $.n NUMERIC");
+    refuses(client, "FT.DROPINDEX idx DD", "SKIPINITIALSCAN");
+}

@@ -4,6 +4,7 @@ use coterie_protocol::remote::Reply;
 use coterie_protocol::{DatabaseId, Request};
 
 use super::inbound::trouble::shown;
+use crate::rdb::{BYTES_MAX, DecodeError, Reader};
 
 /// The name of the auxiliary data of Valkey's search module.
 pub const VALKEY_SEARCH: &str = "Vk-Search";
@@ -13,6 +14,41 @@ pub const PERMISSIONS: &str = "+info +select +@search %R~*";
 /// Returns whether the auxiliary data of a module shows that its server may have indexes.
 pub fn is_of_search(module: &str) -> bool {
     matches!(module, "ft_index0" | VALKEY_SEARCH)
+}
+
+/// Returns the indexes that have `SKIPINITIALSCAN`, which `FT.INFO` hides, from RDB records that end with Redis' `ft_index0`.
+///
+/// In every encoding, an index begins with its name, terminated by a zero, and its flags. The result may have other texts too.
+pub(super) fn skipping_indexes(records: &[u8]) -> Result<Vec<Vec<u8>>, DecodeError> {
+    /// The opcode of a module's auxiliary data, and the start of the ID of `ft_index0`.
+    const HEAD: &[u8] = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1";
+    const SKIPS_INITIAL_SCAN: u64 = 0x1000;
+    // The kinds of a module's fields.
+    const SIGNED: u64 = 1;
+    const UNSIGNED: u64 = 2;
+    const FLOAT: u64 = 3;
+    const DOUBLE: u64 = 4;
+    const TEXT: u64 = 5;
+
+    let (mut names, mut text) = (Vec::new(), None);
+    let Some(start) = memchr::memmem::find(records, HEAD) else {
+        return Ok(names);
+    };
+    let mut reader = Reader::new(&records[start + 1..], BYTES_MAX);
+    let _id = reader.number()?;
+    loop {
+        let previous = text.take();
+        match reader.number()? {
+            SIGNED | UNSIGNED => {
+                let flags = reader.number()?;
+                names.extend(previous.filter(|_| flags & SKIPS_INITIAL_SCAN != 0));
+            }
+            FLOAT => _ = reader.take(4)?,
+            DOUBLE => _ = reader.take(8)?,
+            TEXT => text = reader.string()?.strip_suffix(b"\0").map(<[u8]>::to_vec),
+            _ => return Ok(names),
+        }
+    }
 }
 
 /// Returns whether a command is that by which a Valkey cluster replicates a definition, in the encoding of its snapshots.
@@ -34,6 +70,27 @@ pub struct Described {
     /// The reply to `FT.INFO`.
     pub info: Reply,
     pub aliases: Vec<Vec<u8>>,
+}
+
+impl Described {
+    /// Returns a field of the reply to `FT.INFO`.
+    fn field(&mut self, name: &str) -> Option<&mut Reply> {
+        let Reply::Array(fields) = &mut self.info else {
+            return None;
+        };
+        let is_name = |it: &Reply| matches!(it, Reply::SimpleString(it) | Reply::BulkString(it) if it == name.as_bytes());
+        fields
+            .chunks_exact_mut(2)
+            .find(|pair| is_name(&pair[0]))
+            .map(|pair| &mut pair[1])
+    }
+
+    /// Lists `SKIPINITIALSCAN` among its options, as Coterie does.
+    pub(super) fn note_skipping(&mut self) {
+        if let Some(Reply::Array(options)) = self.field("index_options") {
+            options.push(Reply::BulkString(b"SKIPINITIALSCAN".to_vec()));
+        }
+    }
 }
 
 /// The indexes of a server.

@@ -139,7 +139,8 @@ pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let change = Change::of(call, if_done);
     // In a replication, a restore or a transaction, older keys may arrive after the index.
-    let sees_older_keys = if_done == IfDone::Fail && call.session.queue.is_none();
+    let sees_older_keys =
+        if_done == IfDone::Fail && !origin.is_link && call.session.queue.is_none();
     Ok(Some(defer(call, async move {
         let arguments = Vec::from_iter(change.request.request().iter().skip(1));
         let mut definition = Definition::parse(&arguments).map_err(refusal)?;

@@ -13,11 +13,12 @@ use crate::node::Node;
 /// Number of `SCAN`s of a thousand keys after which `FT.CREATE` waits no longer.
 const SCANS_MAX: usize = 1000;
 
-/// Returns `false` only if no key has a prefix of the index.
+/// Returns `false` only if no key has the type and a prefix of the index.
 pub async fn may_have_keys(node: &Arc<Node>, origin: &Origin, definition: &Definition) -> bool {
     let (mut session, mut cursor) = (Session::of(origin.internal()), b"0".to_vec());
+    let key_type = definition.source().key_type().as_bytes();
     for _ in 0..SCANS_MAX {
-        let scan = OwnedRequest::new(&[b"SCAN", &cursor[..], b"COUNT", b"1000"]);
+        let scan = OwnedRequest::new(&[b"SCAN", &cursor[..], b"COUNT", b"1000", b"TYPE", key_type]);
         let reply = execute_one(node, &mut session, &scan).await;
         let mut rest = &reply.bytes[..];
         let mut strings = std::iter::from_fn(|| next_token(&mut rest)).filter(|it| it.kind == b'$');

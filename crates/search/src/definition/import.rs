@@ -16,6 +16,11 @@ pub enum InfoValue {
 }
 
 impl InfoValue {
+    /// Returns the number that a map has under a name.
+    pub fn count(&self, name: &str) -> Option<u64> {
+        str::from_utf8(self.get_text(name)?).ok()?.parse().ok()
+    }
+
     fn items(&self) -> &[InfoValue] {
         match self {
             InfoValue::Text(_) => &[],

@@ -39,6 +39,15 @@ pub enum Source {
 }
 
 impl Source {
+    /// Returns the type of the keys that have such values, as `TYPE` names it.
+    pub fn key_type(self) -> &'static str {
+        match self {
+            Source::Hash | Source::Item => "hash",
+            Source::Json => "ReJSON-RL",
+            Source::Labels => "TSDB-TYPE",
+        }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Source::Hash => "HASH",

@@ -38,8 +38,17 @@ pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Fai
     let mut catalog = Catalog::default();
     for index in found.indexes {
         let (database, name) = (index.database, index.name);
-        match Definition::from_info(&info_value(index.info)) {
-            Ok(definition) => {
+        let info = info_value(index.info);
+        match Definition::from_info(&info) {
+            Ok(mut definition) => {
+                if may_have_skipped(&mut client, &definition, &info).map_err(Failure::Source)? {
+                    definition.skips_initial_scan = true;
+                    eprintln!(
+                        "The source may have left keys out of the index {}, as with SKIPINITIALSCAN. They are indexed here, so \
+                         FT.DROPINDEX refuses DD. To allow it, create the index again.",
+                        escaped(&name)
+                    );
+                }
                 let aliases = index.aliases.into_iter();
                 catalog
                     .aliases
@@ -53,6 +62,47 @@ pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Fai
         }
     }
     Ok(catalog)
+}
+
+/// Returns whether a Redis may have more keys for an index than documents in it. Its `FT.INFO` hides `SKIPINITIALSCAN`.
+fn may_have_skipped(
+    client: &mut Client,
+    definition: &Definition,
+    info: &InfoValue,
+) -> Result<bool, ClientError> {
+    use InfoValue::{List, Text};
+
+    let Text(server) = info_value(client.call_resp2(&[b"INFO", b"server"])?) else {
+        return Err(client.unexpected());
+    };
+    let server = String::from_utf8_lossy(&server);
+    // Coterie lists the option, and Valkey's applications have no `DD`.
+    if server.contains("coterie_version:") || server.contains("valkey_version:") {
+        return Ok(false);
+    }
+    // A node of a cluster counts the documents of all, but scans only its own keys.
+    if server.contains("redis_mode:cluster") {
+        return Ok(true);
+    }
+    let (documents, key_type) = (
+        info.count("num_docs").unwrap_or(0),
+        definition.source().key_type().as_bytes(),
+    );
+    let (mut cursor, mut count) = (b"0".to_vec(), 0);
+    while count <= documents {
+        let reply = client.call_resp2(&[b"SCAN", &cursor, b"COUNT", b"1000", b"TYPE", key_type])?;
+        let List(page) = info_value(reply) else { break };
+        let [Text(next), List(keys)] = &page[..] else {
+            break;
+        };
+        let is_covered = |key: &&InfoValue| matches!(key, Text(key) if definition.covers(key));
+        count += keys.iter().filter(is_covered).count() as u64;
+        if next == b"0" {
+            return Ok(count > documents);
+        }
+        cursor.clone_from(next);
+    }
+    Ok(true)
 }
 
 fn info_value(reply: Reply) -> InfoValue {

@@ -171,6 +171,7 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let address = (host, handshake.port);
     let mut replica = Replica::new(client, address, handshake.format, !wanted.is_copy_only);
     replica.acknowledges = replica.follows && history.is_some();
+    replica.is_coterie = wanted.server == Server::Coterie;
     let replica = Arc::new(replica);
     handshake.stream = Some(link::begin(call.node, replica.clone(), wanted, history));
     handshake.replica = Some(replica);

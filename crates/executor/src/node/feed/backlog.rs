@@ -20,6 +20,8 @@ pub struct Chunk {
     audience: Option<Box<Audience>>,
     /// The client id of a replica that likewise does not get it.
     excepted: Option<u64>,
+    /// The [`Replica::is_coterie`] of those that get it, if that matters.
+    is_coterie: Option<bool>,
 }
 
 /// The replicas that meet all given conditions.
@@ -43,6 +45,13 @@ impl Chunk {
         Chunk { excepted, ..self }
     }
 
+    /// Restricts a chunk that begins with a `SELECT` to Coterie, or to all other servers.
+    #[doc(hidden)]
+    pub fn where_coterie(self, is_coterie: bool) -> Chunk {
+        let is_coterie = Some(is_coterie);
+        Chunk { is_coterie, ..self }
+    }
+
     fn bytes_for(&self, replica: &Replica) -> Bytes {
         let excludes = |it: &Audience| {
             (it.address.as_ref()).is_some_and(|it| *it != replica.address())
@@ -50,6 +59,7 @@ impl Chunk {
         };
         if self.audience.as_deref().is_some_and(excludes)
             || self.excepted == Some(replica.client.id)
+            || self.is_coterie.is_some_and(|it| it != replica.is_coterie)
         {
             return padding(self.bytes.len());
         }
@@ -182,6 +192,7 @@ impl Writer {
             plain,
             audience: None,
             excepted: None,
+            is_coterie: None,
         }
     }
 }

@@ -45,6 +45,9 @@ pub struct Replica {
     pub follows: bool,
     /// Whether it tells how far it has come. A tool that has sent `SYNC` knows no offsets.
     pub acknowledges: bool,
+    /// Whether it has announced itself as Coterie.
+    #[doc(hidden)]
+    pub is_coterie: bool,
     /// Whether it has its copy.
     pub is_online: AtomicBool,
     /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
@@ -71,6 +74,7 @@ impl Replica {
             format,
             follows,
             acknowledges: follows,
+            is_coterie: false,
             is_online: AtomicBool::new(false),
             is_owing: AtomicBool::new(false),
             complete_at: AtomicU64::new(0),

@@ -11,7 +11,7 @@ use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::aside::aside;
 use crate::rdb::file::{FileReader, Item, Key};
-use crate::redis_replication::definitions::is_of_search;
+use crate::redis_replication::definitions::{is_of_search, skipping_indexes};
 
 const MARK_BYTES: usize = 40;
 /// Length of the longest line before the file, which may be an error.
@@ -41,6 +41,8 @@ pub(super) struct FullCopy {
     pub(super) keys: u64,
     /// Whether the source has a module for search.
     pub(super) may_have_indexes: bool,
+    /// The names of the indexes with `SKIPINITIALSCAN`.
+    pub(super) skipping_indexes: Vec<Vec<u8>>,
 }
 
 impl FullCopy {
@@ -92,6 +94,11 @@ impl FullCopy {
                 .filter(|_| is_all)
                 .map_or(input.len(), |it| it as usize)];
             let (used, item) = self.file.read(bytes).map_err(unreadable)?;
+            if let Some(Item::ModuleData(_)) = item {
+                let names = skipping_indexes(&bytes[..used]);
+                self.skipping_indexes
+                    .extend(names.map_err(|_| unreadable("its indexes are malformed"))?);
+            }
             let has_item = item.is_some();
             match item {
                 Some(item) => {

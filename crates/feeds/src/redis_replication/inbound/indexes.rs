@@ -27,10 +27,15 @@ impl Source for Connection {
 }
 
 /// Creates the indexes that the source has now. The stream may repeat some of that, in forms that allow it.
-pub(super) async fn copy(applier: &Applier<'_>, address: &Address) -> Result<Definitions, Trouble> {
+/// `skipping` names those that its snapshot has shown to have `SKIPINITIALSCAN`.
+pub(super) async fn copy(
+    applier: &Applier<'_>,
+    address: &Address,
+    skipping: &[Vec<u8>],
+) -> Result<Definitions, Trouble> {
     let node = applier.node;
     let mut connection = Connection::open(node.config.load_full(), address).await?;
-    let found = definitions::ask(&mut connection, node.engine.store().databases()).await?;
+    let mut found = definitions::ask(&mut connection, node.engine.store().databases()).await?;
     if found.hides_aliases {
         tracing::warn!(
             "{address} does not answer FT.ALIASLIST. If it has aliases, repeat them there with FT.ALIASUPDATE"
@@ -43,7 +48,10 @@ pub(super) async fn copy(applier: &Applier<'_>, address: &Address) -> Result<Def
             format!("indexes may be missing, because {address} refused {refusal}. {way}"),
         );
     }
-    for index in &found.indexes {
+    for index in &mut found.indexes {
+        if skipping.contains(&index.name) {
+            index.note_skipping();
+        }
         match create(applier, index).await {
             Err(Trouble::Stop(error)) => {
                 let name = shown(&index.name);
@@ -86,7 +94,7 @@ pub(super) async fn recover(
         applier.node,
         format!("{error}; copying the definitions of {address} instead"),
     );
-    match copy(applier, address).await {
+    match copy(applier, address, &[]).await {
         // The stream can't be resumed, because the changes before this one would be applied twice.
         Err(Trouble::Broken(how)) => Err(Trouble::Anew(how)),
         copied => copied.map(drop),
@@ -106,7 +114,7 @@ pub(super) async fn take_updates(
     {
         return Ok(());
     }
-    let found = copy(applier, address).await?;
+    let found = copy(applier, address, &[]).await?;
     let catalog = applier.node.indexes.catalog();
     for (database, name) in catalog.indexes.keys() {
         let is_kept = (found.indexes.iter()).any(|it| it.database == *database && it.name == *name);

@@ -12,7 +12,7 @@ fn is_on_items(index: &StoredIndex) -> bool {
 }
 
 /// Returns a catalog without the indexes that only Coterie can have, and in which none is temporary.
-pub fn portable(catalog: &Catalog) -> Catalog {
+fn replicated(catalog: &Catalog) -> Catalog {
     let mut portable = catalog.clone();
     portable.retain(|database, name| {
         catalog
@@ -24,12 +24,26 @@ pub fn portable(catalog: &Catalog) -> Catalog {
         if matches!(&arguments[..], [_, _, _, option, _, ..] if option == b"TEMPORARY") {
             arguments.drain(3..5);
         }
-        // Redis gets the index after the keys, and would skip them all.
-        if arguments.get(3).is_some_and(|it| it == b"SKIPINITIALSCAN") {
-            arguments.remove(3);
-        }
     }
     portable
+}
+
+/// Returns the catalog for Redis and Valkey.
+pub fn portable(catalog: &Catalog) -> Catalog {
+    let mut portable = replicated(catalog);
+    // They get an index after the keys, and would skip them all.
+    for index in portable.indexes.values_mut().filter(|it| skips(it)) {
+        index.arguments.remove(3);
+    }
+    portable
+}
+
+/// Returns whether an index that is not temporary has `SKIPINITIALSCAN`.
+fn skips(index: &StoredIndex) -> bool {
+    index
+        .arguments
+        .get(3)
+        .is_some_and(|it| it == b"SKIPINITIALSCAN")
 }
 
 /// Returns a sentence on each index that is new since `before`, and that Redis can't have.
@@ -54,9 +68,23 @@ pub fn warnings(before: &Catalog, after: &Catalog) -> Vec<String> {
 
 /// Returns the parts of the stream that turn one catalog into another, at one replica or at all. They leave any database selected.
 pub(super) fn changes(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
+    let for_redis = chunks(&portable(before), &portable(after), only);
+    let after = replicated(after);
+    if !after.indexes.values().any(skips) {
+        return for_redis;
+    }
+    // Coterie needs the option to protect the skipped keys.
+    let for_coterie = chunks(&replicated(before), &after, only);
+    let for_redis = for_redis.into_iter().map(|it| it.where_coterie(false));
+    for_redis
+        .chain(for_coterie.into_iter().map(|it| it.where_coterie(true)))
+        .collect()
+}
+
+fn chunks(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
     // Redis ignores the database, so it would take the name of another's index for one of database 0.
     let mut parts = [None, Some(Format::Valkey9)].map(|format| (format, Writer::default()));
-    compare(&portable(before), &portable(after), |database, words| {
+    compare(before, after, |database, words| {
         let (_, writer) = &mut parts[usize::from(database != DatabaseId::DEFAULT)];
         writer.select(database);
         writer.command(words);
