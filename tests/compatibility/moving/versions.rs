@@ -250,3 +250,21 @@ fn the_log_warns_of_a_module_that_is_only_assumed() {
         );
     }
 }
+
+#[test]
+fn an_export_for_no_exact_version_heeds_replica_version() {
+    let (server, folder) = (Server::start(options()), tempfile::tempdir().unwrap());
+    let file = folder.path().join("dump.rdb");
+    let export = |flags: &[&str]| {
+        ctl(
+            &[&["export", file.to_str().unwrap()], flags].concat(),
+            server.port(),
+        )
+    };
+    run(&mut server.connect(), &["TS.ADD s 1 nan"]);
+    assert_says(export(&["--for", "8"]), 0, &["needs Redis 8.6", "exits"]);
+    run(&mut server.connect(), &["CONFIG SET replica-version 8.4.1"]);
+    assert_says(export(&[]), 1, &["replica-version"]);
+    assert_says(export(&["--for", "8"]), 1, &["replica-version"]);
+    assert_says(export(&["--for", "8.8"]), 0, &["Wrote"]);
+}

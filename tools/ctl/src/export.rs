@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use coterie_commands::commands::report::human_bytes;
 use coterie_engine::engine::backup::SNAPSHOT_FAILED;
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
+use coterie_protocol::remote::Reply;
 use coterie_store::rdb::export::Tally as ExportTally;
 use coterie_store::rdb::export::{has_ambiguous_streams, has_arrays, strictest_requirement};
 use coterie_store::rdb::file::{FileError, ModuleFilter};
@@ -36,7 +37,7 @@ pub struct Arguments {
     /// The server version that will load the file; 7 by default, but required if a stream's encoding depends on it
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
-    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8
+    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8 or 8.8
     #[arg(long)]
     skip: bool,
     #[command(flatten)]
@@ -57,8 +58,11 @@ enum Reader {
     /// Redis 8.6; also allows time series with NaN
     #[value(name = "8.6")]
     Redis86,
+    /// Redis 8.8 and later; also allows arrays
+    #[value(name = "8.8", alias = "8.10")]
+    Redis88,
     /// Redis 8.8, and from 7.4 on unless the export warns of a stream or a key
-    #[value(name = "8", alias = "8.8")]
+    #[value(name = "8")]
     Redis8,
     /// Valkey 9.0; differs from valkey9 only if the export warns of a stream
     #[value(name = "valkey9.0")]
@@ -76,7 +80,7 @@ impl Reader {
             Reader::Redis74 => (7, 4),
             Reader::Redis80 => (8, 0),
             Reader::Redis86 => (8, 6),
-            Reader::Redis8 => (8, 8),
+            Reader::Redis8 | Reader::Redis88 => (8, 8),
         }
     }
 
@@ -85,7 +89,7 @@ impl Reader {
         let (others, option) = match self {
             Reader::Redis7 => ("Redis 8.8 and Valkey 9.1", "8 or --for valkey9"),
             Reader::Redis74 | Reader::Redis80 | Reader::Redis86 => ("Redis 8.8", "8"),
-            Reader::Redis8 => ("Redis before 8.8", "7.4"),
+            Reader::Redis8 | Reader::Redis88 => ("Redis before 8.8", "7.4"),
             Reader::Valkey90 => ("Valkey 9.1", "valkey9"),
             Reader::Valkey9 => ("Valkey 9.0", "valkey9.0"),
         };
@@ -116,13 +120,17 @@ pub enum ExportError {
     )]
     AmbiguousStream,
     #[error(
-        "there are arrays, which need Redis 8.8; nothing was written. Use --for 8, or leave them out with --skip"
+        "there are arrays, which need Redis 8.8; nothing was written. Use --for 8.8, or leave them out with --skip"
     )]
     Arrays,
     #[error(
         "{0}; nothing was written. Change the key, name another server with --for, or leave out all keys of module types with --skip"
     )]
     Unloadable(Requirement),
+    #[error(
+        "{0}, so the Redis in replica-version would exit on this file; nothing was written. Change the key, or name another server, as with --for 8.8"
+    )]
+    AboveReplicaVersion(Requirement),
     #[error("--skip can't read the snapshot, and nothing was written: {0}")]
     Unreadable(#[from] FileError),
 }
@@ -202,7 +210,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
     };
     let mut file = File::create(partial).map_err(failed)?;
     let (mut stream, mark) = ask_until_led(arguments)?;
-    let takes_arrays = matches!(arguments.reader, Some(Reader::Redis8));
+    let takes_arrays = matches!(arguments.reader, Some(Reader::Redis8 | Reader::Redis88));
     let mut filter = arguments.skip.then(|| ModuleFilter::new(takes_arrays));
     let (mut length, mut end, mut shown) = (0, Vec::new(), Instant::now());
     while !end.ends_with(&mark) {
@@ -231,7 +239,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
         reader.warn_of_streams();
     }
     if !arguments.skip {
-        check_module_values(arguments.reader, &end)?;
+        check_module_values(arguments, &end)?;
     }
     let (length, skipped) = match filter {
         Some(filter) => (file.metadata().map_err(failed)?.len(), filter.finish()?),
@@ -247,25 +255,51 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
 }
 
 /// Refuses a file that the named server can't load, and warns of one that earlier servers can't.
-fn check_module_values(reader: Option<Reader>, end: &[u8]) -> Result<(), ExportError> {
-    match reader {
-        Some(Reader::Redis8) => {}
+fn check_module_values(arguments: &Arguments, end: &[u8]) -> Result<(), ExportError> {
+    match arguments.reader {
+        Some(Reader::Redis8 | Reader::Redis88) => {}
         _ if !has_arrays(end) => {}
         Some(_) => return Err(ExportError::Arrays),
         None => eprintln!(
             "The file has arrays, so Valkey and Redis before 8.8 refuse it. --skip leaves them out."
         ),
     }
-    let Some(requirement) = strictest_requirement(end) else {
+    let is_notable = |it: &Requirement| !it.is_met_by(Reader::Redis7.version());
+    let Some(requirement) = strictest_requirement(end).filter(is_notable) else {
         return Ok(());
     };
-    if reader.is_some_and(|it| !requirement.is_met_by(it.version())) {
+    if arguments
+        .reader
+        .is_some_and(|it| !requirement.is_met_by(it.version()))
+    {
         return Err(ExportError::Unloadable(requirement));
     }
-    if !requirement.is_met_by(Reader::Redis7.version()) {
-        eprintln!("Not every server can load the file: {requirement}.");
+    let configured = match arguments.reader {
+        None => replica_version(&arguments.target)?,
+        Some(Reader::Redis8) => replica_version(&arguments.target)?.filter(|it| it.0 == 8),
+        Some(_) => None,
+    };
+    if configured.is_some_and(|it| !requirement.is_met_by(it)) {
+        return Err(ExportError::AboveReplicaVersion(requirement));
     }
+    eprintln!(
+        "Not every server can load the file: {requirement}. A Redis that can't load it exits, at every start with this file."
+    );
     Ok(())
+}
+
+/// Returns `replica-version`, unless it has its default or the user may not read it.
+fn replica_version(target: &Target) -> Result<Option<(u8, u8)>, ClientError> {
+    let mut client = Client::connect_resp2(target, PATIENCE)?;
+    let Reply::Array(words) = client.call_resp2(&[b"CONFIG", b"GET", b"replica-version"])? else {
+        return Ok(None);
+    };
+    let version = match words.last() {
+        Some(Reply::BulkString(text)) if text != b"7.0.0" => String::from_utf8_lossy(text),
+        _ => return Ok(None),
+    };
+    let mut numbers = version.split('.').map_while(|it| it.parse().ok());
+    Ok(numbers.next().zip(numbers.next()))
 }
 
 fn broken_off(length: u64, end: &[u8], error: io::Error) -> ExportError {
@@ -297,12 +331,12 @@ fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientE
     let reader = arguments.reader.unwrap_or(Reader::Redis7);
     match reader {
         Reader::Redis7 => {}
-        Reader::Redis74 | Reader::Redis80 | Reader::Redis86 | Reader::Redis8 => {
+        Reader::Redis74 | Reader::Redis80 | Reader::Redis86 | Reader::Redis8 | Reader::Redis88 => {
             options.extend(["capa", "field-expiry"])
         }
         Reader::Valkey90 | Reader::Valkey9 => options.extend(["version", "9.0.0"]),
     }
-    if matches!(reader, Reader::Redis8 | Reader::Valkey9) {
+    if matches!(reader, Reader::Redis8 | Reader::Redis88 | Reader::Valkey9) {
         options.extend(["capa", "minimal-backlen"]);
     } else {
         options.extend(["capa", "padded-backlen"]);
