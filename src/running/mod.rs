@@ -174,6 +174,7 @@ impl Prepared {
             true => redis_files::warn_of_stale_snapshot(&node.config.load()),
             false => redis_files::warn_of_unread(&node.config.load()),
         }
+        redis_replication::inbound::warn_of_swapdb(&node.config.load());
         redis_replication::inbound::open(&node)?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
