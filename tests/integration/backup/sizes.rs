@@ -118,6 +118,9 @@ fn a_full_server_fits_into_an_equal_one_and_a_smaller_cache_evicts() {
         equal.connect().run("SET more 1").is_error("OOM")
     });
 
+    // This one holds all keys only while the headroom lasts.
+    backup.warns("restore", start("28mb").port(), "too small for its");
+
     let cache = start("16mb");
     run(
         &mut cache.connect(),

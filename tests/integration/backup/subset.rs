@@ -1,9 +1,10 @@
 //! Restores of single keys and prefixes into a server that is in use.
 
+use coterie_harness::Server;
 use coterie_harness::visible::{Snapshot, fill};
 
 use super::data::{moment, run};
-use super::tool::{Backup, number, small_server};
+use super::tool::{Backup, number, options, small_server};
 
 #[test]
 fn only_the_chosen_keys_change() {
@@ -89,4 +90,50 @@ fn a_key_that_has_expired_does_not_delete_its_successor() {
     run(client, &["DEBUG CLOCK-OFFSET 0", "SET session new"]);
     backup.refuses("restore --only-key session", port, "have expired");
     assert_eq!(client.run("GET session").text(), "new");
+}
+
+#[test]
+fn keys_need_room_unless_a_cache_may_evict() {
+    let server = Server::start(options().flag("partitions", "2").flag("maxmemory", "32mb"));
+    let (port, client, backup) = (server.port(), &mut server.connect(), Backup::new());
+    let value = "x".repeat(100_000);
+    for key in 0..150 {
+        client.call(&["SET", &format!("old:{key}"), &value]);
+    }
+    backup.run("backup", port);
+    // They would not fit twice.
+    let line = "restore --only-prefix old:";
+    backup.run(line, port);
+
+    run(client, &["FLUSHALL", "SET old:0 live"]);
+    for key in 0..150 {
+        client.call(&["SET", &format!("new:{key}"), &value]);
+    }
+    let evicting = format!("{line} --allow-eviction");
+    backup.refuses(line, port, "Nothing was written");
+    backup.refuses(&evicting, port, "Nothing was written");
+    run(client, &["CONFIG SET maxmemory-policy allkeys-lru"]);
+    backup.refuses(line, port, "Nothing was written");
+    assert_eq!(client.run("DBSIZE").integer(), Some(151));
+    assert_eq!(client.run("GET old:0").text(), "live");
+    backup.warns(&evicting, port, "has evicted");
+}
+
+#[test]
+fn the_other_end_of_a_compaction_rule_is_named() {
+    let (server, backup) = (small_server(), Backup::new());
+    run(
+        &mut server.connect(),
+        &[
+            "TS.CREATE t:raw",
+            "TS.CREATE t:sum",
+            "TS.CREATERULE t:raw t:sum AGGREGATION sum 10",
+        ],
+    );
+    backup.run("backup", server.port());
+    let restore =
+        |prefix| backup.remarks(&format!("restore --only-prefix {prefix}"), server.port());
+    assert!(restore("t:raw").contains("rule with \"t:sum\""));
+    assert!(restore("t:sum").contains("rule with \"t:raw\""));
+    assert!(!restore("t:").contains("rule"));
 }

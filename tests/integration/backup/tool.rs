@@ -58,6 +58,14 @@ impl Backup {
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
+    /// Runs a command that must succeed. Returns its standard error.
+    #[track_caller]
+    pub fn remarks(&self, line: &str, port: u16) -> String {
+        let output = self.output(line, port);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
     /// Runs a command that must fail, and say these words.
     #[track_caller]
     pub fn refuses(&self, line: &str, port: u16, words: &str) {

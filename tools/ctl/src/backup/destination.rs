@@ -10,10 +10,11 @@ use coterie_store::store::Entry;
 
 use super::error::BackupError;
 use super::leaders::{Leaders, is_passing};
+use super::memory::Memory;
 use super::nodes::{Fields, call, is_unavailable};
 use crate::client::{Client, ClientError, Target};
 use crate::cluster::progress::Progress;
-use crate::cluster::topology::{list, text};
+use crate::cluster::topology::{integer, list, text};
 use crate::output::escaped;
 
 /// Number of keys for one place, and their bytes, from which on they are sent.
@@ -22,7 +23,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Size of the parts in which a large value is sent.
 const PART_BYTES: usize = 256 << 10;
 /// The same while clients use the target. They would see a value grow, so most go in one part.
-const LIVE_PART_BYTES: usize = 64 << 20;
+pub const LIVE_PART_BYTES: usize = 64 << 20;
 /// Size of all waiting keys from which on they are sent. The keys of a file come in no order.
 const WAITING_BYTES: usize = 64 << 20;
 
@@ -165,14 +166,21 @@ impl Destination {
         self.leaders.cluster.settings.as_ref()
     }
 
-    /// Returns how many keys the reachable nodes have evicted so far.
-    pub fn evicted(&mut self) -> u64 {
-        self.leaders
-            .cluster
-            .nodes()
-            .iter()
-            .filter_map(|it| it.state.evicted)
-            .sum()
+    pub fn memory(&mut self) -> Memory {
+        Memory::of(&mut self.leaders.cluster)
+    }
+
+    /// Returns the bytes that replacing a key frees, as far as the user may know.
+    pub fn usage_of(&mut self, database: DatabaseId, key: &[u8]) -> Result<u64, BackupError> {
+        let id = self.layout().partition_of_key(key);
+        let usage = self.leaders.at(id, |client| {
+            client.call(&["SELECT", &database.0.to_string()])?;
+            call(client, &[b"MEMORY", b"USAGE", key])
+        });
+        match usage {
+            Err(BackupError::Client(ClientError::Refused(_))) => Ok(0),
+            usage => Ok(integer(&usage?).map_or(0, i64::unsigned_abs)),
+        }
     }
 
     pub fn layout(&self) -> Partitions {

@@ -123,6 +123,15 @@ pub enum BackupError {
     )]
     NoSuchKeys(u16),
     #[error(
+        "the keys need about {needed} at {address}, whose maxmemory leaves room for {room}. Nothing was written. Raise \
+         maxmemory, or restore fewer keys. If the maxmemory-policy evicts, --allow-eviction lets other keys make room"
+    )]
+    NoRoom {
+        address: String,
+        needed: String,
+        room: String,
+    },
+    #[error(
         "{0}\nSome of the keys may have been restored, and a very large one only in part. Run the same command again."
     )]
     SubsetGivenUp(Box<BackupError>),

@@ -15,6 +15,7 @@ pub mod leaders;
 mod location;
 mod log;
 mod make;
+mod memory;
 mod metadata;
 pub mod nodes;
 mod outcome;
@@ -201,7 +202,8 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
             output,
             &json!({"generation": generation, "until_ms": arguments.until, "keys": restored.keys,
                 "evicted": restored.evicted, "unheard": unheard, "users": restored.users,
-                "policies": restored.policies, "settings": restored.settings}),
+                "policies": restored.policies, "settings": restored.settings,
+                "exceeds_memory": restored.exceeds_memory}),
         )?,
         false => write_restored(arguments, generation, &restored, output)?,
     }
@@ -233,6 +235,7 @@ fn write_restored(
     }
     match restored.evicted {
         _ if arguments.subset.is_chosen() => writeln!(output, "."),
+        0 if restored.exceeds_memory => writeln!(output, ". They exceed the target's maxmemory."),
         0 => writeln!(output, ". The digests are equal."),
         evicted => writeln!(
             output,

@@ -136,6 +136,9 @@ pub struct State {
     pub led: Vec<u16>,
     /// Number of evicted keys. Earlier servers tell neither this nor their settings.
     pub evicted: Option<u64>,
+    /// Bytes of keys and indexes, and how many fit if `maxmemory` limits them.
+    pub used: Option<u64>,
+    pub capacity: Option<u64>,
     /// The cluster-wide settings that are not at their defaults.
     pub settings: Option<BTreeMap<String, String>>,
 }
@@ -154,6 +157,8 @@ impl State {
                 is_restoring: fields.number("restoring")? != 0,
                 led: fields.partitions("led").filter(is_known)?,
                 evicted: fields.number("evicted"),
+                used: fields.number("used"),
+                capacity: fields.number("capacity"),
                 settings: fields.pairs("settings"),
             })
         })

@@ -45,6 +45,8 @@ pub struct Restored {
     pub keys: u64,
     /// Number of keys that the target has evicted for lack of memory.
     pub evicted: u64,
+    /// Whether it is left with more than its `maxmemory` holds.
+    pub exceeds_memory: bool,
     pub users: Outcome,
     pub policies: Outcome,
     pub settings: Outcome,
@@ -55,7 +57,10 @@ pub struct Restored {
 impl Restored {
     pub fn is_complete(&self) -> bool {
         let outcomes = [&self.users, &self.policies, &self.settings];
-        !self.is_doubtful && self.evicted == 0 && outcomes.iter().all(|it| it.refused.is_empty())
+        !self.is_doubtful
+            && !self.exceeds_memory
+            && self.evicted == 0
+            && outcomes.iter().all(|it| it.refused.is_empty())
     }
 }
 
@@ -131,6 +136,7 @@ struct Restore<'a> {
 impl Restore<'_> {
     /// Writes everything, and removes the mark if the target is equal to the backup but for evicted keys.
     fn fill(&mut self, metadata: &Metadata, users: &mut Plan<'_>) -> Result<Restored, BackupError> {
+        let before = self.destination.memory();
         // Policies come first, since the keys may fit only with their number of replicas.
         let policies = policies::restore(&mut self.destination, &metadata.policies)?;
         let mut settings = settings::Plan::make(&self.destination, &metadata.settings);
@@ -140,13 +146,13 @@ impl Restore<'_> {
             self.destination.load_library(code)?;
         }
         super::indexes::restore(&mut self.destination, &metadata.catalog)?;
-        let evicted_before = self.destination.evicted();
         each_partition(
             "partitions written",
             self.chain.partitions(),
             |it, progress| self.write(it, progress),
         )?;
-        let (keys, evicted) = self.compare(evicted_before)?;
+        let (keys, evicted) = self.compare(before.evicted)?;
+        let exceeds_memory = self.destination.memory().warn_of_excess(&before);
         let settings = settings.finish(&mut self.destination)?;
         // Users come last, so that their applications can't log in to half of the data.
         users.restore_others(&mut self.destination)?;
@@ -154,6 +160,7 @@ impl Restore<'_> {
         Ok(Restored {
             keys,
             evicted,
+            exceeds_memory,
             policies,
             settings,
             ..Restored::default()
@@ -212,8 +219,13 @@ impl Restore<'_> {
                 })
             },
         )?;
-        let (evictions, mut missing) =
-            (self.destination.evicted().saturating_sub(evicted_before), 0);
+        let (evictions, mut missing) = (
+            self.destination
+                .memory()
+                .evicted
+                .saturating_sub(evicted_before),
+            0,
+        );
         for (partition, (found, (expected, digest))) in found.iter().zip(expected).enumerate() {
             missing += u64::saturating_sub(expected, found.keys);
             let is_evicted = found.keys < expected && missing <= evictions;
