@@ -99,3 +99,48 @@ fn a_target_keeps_its_own_settings_and_gets_no_password() {
         json!({"restored": ["lfu-decay-time"], "skipped": ["maxmemory-samples"], "refused": []})
     );
 }
+
+#[test]
+fn what_only_the_target_has_is_named() {
+    let (server, backup) = (small_server(), Backup::new());
+    backup.run("backup", server.port());
+    run(
+        &mut server.connect(),
+        &[
+            "CONFIG SET lfu-decay-time 7",
+            "ACL SETUSER later",
+            "COTERIE.POLICY SET 5 durability always",
+        ],
+    );
+    let said = backup.remarks("restore --users all", server.port());
+    for name in ["setting lfu-decay-time", "user later", "database 5"] {
+        assert!(said.contains(name), "no {name}: {said}");
+    }
+}
+
+#[test]
+fn a_backup_without_users_or_settings_says_so() {
+    let server = small_server();
+    let (port, client) = (server.port(), &mut server.connect());
+    for (denied, words, option) in [
+        ("acl|list", "has no users", "--users none"),
+        (
+            "coterie.backup|metadata",
+            "has no settings",
+            "--no-settings",
+        ),
+    ] {
+        let backup = Backup::new();
+        run(
+            client,
+            &[&format!("ACL SETUSER ops on nopass ~* +@all -{denied}")],
+        );
+        let until = format!(
+            "restore --until {}",
+            backup.run("backup --user ops", port)["until_ms"]
+        );
+        assert!(backup.remarks("restore", port).contains(words));
+        backup.warns(&until, port, words);
+        backup.run(&format!("{until} {option}"), port);
+    }
+}

@@ -112,9 +112,20 @@ fn a_flushall_is_undone() -> Result<(), String> {
     let before = Snapshot::take(client);
     operator.guide = GUIDE.replace(TIME, &moment().to_string());
 
-    run(client, &["FLUSHALL", "ACL DELUSER app"]);
+    run(
+        client,
+        &[
+            "FLUSHALL",
+            "ACL SETUSER app off",
+            "CONFIG SET maxmemory-samples 3 lfu-decay-time 9",
+        ],
+    );
     operator.follow("Restore to a point in time", &cluster)?;
     assert_all_nodes_show(&cluster, &before);
+    assert_eq!(
+        client.run("CONFIG GET lfu-decay-time").items()[1].text(),
+        "1"
+    );
 
     operator.follow("Back up", &cluster)?;
     run(

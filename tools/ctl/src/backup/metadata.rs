@@ -31,7 +31,8 @@ pub struct Metadata {
     /// In the format of an `aclfile`.
     pub users: Vec<u8>,
     pub policies: Vec<Policy>,
-    pub settings: BTreeMap<String, String>,
+    /// Those that were not at their defaults; `None` if they are unknown.
+    pub settings: Option<BTreeMap<String, String>>,
     /// Whether it may have changed between its record and the time that was asked for.
     pub may_be_outdated: bool,
 }
@@ -103,6 +104,7 @@ impl Metadata {
         let witnesses = periods().filter(|(_, it)| it.until_ms >= time_ms).count();
         let mut metadata = Metadata {
             may_be_outdated: 2 * witnesses < period.members,
+            settings: Some(BTreeMap::new()),
             ..Metadata::default()
         };
         for (item, value) in history.items_at(time_ms) {
@@ -128,6 +130,7 @@ impl Metadata {
             Item::Setting(name) => {
                 _ = self
                     .settings
+                    .get_or_insert_default()
                     .insert(name, String::from_utf8_lossy(value).into())
             }
             Item::Policy(database) => {

@@ -98,6 +98,9 @@ pub struct Restore {
     /// Don't restore the cluster-wide settings
     #[arg(long)]
     no_settings: bool,
+    /// Also restore the cluster-wide settings that the target has changed, if need be to their defaults
+    #[arg(long, conflicts_with = "no_settings")]
+    replace_settings: bool,
     #[command(flatten)]
     subset: subset::Subset,
     #[command(flatten)]
@@ -184,6 +187,7 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
         users: arguments.users,
         has_policies: !arguments.no_policies,
         has_settings: !arguments.no_settings,
+        replaces_settings: arguments.replace_settings,
     };
     let target = &arguments.question.target;
     let restored = match arguments.subset.is_chosen() {

@@ -9,12 +9,20 @@ pub struct Outcome {
     /// Left out for the target's sake.
     pub skipped: Vec<String>,
     pub refused: Vec<String>,
+    /// Only the target has these.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub extra: Vec<String>,
 }
 
 impl Outcome {
     pub fn skip(&mut self, kind: &str, name: String, reason: &str) {
         eprintln!("The {kind} {name} is not restored: {reason}.");
         self.skipped.push(name);
+    }
+
+    pub fn keep_extra(&mut self, kind: &str, name: String, advice: &str) {
+        eprintln!("The target keeps the {kind} {name}, which the backup does not have. {advice}.");
+        self.extra.push(name);
     }
 
     /// Notes the target's answer. A refusal does not end the restore, since the keys matter more.

@@ -126,5 +126,10 @@ pub fn restore(destination: &mut Destination, saved: &[Policy]) -> Result<Outcom
             false => outcome.note(KIND, name, policy.set(destination)?),
         }
     }
+    for own in present {
+        if !saved.is_empty() && !saved.iter().any(|it| it.database == own.database) {
+            outcome.keep_extra(KIND, own.database, "COTERIE.POLICY SET changes it");
+        }
+    }
     Ok(outcome)
 }

@@ -22,6 +22,7 @@ pub struct Scope {
     pub users: Selection,
     pub has_policies: bool,
     pub has_settings: bool,
+    pub replaces_settings: bool,
 }
 
 impl Scope {
@@ -34,9 +35,26 @@ impl Scope {
             metadata.policies.clear();
         }
         if !self.has_settings {
-            metadata.settings.clear();
+            metadata.settings = None;
         }
         Ok(metadata)
+    }
+
+    /// Returns whether the backup lacks something that is to be restored, and says so.
+    fn warn_of_missing(&self, metadata: &Metadata) -> bool {
+        let lacks_users = self.users != Selection::None && metadata.users.is_empty();
+        let lacks_settings = self.has_settings && metadata.settings.is_none();
+        for (lacks, kind, command) in [
+            (lacks_users, "users", "ACL LIST"),
+            (lacks_settings, "settings", "COTERIE.BACKUP METADATA"),
+        ] {
+            if lacks {
+                eprintln!(
+                    "The backup has no {kind}, so check those of the target. It is from an earlier version, or {command} was refused."
+                );
+            }
+        }
+        lacks_users || lacks_settings
     }
 }
 
@@ -82,6 +100,11 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
         eprintln!("Resuming an unfinished restore.");
     }
     let metadata = scope.metadata(chain)?;
+    let is_partial = scope.warn_of_missing(&metadata) && until_ms.is_some();
+    let settings = metadata
+        .settings
+        .as_ref()
+        .map(|it| settings::Plan::make(&destination, it, scope.replaces_settings));
     let mut users = Plan::make(&mut destination, &metadata.users, scope.users)?;
     let mut restore = Restore {
         destination,
@@ -92,12 +115,12 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
     };
     let restored = with_headroom(target, || {
         restore.destination.begin(&restore.mark)?;
-        let filled = restore.fill(&metadata, &mut users);
+        let filled = restore.fill(&metadata, settings.unwrap_or_default(), &mut users);
         filled.map_err(|error| BackupError::RestoreGivenUp(error.into()))
     })?;
     Ok(Restored {
         users: users.finish(&mut restore.destination)?,
-        is_doubtful: may_split || metadata.may_be_outdated,
+        is_doubtful: may_split || is_partial || metadata.may_be_outdated,
         ..restored
     })
 }
@@ -135,11 +158,15 @@ struct Restore<'a> {
 
 impl Restore<'_> {
     /// Writes everything, and removes the mark if the target is equal to the backup but for evicted keys.
-    fn fill(&mut self, metadata: &Metadata, users: &mut Plan<'_>) -> Result<Restored, BackupError> {
+    fn fill(
+        &mut self,
+        metadata: &Metadata,
+        mut settings: settings::Plan,
+        users: &mut Plan<'_>,
+    ) -> Result<Restored, BackupError> {
         let before = self.destination.memory();
         // Policies come first, since the keys may fit only with their number of replicas.
         let policies = policies::restore(&mut self.destination, &metadata.policies)?;
-        let mut settings = settings::Plan::make(&self.destination, &metadata.settings);
         settings.begin(&mut self.destination)?;
         self.compare_layout()?;
         for code in &metadata.libraries {

@@ -1,6 +1,8 @@
-//! Restores the cluster-wide settings that the target has left at their defaults.
+//! Restores the cluster-wide settings that the target has left at their defaults, or all of them.
 
 use std::collections::BTreeMap;
+
+use coterie_config::config::Config;
 
 use super::destination::Destination;
 use super::error::BackupError;
@@ -12,6 +14,12 @@ const BEFORE_KEYS: &str = "maxmemory-policy";
 /// Settings that would make a standalone server act as a node of the source.
 const FOR_CLUSTERS: [&str; 3] = ["cluster-enabled", "redirect", "leader-zone"];
 
+/// Returns the value that resets a setting. There is none for `cluster-enabled`, whose explicit `no` has a meaning of its own.
+fn default_of(name: &str) -> Option<String> {
+    let (_, value) = Config::default().get(name.as_bytes()).pop()?;
+    (name != "cluster-enabled").then_some(value)
+}
+
 /// The settings that are still to be restored.
 #[derive(Default)]
 pub struct Plan {
@@ -21,9 +29,22 @@ pub struct Plan {
 
 impl Plan {
     /// Compares the saved settings with those of the target, and says which are left out. Changes nothing.
-    pub fn make(destination: &Destination, saved: &BTreeMap<String, String>) -> Plan {
-        let mut plan = Plan::default();
-        for (name, value) in saved.clone() {
+    pub fn make(
+        destination: &Destination,
+        saved: &BTreeMap<String, String>,
+        replaces: bool,
+    ) -> Plan {
+        let (mut plan, mut saved) = (Plan::default(), saved.clone());
+        for name in destination.settings().into_iter().flat_map(BTreeMap::keys) {
+            match default_of(name) {
+                _ if saved.contains_key(name) => {}
+                Some(value) => _ = saved.insert(name.clone(), value),
+                None => plan
+                    .outcome
+                    .keep_extra(KIND, name.clone(), "CONFIG SET changes it"),
+            }
+        }
+        for (name, value) in saved {
             match destination.settings().map(|it| it.get(&name)) {
                 None => plan.outcome.note(
                     KIND,
@@ -31,17 +52,16 @@ impl Plan {
                     Err("the target is too old to tell its own".to_owned()),
                 ),
                 Some(Some(own)) if *own == value => {}
-                Some(Some(own)) => {
-                    let reason =
-                        format!("the target keeps its own {own:?}, and the backup has {value:?}");
+                Some(Some(own)) if !replaces => {
+                    let reason = format!(
+                        "the target keeps its own {own:?}, and the backup has {value:?}, which --replace-settings restores"
+                    );
                     plan.outcome.skip(KIND, name, &reason);
                 }
-                Some(None)
-                    if destination.is_single_server() && FOR_CLUSTERS.contains(&&name[..]) =>
-                {
+                Some(_) if destination.is_single_server() && FOR_CLUSTERS.contains(&&name[..]) => {
                     plan.outcome.skip(KIND, name, "the target is no cluster");
                 }
-                Some(None) => _ = plan.settings.insert(name, value),
+                Some(_) => _ = plan.settings.insert(name, value),
             }
         }
         plan

@@ -24,7 +24,7 @@ const SLOT_BYTES: u64 = 32;
 
 /// Options that choose keys.
 #[derive(Args)]
-#[group(conflicts_with_all = ["users", "no_policies", "no_settings"])]
+#[group(conflicts_with_all = ["users", "no_policies", "no_settings", "replace_settings"])]
 #[command(group(clap::ArgGroup::new("only").multiple(true)))]
 pub struct Subset {
     /// Restore only this key, replacing it in a target that may be in use; can be repeated

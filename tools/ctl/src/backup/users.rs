@@ -99,7 +99,13 @@ impl<'a> Plan<'a> {
         }
         let listed = destination.attempt(ask)?;
         let present = listed.as_deref().map(parse);
-        for (name, rules) in parse(saved) {
+        let saved = parse(saved);
+        let names = present.iter().flat_map(|it| it.keys());
+        for name in names.filter(|it| !saved.contains_key(**it)) {
+            plan.outcome
+                .keep_extra(KIND, escaped(name), "ACL DELUSER removes it");
+        }
+        for (name, rules) in saved {
             match (&present, selection) {
                 (Ok(present), _) if present.get(name) == Some(&rules) => {}
                 (_, Selection::All) => _ = plan.users.insert(name, rules),
