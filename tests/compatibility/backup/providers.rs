@@ -37,17 +37,17 @@ pub fn a_locked_generation_keeps_only_what_it_needs(store: &Store) {
         (deletes && is_locked.swap(false, SeqCst)).then_some(Fault::Error(403, "AccessDenied"))
     });
     let backup = Backup::at("bucket/locked", relay.port);
-    for line in ["backup", "backup --full", "backup"] {
+    for line in ["backup", "backup --full", "backup", "backup --full"] {
         backup.run(line, &original);
     }
     let_pass(Duration::from_secs(1));
-    let output = backup.output("backup --full --keep 1s", &original);
+    let output = backup.output("backup --keep 1s --full-every 1h", &original);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.code() == Some(3) && said.contains("Object Lock"),
         "{output:?}"
     );
-    assert_eq!(backup.verified(&original), [2, 3, 4]);
+    assert_eq!(backup.verified(&original), [2, 3, 4, 5]);
 }
 
 pub fn archived_objects_are_named_and_not_built_on(store: &Store) {

@@ -74,8 +74,26 @@ fn only_generations_of_the_same_cluster_expire() {
     fs::write(backup.path("000001/report"), "not ours").expect("a file");
     backup.run("backup --full", lost.port());
     backup.run("backup", empty.port());
+    backup.run("backup --full", empty.port());
     let_a_second_pass();
     backup.run("backup --full --keep 1s", empty.port());
-    let exists = ["000001/report", "000002", "000003", "000004"].map(|it| backup.path(it).exists());
+    let exists = ["000001/report", "000002", "000003", "000005"].map(|it| backup.path(it).exists());
     assert_eq!(exists, [true, true, false, true]);
+}
+
+#[test]
+fn the_time_before_a_full_backup_is_kept() {
+    let (original, backup) = (server(), Backup::new());
+    let (port, client) = (original.port(), &mut original.connect());
+    backup.run("backup", port);
+    let_a_second_pass();
+    run(client, &["SET precious 1"]);
+    let (before_mistake, time_ms) = (digest(client), moment());
+    run(client, &["DEL precious"]);
+    let full = backup.run("backup --full --keep 1s", port);
+    // On a busy machine, the backup may outlast the period.
+    if time_ms + 1000 >= number(&full, "until_ms") {
+        let restored = backup.restored(&format!("restore --until {time_ms}"));
+        assert_eq!(digest(&mut restored.connect()), before_mistake);
+    }
 }

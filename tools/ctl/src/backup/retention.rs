@@ -90,7 +90,15 @@ fn oldest_needed(backup: &Location, last: &Generation, keep_ms: u64) -> Result<u
     let start_ms = last.times().end().saturating_sub(keep_ms);
     for number in Generation::numbers(backup)? {
         match Generation::open(backup, number) {
-            Ok(it) if *it.times().end() >= start_ms => return Ok(it.needs().min(last.needs())),
+            Ok(mut it) if *it.times().end() >= start_ms => {
+                let (mut needed, begins_later) = (it.needs(), start_ms < *it.times().start());
+                // The times before a full generation are restored from the one before it.
+                it.use_bridges();
+                if begins_later && it.manifest.gaps().next().is_none() {
+                    needed = it.needs();
+                }
+                return Ok(needed.min(last.needs()));
+            }
             Ok(_) | Err(BackupError::Damaged { .. }) => {}
             Err(error) => return Err(error),
         }
