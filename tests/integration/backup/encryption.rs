@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use coterie_harness::wait_until;
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::data::{digest, moment, run};
 use super::tool::{Backup, number, small_server};
 
@@ -67,4 +70,39 @@ fn an_encrypted_backup_is_read_and_continued_only_with_its_key() {
         port,
         "partition-00001 can't be decrypted",
     );
+}
+
+#[test]
+fn an_interrupted_run_leaves_no_temporary_files() {
+    let (server, backup, other) = (small_server(), Backup::new(), Backup::new());
+    let (key, temp, manifest) = (
+        backup.path("key"),
+        backup.path("temp"),
+        backup.path("000001/MANIFEST"),
+    );
+    fs::write(&key, KEY).expect("a file");
+    for folder in [&temp, &backup.path("000001")] {
+        fs::create_dir(folder).expect("a folder");
+    }
+    // A run hangs while it reads this.
+    let made = coterie_harness::command("mkfifo").arg(&manifest).status();
+    assert!(made.expect("mkfifo runs").success());
+    let line = format!(
+        "backup --encryption-key {} --temp-dir {}",
+        key.display(),
+        temp.display()
+    );
+    let count = || fs::read_dir(&temp).expect("a folder").count();
+    for (signal, left) in [(Signal::TERM, 0), (Signal::INT, 0), (Signal::KILL, 1)] {
+        let mut running = backup.command(&line, server.port()).spawn().expect("a run");
+        wait_until("it has a directory", || count() == 1);
+        let _pipe = fs::File::create(&manifest).expect("a reader");
+        other.run(&line, server.port());
+        assert_eq!(count(), 1, "it is in use");
+        kill_process(Pid::from_child(&running), signal).expect("a process");
+        assert!(!running.wait().expect("its end").success());
+        assert_eq!(count(), left, "{signal:?}");
+    }
+    other.run(&line, server.port());
+    assert_eq!(count(), 0);
 }

@@ -13,9 +13,10 @@ use coterie_store::store::{Checksum, Entry};
 
 use super::encryption::Key;
 use super::error::{BackupError, MALFORMED};
-use super::files::{Stored, temporary_directory};
+use super::files::Stored;
 use super::generation::{Generation, file_name};
 use super::location::Location;
+use super::temporary::{self, Temporary};
 use super::times;
 use crate::cluster::progress::Progress;
 
@@ -34,11 +35,16 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Returns the backup that an argument names.
+    /// Returns the backup that an argument names, and arranges that no temporary files stay behind.
     pub fn locate(&self, argument: &Path) -> Result<Location, BackupError> {
         let mut backup = Location::parse(argument, self.temp_dir())?;
         if let Some(path) = &self.encryption_key {
             backup.key = Some(Key::read(path, self.temp_dir())?.into());
+        }
+        temporary::remove_on_signals().map_err(BackupError::Signals)?;
+        temporary::remove_leftovers(&self.temp_dir());
+        if backup.bucket.is_none() {
+            temporary::remove_leftovers(&backup.path);
         }
         Ok(backup)
     }
@@ -260,11 +266,11 @@ impl Chain {
     }
 
     fn on_disk(&self, databases: u32, at_ms: u64, memory: u64) -> Result<Rebuilt, BackupError> {
-        let elsewhere = || temporary_directory(&self.resources.temp_dir());
+        let elsewhere = || Temporary::create(&self.resources.temp_dir());
         // The system's directory comes last, since it is often in memory.
         let is_plain_directory = self.backup.bucket.is_none() && self.backup.key.is_none();
         let directory = match self.resources.temp_dir.is_none() && is_plain_directory {
-            true => temporary_directory(&self.backup.path).or_else(|_| elsewhere()),
+            true => Temporary::create(&self.backup.path).or_else(|_| elsewhere()),
             false => elsewhere(),
         };
         let rebuilt =

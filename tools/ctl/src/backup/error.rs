@@ -28,6 +28,8 @@ pub enum BackupError {
         "the temporary files of a large partition failed: {0}. Choose another --temp-dir, or more --memory"
     )]
     Temporary(io::Error),
+    #[error("signals can't be handled: {0}")]
+    Signals(io::Error),
     #[error("partition {partition} can't be copied from {address}: {reason}")]
     Base {
         partition: u16,

@@ -1,14 +1,12 @@
 //! Files of a backup, which are written and read with their checksums.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read, Seek, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use coterie_engine::engine::backup::whole_items;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use tempfile::TempDir;
 
 use super::error::{BackupError, MALFORMED};
 
@@ -113,14 +111,6 @@ pub fn read(path: &Path, mut file: File) -> Result<Vec<u8>, BackupError> {
 pub fn in_directory(path: &Path) -> Result<Vec<PathBuf>, BackupError> {
     let paths = fs::read_dir(path).and_then(|it| it.map(|entry| Ok(entry?.path())).collect());
     paths.map_err(BackupError::at(path))
-}
-
-/// Creates a directory that only its owner can read.
-pub fn temporary_directory(parent: &Path) -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("coterie-temporary-");
-    builder.permissions(Permissions::from_mode(0o700));
-    builder.tempdir_in(parent)
 }
 
 pub fn checksum(bytes: &[u8]) -> String {

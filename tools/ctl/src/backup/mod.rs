@@ -28,6 +28,7 @@ mod settings;
 mod source;
 mod splice;
 mod subset;
+mod temporary;
 mod times;
 mod users;
 mod writer;

@@ -7,13 +7,12 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use tempfile::TempDir;
-
 use super::bucket::Bucket;
 use super::error::BackupError;
 use super::files;
 use super::generation::{Generation, MANIFEST};
 use super::location::Location;
+use super::temporary::Temporary;
 
 /// Name of the folder of a generation that is not finished.
 const UNFINISHED: &str = "coterie-unfinished";
@@ -31,7 +30,7 @@ enum Kind<'a> {
     },
     Bucket {
         bucket: &'a Bucket,
-        staging: TempDir,
+        staging: Temporary,
     },
 }
 
@@ -44,7 +43,7 @@ impl<'a> Writer<'a> {
             Some(bucket) => {
                 // A wrong endpoint or key then fails once, and not in each later step.
                 backup.names()?;
-                let staging = files::temporary_directory(&bucket.temp_dir);
+                let staging = Temporary::create(&bucket.temp_dir);
                 let staging = staging.map_err(BackupError::at(&bucket.temp_dir))?;
                 Kind::Bucket { bucket, staging }
             }
@@ -55,7 +54,7 @@ impl<'a> Writer<'a> {
     fn draft(&self) -> PathBuf {
         match &self.kind {
             Kind::Directory { .. } => self.backup.path.join(UNFINISHED),
-            Kind::Bucket { staging, .. } => staging.path().join(UNFINISHED),
+            Kind::Bucket { staging, .. } => staging.as_ref().join(UNFINISHED),
         }
     }
 
@@ -96,10 +95,9 @@ impl<'a> Writer<'a> {
         let Some(key) = &self.backup.key else {
             return make(&self.draft());
         };
-        let plain =
-            files::temporary_directory(&key.temp_dir).map_err(BackupError::at(&key.temp_dir))?;
-        let new = make(plain.path())?;
-        key.encrypt_folder(plain.path(), &self.draft())?;
+        let plain = Temporary::create(&key.temp_dir).map_err(BackupError::at(&key.temp_dir))?;
+        let new = make(plain.as_ref())?;
+        key.encrypt_folder(plain.as_ref(), &self.draft())?;
         Ok(new)
     }
 
