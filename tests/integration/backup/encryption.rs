@@ -6,6 +6,7 @@ use coterie_harness::wait_until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::data::{digest, moment, run};
+use super::faults::sha256;
 use super::tool::{Backup, number, small_server};
 
 /// Keys whose bytes are all 1, and all 2.
@@ -105,4 +106,32 @@ fn an_interrupted_run_leaves_no_temporary_files() {
     }
     other.run(&line, server.port());
     assert_eq!(count(), 0);
+}
+
+#[test]
+fn a_later_generation_does_not_turn_encryption_off() {
+    let (server, backup, plain) = (small_server(), Backup::new(), Backup::new());
+    let (port, key) = (server.port(), backup.path("key"));
+    fs::write(&key, KEY).expect("a file");
+    let encrypted = format!("backup --full --encryption-key {}", key.display());
+    backup.run(&encrypted, port);
+    // An earlier version adds a generation like this one.
+    plain.run("backup", port);
+    plain.run("backup --full", port);
+    fs::rename(plain.path("000002"), backup.path("000002")).expect("a folder");
+    let path = backup.path("000002/MANIFEST");
+    let text = fs::read_to_string(&path).expect("a file");
+    let json = text
+        .lines()
+        .next()
+        .expect("JSON")
+        .replace("\"has_checked_key\":true,", "");
+    for manifest in [
+        format!("{json}\n{}\n", sha256(json.as_bytes())),
+        "damaged".to_owned(),
+    ] {
+        fs::write(&path, manifest).expect("a file");
+        backup.refuses("backup --full", port, "is encrypted. Give its key");
+    }
+    backup.run(&encrypted, port);
 }

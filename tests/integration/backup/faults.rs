@@ -187,7 +187,7 @@ fn an_interrupted_restore_shows_and_goes_on() {
     assert_eq!(digest(client), digest(&mut original.connect()));
 }
 
-fn sha256(bytes: &[u8]) -> String {
+pub(super) fn sha256(bytes: &[u8]) -> String {
     Sha256::digest(bytes)
         .iter()
         .map(|it| format!("{it:02x}"))

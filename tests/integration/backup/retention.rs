@@ -97,3 +97,18 @@ fn the_time_before_a_full_backup_is_kept() {
         assert_eq!(digest(&mut restored.connect()), before_mistake);
     }
 }
+
+#[test]
+fn a_replacement_that_was_restored_may_shrink() {
+    let (lost, new, backup) = (server(), server(), Backup::new());
+    run(&mut lost.connect(), &["MSET a 1 b 2 c 3 d 4"]);
+    backup.run("backup", lost.port());
+    backup.run("backup", new.port());
+    backup.refuses("restore", new.port(), "of another cluster");
+    backup.run("restore --generation 1", new.port());
+    for deletion in ["DEL a", "DEL b c"] {
+        run(&mut new.connect(), &[deletion]);
+        backup.run("backup", new.port());
+    }
+    assert_eq!(number(&backup.run("restore", server().port()), "keys"), 1);
+}

@@ -31,8 +31,8 @@ pub fn choose(
             other: other.number(),
             other_keys: other.keys(),
         };
-        // A schedule also backs up the empty replacement of a lost cluster.
-        if until_ms.is_none() && chosen.keys() < other.keys() {
+        // A schedule also backs up the empty replacement of a lost cluster. One that was restored has had most of its keys.
+        if until_ms.is_none() && other.keys() > 0 && chosen.most_keys() <= other.keys() / 2 {
             return Err(doubt);
         }
         eprintln!("Note that {doubt}.");

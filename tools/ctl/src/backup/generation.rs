@@ -69,6 +69,12 @@ pub struct Manifest {
     /// Times at which its changes have only part of a transaction of a group.
     #[serde(default)]
     pub split_times: Vec<Range<u64>>,
+    /// Whether its run has checked that no earlier generation needs another key than this one.
+    #[serde(default)]
+    pub has_checked_key: bool,
+    /// The most keys that an earlier generation of its cluster had.
+    #[serde(default)]
+    pub most_keys_before: u64,
     /// The subfolder with the files, if the generation was written to a bucket.
     pub upload: Option<String>,
 }
@@ -241,6 +247,11 @@ impl Generation {
             .iter()
             .map(|it| it.keys)
             .fold(0, u64::saturating_add)
+    }
+
+    /// Returns the most keys that its cluster has had in this backup so far.
+    pub fn most_keys(&self) -> u64 {
+        self.keys().max(self.manifest.most_keys_before)
     }
 
     /// The earliest programs did not record the cluster.

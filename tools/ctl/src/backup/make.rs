@@ -11,6 +11,7 @@ use std::path::Path;
 use coterie_engine::engine::backup::TransactionRecord;
 
 use super::bridge::add_bridges;
+use super::bucket::Problem;
 use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
 use super::generation::{FORMAT, FUNCTIONS, Generation, INDEXES, METADATA, Manifest, Part, USERS};
@@ -31,10 +32,11 @@ pub fn make(
     resources: &Resources,
     is_full: bool,
 ) -> Result<Generation, BackupError> {
-    let last = Generation::numbers(backup)?.pop();
+    let numbers = Generation::numbers(backup)?;
+    check_key(backup, &numbers)?;
+    let last = numbers.last().copied();
     let before = match last.map(|last| Generation::open(backup, last)).transpose() {
-        // A forgotten key must not turn encryption off.
-        Err(error) if !is_full || matches!(error, BackupError::Encryption(_)) => return Err(error),
+        Err(error) if !is_full => return Err(error),
         before => before.unwrap_or_default(),
     };
     // An encrypted generation needs no unencrypted ones, so that those can be deleted.
@@ -53,7 +55,7 @@ pub fn make(
     run.move_bookmarks(&mut nodes);
     // Of equally recent histories, a restore takes the last.
     nodes.sort_by_key(|it| it.target.address == run.cluster.target.address);
-    let mut draft = run.into_draft(before.as_ref().map(|it| it.checksum.clone()))?;
+    let mut draft = run.into_draft(before.as_ref())?;
     let since_ms = before
         .as_ref()
         .map_or(*draft.times().start(), |it| *it.times().end());
@@ -69,6 +71,22 @@ pub fn make(
         part.may_bridge = part.bridged.take();
     }
     Ok(new)
+}
+
+/// Fails if any generation needs another key: a forgotten one must not turn encryption off.
+fn check_key(backup: &Location, numbers: &[u32]) -> Result<(), BackupError> {
+    for number in numbers.iter().rev() {
+        match Generation::open(backup, *number) {
+            Ok(it) if it.manifest.has_checked_key => break,
+            Err(error) if error.problem() == Some(Problem::Archived) => {}
+            Err(error @ (BackupError::Encryption(_) | BackupError::Bucket(_))) => {
+                return Err(error);
+            }
+            // Damage must not prevent a full backup.
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Adds the nodes' histories of their metadata. Without them, a generation still has what [`Metadata`] has.
@@ -266,7 +284,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn into_draft(self, previous: Option<String>) -> Result<Generation, BackupError> {
+    fn into_draft(self, before: Option<&Generation>) -> Result<Generation, BackupError> {
         let metadata = self.metadata.expect("a leader has answered");
         let users = match metadata.users {
             Ok(users) => files::write(self.folder.join(USERS), &users)?,
@@ -275,10 +293,12 @@ impl<'a> Run<'a> {
                 None
             }
         };
+        let cluster = Some(self.cluster.topology.cluster);
+        let own = before.filter(|it| it.manifest.cluster == cluster);
         let manifest = Manifest {
             format: FORMAT,
             generation: self.generation,
-            previous,
+            previous: before.map(|it| it.checksum.clone()),
             functions: files::write(self.folder.join(FUNCTIONS), &metadata.functions)?,
             indexes: files::write(self.folder.join(INDEXES), &metadata.indexes)?,
             parts: self.parts.into_values().collect(),
@@ -286,11 +306,13 @@ impl<'a> Run<'a> {
             metadata: None,
             policies: metadata.policies,
             was_single: metadata.is_single,
-            cluster: Some(self.cluster.topology.cluster),
+            cluster,
             bookmarks: self.bookmarks,
             beyond: self.beyond,
             may_split_transactions: false,
             split_times: self.split_times,
+            has_checked_key: true,
+            most_keys_before: own.map_or(0, Generation::most_keys),
             upload: None,
         };
         Ok(Generation {
