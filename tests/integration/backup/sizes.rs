@@ -136,3 +136,28 @@ fn a_full_server_fits_into_an_equal_one_and_a_smaller_cache_evicts() {
     );
     cache.connect().expect_ok("AUTH app secret");
 }
+
+#[test]
+fn a_backup_names_a_value_that_is_too_large_to_restore() {
+    let setup = Setup::new(2, Link::Loopback).flag("partitions", "1");
+    let cluster = Cluster::start(setup.flag("client-query-buffer-limit", "1mb"));
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
+    let (port, client, backup) = (
+        cluster.address(0).port(),
+        &mut cluster.client(0),
+        Backup::new(),
+    );
+    let mut write = |select| {
+        client.expect_ok(select);
+        for index in ["0", "1", "2", "3"] {
+            client.call(&["XADD", "stream", "*", "field", &noise(400_000)]);
+            client.call(&["ARSET", "array", index, &noise(400_000)]);
+        }
+    };
+    write("SELECT 0");
+    backup.run("backup", port);
+    write("SELECT 1");
+    backup.warns("backup", port, "\"stream\" of database 1");
+    backup.warns("backup", port, "\"array\" of database 1");
+}

@@ -16,6 +16,7 @@ use super::error::{BackupError, MALFORMED};
 use super::files::Stored;
 use super::generation::{Generation, file_name};
 use super::location::Location;
+use super::oversized::LargeValue;
 use super::temporary::{self, Temporary};
 use super::times;
 use crate::cluster::progress::Progress;
@@ -80,6 +81,7 @@ pub struct Contents {
     pub keys: u64,
     pub digest: Checksum,
     pub highest_database: u16,
+    pub large: Vec<LargeValue>,
 }
 
 impl Contents {
@@ -91,6 +93,7 @@ impl Contents {
                 return Err(BackupError::HalfRestored);
             }
             contents.keys += 1;
+            contents.large.extend(LargeValue::of(database, entry));
             contents
                 .digest
                 .add(checksum_of(database, entry, at_ms)?.unwrap_or_default());

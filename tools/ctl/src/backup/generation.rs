@@ -75,6 +75,9 @@ pub struct Manifest {
     /// The most keys that an earlier generation of its cluster had.
     #[serde(default)]
     pub most_keys_before: u64,
+    /// Whether a value may be too large to restore.
+    #[serde(default)]
+    pub has_oversized: bool,
     /// The subfolder with the files, if the generation was written to a bucket.
     pub upload: Option<String>,
 }

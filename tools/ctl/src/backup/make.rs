@@ -20,7 +20,7 @@ use super::log::{Bookmark, Bookmarks, Cursor};
 use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
 use super::policies::{self, Policy};
 use super::source::{Source, Unfinished};
-use super::{files, times, users};
+use super::{files, oversized, times, users};
 use crate::client::{Client, ClientError};
 use crate::cluster::progress::Progress;
 
@@ -60,7 +60,7 @@ pub fn make(
         .as_ref()
         .map_or(*draft.times().start(), |it| *it.times().end());
     add_metadata(&mut nodes, since_ms, &mut draft)?;
-    let mut new = with_digests(Chain::of(backup, draft, resources)?)?;
+    let mut new = with_digests(Chain::of(backup, draft, resources)?, &nodes)?;
     if let Some(before) = before.filter(|_| new.manifest.gaps().next().is_some()) {
         close_gaps(backup, resources, &mut nodes, before, &mut new);
     }
@@ -146,7 +146,8 @@ fn close_gaps(
 }
 
 /// Replays a draft, and notes what its partitions contain.
-fn with_digests(mut chain: Chain) -> Result<Generation, BackupError> {
+fn with_digests(mut chain: Chain, nodes: &[Node]) -> Result<Generation, BackupError> {
+    let mut large = Vec::new();
     each_partition(
         "partitions checked",
         chain.partitions(),
@@ -158,9 +159,12 @@ fn with_digests(mut chain: Chain) -> Result<Generation, BackupError> {
             };
             let part = &mut chain.last.manifest.parts[partition];
             (part.keys, part.digest) = (contents.keys, contents.digest.text());
+            large.extend(contents.large);
             Ok(())
         },
     )?;
+    let manifest = &mut chain.last.manifest;
+    manifest.has_oversized = oversized::warn(large, &manifest.policies, nodes);
     Ok(chain.last)
 }
 
@@ -313,6 +317,7 @@ impl<'a> Run<'a> {
             split_times: self.split_times,
             has_checked_key: true,
             most_keys_before: own.map_or(0, Generation::most_keys),
+            has_oversized: false,
             upload: None,
         };
         Ok(Generation {

@@ -19,6 +19,7 @@ mod memory;
 mod metadata;
 pub mod nodes;
 mod outcome;
+mod oversized;
 mod pending;
 mod policies;
 mod report;
@@ -126,7 +127,8 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
         Ok(Some(kept)) => eprintln!("The generations before {kept} have expired, and are deleted."),
         Err(error) => eprintln!("Expired generations can't be deleted: {error}"),
     }
-    let summary = Summary::of(&added?);
+    let added = added?;
+    let summary = Summary::of(&added);
     let unheard = summary.unheard;
     match json {
         true => write_json(output, &summary.as_json())?,
@@ -138,7 +140,9 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
              only it has."
         );
     }
-    Ok(exit_code(unheard == 0 && expired.is_ok()))
+    Ok(exit_code(
+        unheard == 0 && expired.is_ok() && !added.manifest.has_oversized,
+    ))
 }
 
 /// Adds a generation, and a full one after it if that is due. Returns the last.

@@ -139,6 +139,8 @@ pub struct State {
     /// Bytes of keys and indexes, and how many fit if `maxmemory` limits them.
     pub used: Option<u64>,
     pub capacity: Option<u64>,
+    /// Size of the largest request.
+    pub request_bytes: Option<u64>,
     /// The cluster-wide settings that are not at their defaults.
     pub settings: Option<BTreeMap<String, String>>,
 }
@@ -159,6 +161,7 @@ impl State {
                 evicted: fields.number("evicted"),
                 used: fields.number("used"),
                 capacity: fields.number("capacity"),
+                request_bytes: fields.number("request"),
                 settings: fields.pairs("settings"),
             })
         })

@@ -75,6 +75,19 @@ impl Policy {
         }
     }
 
+    /// Whether it makes a database eventually consistent; `None` if it is malformed.
+    fn merges(&self) -> Option<bool> {
+        let value = |name: &str| self.fields.iter().find(|it| it[0] == name).map(|it| &it[1]);
+        let policy = topology::Policy {
+            replicas: value("replicas")?.parse().ok()?,
+            write_quorum: value("write_quorum")?.parse().ok()?,
+            read_quorum: value("read_quorum")?.parse().ok()?,
+            sloppy_quorum: value("sloppy_quorum")? == "yes",
+            ..topology::Policy::default()
+        };
+        Some(policy.merges())
+    }
+
     /// Whether it is the default policy of a cluster that was never given another.
     fn is_built_in(&self) -> bool {
         *self == Policy::of(None, topology::Policy::default(), false)
@@ -111,6 +124,13 @@ pub fn ask(client: &mut Client) -> Result<Vec<Policy>, ClientError> {
     let policies = field(&topology, "policies").and_then(list);
     let policies = policies.and_then(|it| it.iter().map(Policy::read).collect());
     policies.ok_or_else(|| client.unexpected())
+}
+
+/// Whether a database is eventually consistent under these policies.
+pub fn merges(policies: &[Policy], database: DatabaseId) -> bool {
+    let find = |name: &str| policies.iter().find(|it| it.database == name);
+    let policy = find(&database.0.to_string()).or_else(|| find("default"));
+    policy.and_then(Policy::merges) == Some(true)
 }
 
 pub fn restore(destination: &mut Destination, saved: &[Policy]) -> Result<Outcome, BackupError> {
