@@ -25,6 +25,7 @@ impl Source for Client {
 /// Returns the indexes of a server's first `databases`. An unsupported one is an error, unless it `skips` those.
 pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Failure> {
     let mut client = Client::connect_resp2(source, ANSWERED_WITHIN).map_err(Failure::Source)?;
+    let server = server_info(&mut client).map_err(Failure::Source)?;
     let found = definitions::ask(&mut client, databases).now_or_never();
     let found = found
         .expect("the client blocks instead of yielding")
@@ -41,7 +42,9 @@ pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Fai
         let info = info_value(index.info);
         match Definition::from_info(&info) {
             Ok(mut definition) => {
-                if may_have_skipped(&mut client, &definition, &info).map_err(Failure::Source)? {
+                if may_have_skipped(&mut client, &server, &definition, &info)
+                    .map_err(Failure::Source)?
+                {
                     definition.skips_initial_scan = true;
                     eprintln!(
                         "The source may have left keys out of the index {}, as with SKIPINITIALSCAN. They are indexed here, so \
@@ -64,18 +67,23 @@ pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Fai
     Ok(catalog)
 }
 
+/// Returns the text of `INFO server`.
+fn server_info(client: &mut Client) -> Result<String, ClientError> {
+    match info_value(client.call_resp2(&[b"INFO", b"server"])?) {
+        InfoValue::Text(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
+        InfoValue::List(_) => Err(client.unexpected()),
+    }
+}
+
 /// Returns whether a Redis may have more keys for an index than documents in it. Its `FT.INFO` hides `SKIPINITIALSCAN`.
 fn may_have_skipped(
     client: &mut Client,
+    server: &str,
     definition: &Definition,
     info: &InfoValue,
 ) -> Result<bool, ClientError> {
     use InfoValue::{List, Text};
 
-    let Text(server) = info_value(client.call_resp2(&[b"INFO", b"server"])?) else {
-        return Err(client.unexpected());
-    };
-    let server = String::from_utf8_lossy(&server);
     // Coterie lists the option, and Valkey's applications have no `DD`.
     if server.contains("coterie_version:") || server.contains("valkey_version:") {
         return Ok(false);
