@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,7 +13,7 @@ use coterie_protocol::{Actor, PartitionId, Stamp};
 
 use super::Engine;
 use super::effect_text::print_effects;
-use super::history::LoggedChange;
+use super::history::{History, LoggedChange};
 use crate::clock::Clock;
 use crate::order::Position;
 use crate::store::divergence::is_replayed;
@@ -23,14 +24,14 @@ const FOLDER: &str = "discarded";
 const FILES_MAX: usize = 32;
 
 /// The file for one resynchronization, which is created with its first change.
-pub(super) struct Discarded<'e> {
+struct Discarded<'e> {
     engine: &'e Engine,
     path: PathBuf,
     file: Option<io::Result<BufWriter<File>>>,
 }
 
 impl Engine {
-    pub(super) fn begin_discarding(&self) -> Discarded<'_> {
+    fn begin_discarding(&self) -> Discarded<'_> {
         // Several leaders may resynchronize their partitions at once.
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let name = format!(
@@ -45,17 +46,23 @@ impl Engine {
         }
     }
 
-    /// Internal: saves the changes after a position in each partition. Returns whether the log still has all of them. Blocks.
+    /// Internal: saves the changes of partitions from after a position up to their present one. Returns whether the log still
+    /// has all of them. Blocks.
     #[doc(hidden)]
-    pub fn save_changes_after(&self, mut kept: Vec<(PartitionId, Position)>) -> bool {
-        kept.retain(|(id, position)| *position < self.copy_of(*id).position());
-        let Ok(mut history) = self.history(kept.iter().copied()) else {
+    pub fn save_changes(&self, mut lost: Vec<(PartitionId, Range<Position>)>) -> bool {
+        lost.retain(|(_, range)| !range.is_empty());
+        if lost.is_empty() {
+            return true;
+        }
+        let history = self.history(lost.iter().map(|(id, range)| (*id, range.start)));
+        let Ok(mut history) = history.map(History::skipping_breaks) else {
             return false;
         };
         let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
         while history.read(end, |_, change| discarded.add(&change)) {}
         discarded.finish();
-        kept.iter().all(|(id, _)| history.position(*id).is_some())
+        lost.iter()
+            .all(|(id, range)| history.position(*id) == Some(range.end))
     }
 
     /// Internal: returns how many files with discarded changes this process has written.
@@ -66,7 +73,7 @@ impl Engine {
 }
 
 impl Discarded<'_> {
-    pub fn add(&mut self, change: &LoggedChange<'_>) {
+    fn add(&mut self, change: &LoggedChange<'_>) {
         let mut effects = Effects::new(change.database, change.effects).flatten();
         if effects.any(|(_, it)| is_replayed(&it)) {
             let file = self.file.take().unwrap_or_else(|| create(&self.path));
@@ -75,7 +82,7 @@ impl Discarded<'_> {
     }
 
     /// Syncs and reports the file. A failure does not hold up the resynchronization, which the quorum may need.
-    pub fn finish(self) {
+    fn finish(self) {
         let Some(file) = self.file else { return };
         let (directory, path) = (self.engine.log.directory(), self.path.display());
         let saved = file.and_then(|file| {

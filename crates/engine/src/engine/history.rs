@@ -178,9 +178,17 @@ pub struct History {
     reader: TailReader,
     /// Partitions whose history is not kept, or is broken, have none.
     cursors: BTreeMap<PartitionId, Cursor>,
+    skips_breaks: bool,
 }
 
 impl History {
+    /// Has it skip the records that break a history, such as a change of a database's consistency. The visited changes
+    /// are then fit to be read, but not to be replayed.
+    pub(super) fn skipping_breaks(mut self) -> Self {
+        self.skips_breaks = true;
+        self
+    }
+
     /// Returns how far the log has been read.
     pub fn offset(&self) -> LogOffset {
         self.reader.position()
@@ -213,6 +221,7 @@ impl History {
                     && cursor
                         .read(&section, &mut |it| visit(partition, it))
                         .is_none()
+                    && !self.skips_breaks
                 {
                     cursors.remove(&partition);
                 }
@@ -255,7 +264,11 @@ impl Engine {
             }
         }
         let reader = self.log.tail(from)?;
-        Ok(History { reader, cursors })
+        Ok(History {
+            reader,
+            cursors,
+            skips_breaks: false,
+        })
     }
 
     /// Adds an anchor for each of some partitions. Returns those that it had to skip because they are locked. Blocks.

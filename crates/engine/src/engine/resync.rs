@@ -66,13 +66,22 @@ impl Engine {
         });
         let (mut ahead, mut all): (BTreeMap<_, _>, _) =
             current.partition(|(_, it)| it.base < it.position);
+        if !self.save_changes(
+            ahead
+                .iter()
+                .map(|(id, it)| (*id, it.base..it.position))
+                .collect(),
+        ) {
+            tracing::warn!(
+                "the write-ahead log may lack some of the writes that this node discards"
+            );
+        }
         let Ok(mut history) = self.history(ahead.iter().map(|(id, it)| (*id, it.base))) else {
             return all;
         };
-        let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
+        let end = self.log.appended();
         let mut collect = |partition, change: LoggedChange<'_>| {
             crate::seams::plant!(KeepsDivergedKeys, return);
-            discarded.add(&change);
             // Setting the time back has removed keys without naming them.
             let is_set_back = Timing::of(change.effects).set_back_from_ms.is_some();
             if let Some(divergence) = ahead.get_mut(&partition)
@@ -86,7 +95,6 @@ impl Engine {
             }
         };
         while history.read(end, &mut collect) {}
-        discarded.finish();
         all.extend(ahead.into_iter().filter_map(|(partition, divergence)| {
             let base = history.base(partition)?;
             let is_complete = history.position(partition) == Some(divergence.position);

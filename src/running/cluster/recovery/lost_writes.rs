@@ -49,13 +49,16 @@ impl Baseline {
 impl ClusterNode {
     pub(super) async fn save_lost_writes(&self, successor: ClusterId) {
         let (baselines, engine) = (self.baselines(successor).await, self.node().engine.clone());
-        let kept = Vec::from_iter(engine.store().ids().map(|id| {
+        let lost = Vec::from_iter(engine.store().ids().map(|id| {
             let positions = baselines
                 .iter()
                 .filter_map(|it| *it.positions.get(id.index())?);
-            (id, positions.max().unwrap_or(Position::ZERO))
+            (
+                id,
+                positions.max().unwrap_or(Position::ZERO)..engine.copy_of(id).position(),
+            )
         }));
-        if baselines.is_empty() || !aside(move || engine.save_changes_after(kept)).await {
+        if baselines.is_empty() || !aside(move || engine.save_changes(lost)).await {
             tracing::error!(
                 "can't tell all writes that the recovered cluster lacks: keep this node's data directory, which has them"
             );
