@@ -60,7 +60,7 @@ pub async fn node_command(
     console::admit(&site.node, request.request())?;
     site.node
         .check_users()
-        .map_err(|error| Refusal::Command(error.to_string().into()))?;
+        .map_err(|error| Refusal::Command(error.to_string()))?;
     visitor.check_right(&Vec::from_iter(command.iter().map(String::as_str)))?;
     let user = visitor.account().name().to_vec();
     let question = [
