@@ -15,6 +15,7 @@ use coterie_cluster::topology::Common;
 use coterie_cluster::transport::{Link, Service};
 use coterie_executor::node::metadata_lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::COMMON_VERSION;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -177,6 +178,14 @@ impl Renewer {
             if exchange.connection != link.connects() {
                 (exchange.connection, exchange.grant) = (link.connects(), None);
             } else if exchange.asked_ns >= round_ns {
+                continue;
+            }
+            // Such a version would close the connection.
+            if link.status().version < COMMON_VERSION {
+                exchange.grant = Some(Grant {
+                    asked_ns,
+                    revision: None,
+                });
                 continue;
             }
             (exchange.is_asked, exchange.asked_ns) = (true, asked_ns);
