@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use coterie_harness::{Cluster, Detection, Link, Setup};
+use coterie_harness::{Cluster, Connection, Detection, Link, Setup};
 
 use super::healing::{KEYS, doctor, expect_keys, fill};
 
@@ -59,7 +59,7 @@ fn two_of_three_serve_after_reboots_that_cannot_have_lost_a_write() {
 }
 
 /// Leaves all nodes down, and acknowledged keys only on the first.
-fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
+fn lose_writes_of_a_follower(meanwhile: fn(&mut Connection)) -> (Cluster, [usize; 3]) {
     let (mut cluster, nodes @ [leader, second, third]) = start("os");
     // It needs no leader, which must not hide that the others do.
     cluster.set_policy("1", "consistency available");
@@ -73,6 +73,7 @@ fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
     cluster.stop(second);
     let lose_later_writes = cluster.snapshot_disk(second);
     cluster.cont(second);
+    meanwhile(&mut client);
     fill(&mut cluster.client(leader));
     cluster.kill(leader);
     cluster.kill(second);
@@ -81,8 +82,8 @@ fn lose_writes_of_a_follower() -> (Cluster, [usize; 3]) {
 }
 
 /// Returns a cluster that waits for a node, and the indexes of that one and of another.
-fn stall() -> (Cluster, usize, usize) {
-    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower();
+fn stall(meanwhile: fn(&mut Connection)) -> (Cluster, usize, usize) {
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(meanwhile);
     for node in [second, third] {
         cluster.reboot(node);
         cluster.restart(node);
@@ -97,14 +98,14 @@ fn stall() -> (Cluster, usize, usize) {
 
 #[test]
 fn replicas_that_may_lack_writes_wait_for_the_one_that_has_them() {
-    let (mut cluster, absent, _) = stall();
+    let (mut cluster, absent, _) = stall(|_| {});
     cluster.restart(absent);
     expect_service(&cluster, KEYS);
 }
 
 #[test]
 fn an_operator_can_accept_the_loss_and_still_read_the_writes() {
-    let (mut cluster, absent, survivor) = stall();
+    let (mut cluster, absent, survivor) = stall(|_| {});
     let said = cluster.operate(survivor, &["cluster", "recover", "--yes"]);
     assert!(said.contains("may lack acknowledged writes"), "{said}");
     expect_service(&cluster, 0);
@@ -113,6 +114,17 @@ fn an_operator_can_accept_the_loss_and_still_read_the_writes() {
         survivor,
         "fewer nodes than the policy has replicas",
     );
+    cluster.restart(absent);
+    expect_saved_writes(&cluster, absent);
+}
+
+#[test]
+fn a_former_member_saves_the_lost_writes_since_its_checkpoint() {
+    let (mut cluster, absent, survivor) = stall(|client| {
+        fill(client);
+        client.expect_ok("SAVE");
+    });
+    cluster.operate(survivor, &["cluster", "recover", "--yes"]);
     cluster.restart(absent);
     expect_saved_writes(&cluster, absent);
 }
@@ -128,7 +140,7 @@ fn expect_saved_writes(cluster: &Cluster, node: usize) {
 /// Without a reboot, the follower can't know that its directory is an old copy.
 #[test]
 fn a_returning_node_saves_the_writes_that_it_discards() {
-    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower();
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(|_| {});
     cluster.restart(second);
     cluster.restart(third);
     expect_service(&cluster, 0);

@@ -54,6 +54,12 @@ impl Engine {
         if lost.is_empty() {
             return true;
         }
+        let mut is_whole = true;
+        for (id, range) in &mut lost {
+            if let Some(earliest) = self.later_start(*id, range.start) {
+                (range.start, is_whole) = (earliest, false);
+            }
+        }
         let history = self.history(lost.iter().map(|(id, range)| (*id, range.start)));
         let Ok(mut history) = history.map(History::skipping_breaks) else {
             return false;
@@ -61,8 +67,20 @@ impl Engine {
         let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
         while history.read(end, |_, change| discarded.add(&change)) {}
         discarded.finish();
-        lost.iter()
-            .all(|(id, range)| history.position(*id) == Some(range.end))
+        is_whole
+            && lost
+                .iter()
+                .all(|(id, range)| history.position(*id) == Some(range.end))
+    }
+
+    /// Returns where a partition's history begins, if the log does not reach back to a position.
+    fn later_start(&self, partition: PartitionId, wanted: Position) -> Option<Position> {
+        let (mut guard, oldest) = (self.store.lock(partition), self.log.oldest());
+        let index = guard.log_index()?;
+        let is_kept = index
+            .find(wanted)
+            .is_some_and(|(it, _)| it.offset >= oldest);
+        index.earliest(oldest).filter(|_| !is_kept)
     }
 
     /// Internal: returns how many files with discarded changes this process has written.

@@ -60,7 +60,12 @@ impl ClusterNode {
         }));
         if baselines.is_empty() || !aside(move || engine.save_changes(lost)).await {
             tracing::error!(
-                "can't tell all writes that the recovered cluster lacks: keep this node's data directory, which has them"
+                "can't tell all writes that the recovered cluster lacks: keep this node's data directory, which has them. \
+                 `coterie-ctl wal dump` prints its write-ahead log"
+            );
+        } else {
+            tracing::info!(
+                "finished saving the linearizable writes that the recovered cluster lacks, if there were any"
             );
         }
     }

@@ -104,7 +104,8 @@ impl ClusterNode {
             // Another handshake has been faster.
             Ok(false) if self.node().is_removed() => {}
             Ok(false) => {
-                tracing::error!(%peer, %successor, "the cluster was recovered without this node");
+                tracing::error!(%peer, %successor, "the cluster was recovered without this node, which may have acknowledged \
+                    writes that the others lack: keep its data directory until it has saved them");
                 removal::note(&self.node(), &self.topology).await;
                 self.save_lost_writes(successor).await;
             }
