@@ -22,7 +22,7 @@ pub(super) fn heal_data(
     config: &Config,
     certificates: Option<&Arc<Certificates>>,
 ) -> bool {
-    let Some(topology) = healing_cluster(config).filter(|_| is_damage(error, &config.dir)) else {
+    let Some(topology) = stored_cluster(config).filter(|_| is_damage(error, &config.dir)) else {
         return false;
     };
     tracing::warn!(%error, "the data directory is damaged: asking whether the other nodes have its data");
@@ -35,7 +35,8 @@ pub(super) fn heal_data(
 
 /// Handles the error of loading the function libraries, which a cluster also has in its metadata.
 pub(super) fn heal_functions(error: io::Error, config: &Config) -> io::Result<()> {
-    let is_agreed = || healing_cluster(config).is_some_and(|it| it.common.is_begun());
+    let is_agreed =
+        || stored_cluster(config).is_some_and(|it| it.common.is_begun() && heals(config, &it));
     if error.kind() != ErrorKind::InvalidData || !is_agreed() {
         return Err(error);
     }
@@ -44,11 +45,14 @@ pub(super) fn heal_functions(error: io::Error, config: &Config) -> io::Result<()
     Ok(())
 }
 
-/// Returns the stored topology, if it has other members and healing is not paused.
-fn healing_cluster(config: &Config) -> Option<Topology> {
-    let topology = cluster::stored_topology(&topology::directory(&config.dir)).ok()?;
-    let heals = cluster::with_agreed(config, Some(&topology), "auto-heal").auto_heal;
-    (heals && topology.members.len() > 1).then_some(topology)
+/// Returns the stored topology, if it has other members.
+fn stored_cluster(config: &Config) -> Option<Topology> {
+    let topology = cluster::stored_topology(&topology::directory(&config.dir)).ok();
+    topology.filter(|it| it.members.len() > 1)
+}
+
+fn heals(config: &Config, topology: &Topology) -> bool {
+    cluster::with_agreed(config, Some(topology), "auto-heal").auto_heal
 }
 
 fn is_damage(error: &RecoveryError, directory: &Path) -> bool {
@@ -88,6 +92,9 @@ fn check_others(
              but wait for this one, repair it by hand, or give it up with `coterie-ctl cluster recover`",
         )
     })?;
+    if !heals(config, &latest) {
+        return Err(io::Error::other("healing is paused"));
+    }
     let mut policies = latest.policies.values().chain([&latest.default_policy]);
     match policies.any(|it| it.merges() || it.replicas < 3) {
         true => Err(io::Error::other(Cause::WeakPolicy)),
