@@ -63,11 +63,19 @@ fn is_served_when_stale(name: &str) -> bool {
         | "discard"
         | "watch"
         | "unwatch"
+        | "readonly"
         | "readwrite"
+        | "client|id"
+        | "client|tracking"
+        | "client|caching"
+        | "client|no-touch"
         | "client|reply"
         | "coterie.consistency" => true,
         // Open subscriptions and replicas go on.
         "unsubscribe" | "punsubscribe" | "sunsubscribe" | "replconf" => true,
+        // Clients find the other nodes with these.
+        "role" | "cluster|slots" | "cluster|shards" | "cluster|nodes" => true,
+        _ if matches!(container, "command" | "sentinel") => name != "sentinel|failover",
         // For `doctor` and `cluster status`.
         "info"
         | "cluster|info"
@@ -110,7 +118,7 @@ mod tests {
 
     #[test]
     fn stale_users_can_repair_but_get_no_data_and_no_code() {
-        for name in "auth info cluster|info coterie.backup|state coterie.node|recover".split(' ') {
+        for name in "auth info cluster|slots coterie.backup|state coterie.node|recover".split(' ') {
             assert!(is_served_when_stale(name), "{name}");
         }
         let refused = "get exec subscribe monitor function|list function|dump sync psync coterie.backup|snapshot \
