@@ -1,5 +1,6 @@
 //! Tells whether a node still waits for data. Until it has it, stopping another node could stop the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -102,15 +103,29 @@ impl ClusterNode {
     }
 }
 
-/// Keeps [`ClusterNode::in_sync_credit`] up to date.
+/// Keeps [`ClusterNode::in_sync_credit`] up to date, and has a node that falls behind wait for its indexes again.
 pub(super) async fn watch_replicas(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     let (cluster, mut ticks) = (&upkeep.cluster, coterie_base::clock::ticks(CHECK_EVERY));
+    // Replicas that are moving here are not among these, since a migration concerns all nodes at once.
+    let mut were_caught_up = BTreeSet::new();
     loop {
-        let ids = upkeep.replication.engine.store().ids();
+        let (ids, topology) = (
+            upkeep.replication.engine.store().ids(),
+            upkeep.topology.current(),
+        );
+        were_caught_up.retain(|id| topology.placement(*id).replicas.contains(&cluster.own));
         for (id, credit) in ids.zip(&*cluster.in_sync_credit) {
-            if cluster.check_replica(id) == Lag::Behind {
-                credit.store(credit.load(Relaxed).saturating_sub(1), Relaxed);
+            match cluster.check_replica(id) {
+                Lag::CaughtUp => _ = were_caught_up.insert(id),
+                Lag::Behind => {
+                    let left = credit.load(Relaxed).saturating_sub(1);
+                    credit.store(left, Relaxed);
+                    if left == 0 && were_caught_up.contains(&id) {
+                        cluster.node().indexes.expect_rebuild();
+                    }
+                }
+                _ => {}
             }
         }
         ticks.tick().await;

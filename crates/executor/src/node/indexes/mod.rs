@@ -39,7 +39,7 @@ pub struct Indexes {
     /// The indexes whose writers have to wait for the indexer.
     lagging: ArcSwap<Vec<(DatabaseId, Arc<Subscription>)>>,
     is_any_lagging: AtomicBool,
-    /// Whether all have been complete at some time since the node started and caught up.
+    /// Whether all have been complete at some time since the node last caught up.
     are_rebuilt: AtomicBool,
     /// The memory that compaction will free, in bytes.
     pub garbage_bytes: AtomicUsize,
@@ -48,6 +48,11 @@ pub struct Indexes {
 }
 
 impl Indexes {
+    /// Notes that the node is being resynchronized, and may have to rebuild its indexes.
+    pub fn expect_rebuild(&self) {
+        self.are_rebuilt.store(false, Relaxed);
+    }
+
     pub fn are_rebuilt(&self) -> bool {
         self.are_rebuilt.load(Relaxed)
     }
