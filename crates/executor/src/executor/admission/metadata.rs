@@ -75,7 +75,7 @@ fn is_served_when_stale(name: &str) -> bool {
         "unsubscribe" | "punsubscribe" | "sunsubscribe" | "replconf" => true,
         // Clients find the other nodes with these.
         "role" | "cluster|slots" | "cluster|shards" | "cluster|nodes" => true,
-        _ if matches!(container, "command" | "sentinel") => name != "sentinel|failover",
+        _ if matches!(container, "command" | "sentinel") => true,
         // For `doctor` and `cluster status`.
         "info"
         | "cluster|info"
