@@ -337,6 +337,22 @@ fn a_node_does_not_repair_itself_while_it_may_have_the_only_copy() {
 }
 
 #[test]
+fn a_node_heeds_a_pause_of_healing_that_it_has_missed() {
+    let mut cluster = start();
+    write(&cluster, DAMAGED, "new");
+    cluster.wait_until_replicas_agree(3);
+    cluster.kill(DAMAGED);
+    damage_checkpoint(&cluster.dir(DAMAGED));
+    write_after_fault(&cluster, WITNESS, "new");
+    wait_until_connected(&cluster);
+    cluster.client(WITNESS).expect_ok("CONFIG SET auto-heal no");
+    let log = cluster
+        .try_restart(DAMAGED)
+        .expect_err("it is not repaired");
+    assert!(log.contains("healing is paused"), "{log}");
+}
+
+#[test]
 fn a_database_that_replicas_merge_is_made_whole_too() {
     for damage in [flip_a_bit, damage_checkpoint] {
         let mut cluster = start();
