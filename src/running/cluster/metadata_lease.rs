@@ -181,7 +181,8 @@ impl Renewer {
                 continue;
             }
             // Such a version would close the connection.
-            if link.status().version < COMMON_VERSION {
+            let status = link.status();
+            if status.connected_since.is_some() && status.version < COMMON_VERSION {
                 exchange.grant = Some(Grant {
                     asked_ns,
                     revision: None,
