@@ -179,8 +179,17 @@ async fn a_copied_data_directory() {
 async fn a_node_that_dials_itself() {
     let a = Node::start(options(1)).await;
     a.transport.set_peers([(node(2), a.address())]);
-    eventually("refused", || !a.recorder.refusals.lock().is_empty()).await;
-    let refusal = a.recorder.refusals.lock()[0].clone();
+    let error = || a.transport.link(node(2)).unwrap().status().last_error;
+    eventually("given up", || error().is_some()).await;
+    assert!(error().unwrap().contains("has this address now"));
+
+    let deadline = Instant::now() + Duration::from_secs(20);
+    let call = a
+        .transport
+        .call_address(a.address(), Service::Join, b"", deadline);
+    let Err(CallError::Refused(refusal)) = call.await else {
+        panic!("the call was not refused");
+    };
     assert_eq!(refusal.reason, Reason::Duplicate);
     assert!(refusal.detail.contains("itself"), "{refusal}");
 }
