@@ -325,7 +325,7 @@ fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
         Flaw::ForgetsOperation,
-        3,
+        4,
         &["surplus: ledger"],
     );
 }
@@ -333,7 +333,7 @@ fn transactions_reveal_injected_bugs() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 52, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 10, &["forgotten"]);
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn planted_start_without_changes() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_counts_copy_apart() {
-    is_found(Flaw::CountsCopyApart, 3, &["miscounted"]);
+    is_found(Flaw::CountsCopyApart, 6, &["miscounted"]);
 }
 
 #[test]
