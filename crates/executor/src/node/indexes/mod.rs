@@ -29,7 +29,10 @@ pub trait Indexer: Any + Send + Sync {
     fn has_sizes(&self) -> bool;
 
     /// Returns the number of indexes that are being built, and have the memory for it.
-    fn building(&self, node: &Node) -> usize;
+    #[doc(hidden)]
+    fn building(&self, _node: &Node) -> usize {
+        0
+    }
 }
 
 #[derive(Default)]
@@ -49,16 +52,19 @@ pub struct Indexes {
 
 impl Indexes {
     /// Notes that the node is being resynchronized, and may have to rebuild its indexes.
+    #[doc(hidden)]
     pub fn expect_rebuild(&self) {
         self.are_rebuilt.store(false, Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn are_rebuilt(&self) -> bool {
         self.are_rebuilt.load(Relaxed)
     }
 
     /// Returns the number of indexes that a node which has caught up has yet to rebuild. Once that was zero, further builds
     /// don't count: a new index is built on all nodes at once.
+    #[doc(hidden)]
     pub fn check_rebuild(&self, node: &Node) -> usize {
         let indexer = self.indexer.get().filter(|_| !self.are_rebuilt());
         let count = indexer.map_or(0, |it| it.building(node));
