@@ -74,6 +74,7 @@ fn an_encrypted_backup_is_read_and_continued_only_with_its_key() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn an_interrupted_run_leaves_no_temporary_files() {
     let (server, backup, other) = (small_server(), Backup::new(), Backup::new());
     let (key, temp, manifest) = (
@@ -86,8 +87,7 @@ fn an_interrupted_run_leaves_no_temporary_files() {
         fs::create_dir(folder).expect("a folder");
     }
     // A run hangs while it reads this.
-    let made = coterie_harness::command("mkfifo").arg(&manifest).status();
-    assert!(made.expect("mkfifo runs").success());
+    rustix::fs::mkfifoat(rustix::fs::CWD, &manifest, rustix::fs::Mode::RWXU).expect("a pipe");
     let line = format!(
         "backup --encryption-key {} --temp-dir {}",
         key.display(),
