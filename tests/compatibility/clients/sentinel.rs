@@ -192,8 +192,11 @@ fn clients_are_sent_away_from_a_node_that_is_drained() {
     listener.run("SUBSCRIBE +switch-master");
     let drain = format!("COTERIE.NODE DRAIN {}", cluster.node_id(0));
     assert!(cluster.client(0).run(&drain).integer().is_some());
-    let switch = format!("mymaster {} {}", place(&cluster, 0), place(&cluster, 1));
-    assert_eq!(texts(&listener.read())[2], switch);
+    // It names the oldest other node, or the new leader if that is known by then.
+    let switches =
+        [1, 2].map(|to| format!("mymaster {} {}", place(&cluster, 0), place(&cluster, to)));
+    let switch = &texts(&listener.read())[2];
+    assert!(switches.contains(switch), "{switch}");
 }
 
 #[test]
