@@ -4,4 +4,5 @@
 
 pub mod executor;
 mod functions;
+mod last_backup;
 pub mod paths;

@@ -124,7 +124,7 @@ impl Prepared {
             coterie_base::allocator::arena::share_if_small(config.maxmemory);
         }
         TierOptions::of(&config).settings.check().map_err(refused)?;
-        let region = control::storage::read(&mut config)?;
+        control::storage::prepare_start(&mut config)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
@@ -150,18 +150,16 @@ impl Prepared {
         node.acl.replace(configured.users);
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
-        if let Some(region) = region {
-            control::storage::put(&node, region);
-            if !unsaved.is_handed_over {
-                control::users::load(&node)?;
-            }
-        }
-        coterie_executor::node::last_backup::load(&node);
         commands::open_functions(&node)
             .or_else(|error| damage::heal_functions(error, &node.config.load()))?;
         #[cfg(feature = "search")]
         coterie_indexes::indexes::attach(&node);
-        coterie_executor::executor::catalog::open(&node)?;
+        // A stored plan overwrites this setting.
+        let replicaof = node.config.load().replicaof.clone();
+        commands::agreement::load_values(&node)?;
+        if !unsaved.is_handed_over {
+            control::users::load(&node)?;
+        }
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
         node.checkpoint_scheduled.store(has_spilled, Relaxed);
@@ -175,7 +173,7 @@ impl Prepared {
             false => redis_files::warn_of_unread(&node.config.load()),
         }
         redis_replication::inbound::warn_of_swapdb(&node.config.load());
-        redis_replication::inbound::open(&node)?;
+        redis_replication::inbound::open(&node, replicaof)?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.

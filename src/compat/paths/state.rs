@@ -84,9 +84,9 @@ pub mod node {
     }
 
     pub mod last_backup {
-        pub use coterie_executor::node::last_backup::{
-            NAME, entries, load, save, time_ms, unagreed,
-        };
+        pub use coterie_executor::node::last_backup::time_ms;
+
+        pub use crate::compat::last_backup::{NAME, entries, load, save, unagreed};
     }
 
     pub mod latency {

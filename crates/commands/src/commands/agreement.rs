@@ -2,6 +2,7 @@
 //!
 //! Each family has a file `agreed.rs` with the encoding of its entries.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,15 +11,35 @@ use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 use super::{acl, config, functions};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
+use crate::executor::catalog::IndexCatalog;
 use crate::executor::consensus::{Drafted, amend, catch_up};
-use crate::executor::{CommandError, Control, catalog};
+use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
+use crate::node::agreed_value::Registered;
 use crate::node::clients::Client;
-use crate::node::last_backup;
-use crate::redis_replication::inbound;
-use crate::regions::control;
+use crate::node::last_backup::LastBackup;
+use crate::redis_replication::inbound::plan::FollowPlan;
+use crate::regions::control::storage::RegionState;
 use crate::topology::{Common, Entries};
+
+/// All agreed values, in the order in which they are loaded and applied.
+const VALUES: &[Registered] = &[
+    Registered::of::<LastBackup>(),
+    Registered::of::<IndexCatalog>(),
+    Registered::of::<FollowPlan>(),
+    Registered::of::<RegionState>(),
+];
+
+/// Loads the agreed values that a starting node has in files. Blocks on the disk.
+pub fn load_values(node: &Node) -> io::Result<()> {
+    VALUES.iter().try_for_each(|it| (it.load)(node))
+}
+
+/// Returns whether an entry among the cluster's settings is an agreed value.
+pub(super) fn is_value(name: &[u8]) -> bool {
+    VALUES.iter().any(|it| it.name.as_bytes() == name)
+}
 
 /// A client that changes something for the whole cluster.
 pub(super) struct Proposer {
@@ -109,9 +130,9 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         acl::agreed::put_in_force(node, &common, &earlier);
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
-        catalog::put_in_force(node, &common, &earlier);
-        inbound::plan::put_in_force(node, &common, &earlier);
-        control::storage::put_in_force(node, &common, &earlier);
+        for value in VALUES {
+            (value.put_in_force)(node, &common, &earlier);
+        }
         node.engine
             .set_sibling_databases(common.sibling_databases());
         node.note_metadata();
@@ -129,10 +150,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
-    entries.extend(catalog::unagreed(node, common));
-    entries.extend(inbound::plan::unagreed(node, common));
-    entries.extend(control::storage::unagreed(node, common));
-    entries.extend(last_backup::unagreed(node, common));
+    entries.extend(VALUES.iter().flat_map(|it| (it.unagreed)(node, common)));
     entries
 }
 

@@ -1,12 +1,21 @@
-//! Changes cluster-wide state (users, libraries, settings) through the topology's consensus.
+//! Changes cluster-wide state (users, libraries, settings, agreed values) through the topology's consensus.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::SemaphorePermit;
 
 use super::CommandError;
+use crate::aside::try_aside;
 use crate::node::Node;
+use crate::node::agreed_value::{self, AgreedValue};
 use crate::node::cluster_view::ProposalError;
 use crate::topology::{Amendment, Entries};
 
 /// Number of drafts after which a change gives way to those of other nodes.
 const DRAFTS_MAX: usize = 200;
+/// How long a change waits for a new cluster's first amendment.
+const BEGUN_WITHIN: Duration = Duration::from_secs(2);
 
 /// Refusal of a change in a cluster that has agreed on nothing so far.
 pub const NOT_BEGUN: CommandError = CommandError::line(
@@ -18,6 +27,79 @@ pub type Drafted<T> = Result<(Entries, T), CommandError>;
 
 pub fn refusal(error: ProposalError) -> CommandError {
     CommandError::Line(error.to_string().into())
+}
+
+/// Changes an agreed value, and returns it. `edit` is called again whenever another change came first. Afterwards, all
+/// nodes that can be reached have the result in force, or a later one.
+pub async fn change<A: AgreedValue, E: From<CommandError>>(
+    node: &Arc<Node>,
+    edit: impl Fn(&mut A::Value) -> Result<(), E>,
+) -> Result<A::Value, E> {
+    let edited = || {
+        let before = A::current(node);
+        let mut value = before.clone();
+        edit(&mut value).map(|()| (value != before, value))
+    };
+    if let Some(turn) = LoneTurn::take(node).await? {
+        let (is_changed, value) = edited()?;
+        if is_changed {
+            let new = value.clone();
+            let saved = turn.run(move |node| agreed_value::save::<A>(node, new));
+            saved.await?.map_err(|error| {
+                CommandError::err(format_args!("Can't write the file '{}': {error}", A::NAME))
+            })?;
+        }
+        return Ok(value);
+    }
+    // A refusal is an empty amendment, so that it too is drafted again if it rests on an outdated value.
+    let draft = |_: &Node| match edited() {
+        Ok((true, value)) => Ok((agreed_value::entry::<A>(&value), Ok(value))),
+        other => Ok((Entries::new(), other.map(|(_, value)| value))),
+    };
+    agree_for_node(node, draft).await?
+}
+
+/// The turn of a node that has always been alone to change its files. Their handover to a cluster waits for it.
+pub struct LoneTurn(Arc<Node>);
+
+impl LoneTurn {
+    /// Waits for the turn. Returns `None` if the change has to go through the consensus, as soon as that is possible.
+    pub async fn take(node: &Arc<Node>) -> Result<Option<LoneTurn>, CommandError> {
+        let is_alone = || !node.agreed.is_begun() && node.others().is_none();
+        if is_alone() {
+            // The semaphore is never closed, and `drop` returns the permit.
+            let _ = node
+                .agreed
+                .turn
+                .acquire()
+                .await
+                .map(SemaphorePermit::forget);
+            let turn = LoneTurn(node.clone());
+            if is_alone() {
+                return Ok(Some(turn));
+            }
+        }
+        let begun = tokio::time::timeout(BEGUN_WITHIN, node.agreed.reached(1)).await;
+        begun.map(|()| None).map_err(|_| NOT_BEGUN)
+    }
+
+    /// Does blocking work, which keeps the turn until it ends even if the caller is dropped.
+    pub async fn run<R: Send + 'static>(
+        self,
+        work: impl FnOnce(&Node) -> R + Send + 'static,
+    ) -> Result<R, CommandError> {
+        let done = try_aside(move || {
+            let turn = self;
+            work(&turn.0)
+        });
+        done.await.map_err(CommandError::err)
+    }
+}
+
+impl Drop for LoneTurn {
+    fn drop(&mut self) {
+        self.0.agreed.turn.add_permits(1);
+    }
 }
 
 /// Has the cluster agree on a change that needs no client's rights.

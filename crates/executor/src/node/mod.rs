@@ -1,6 +1,7 @@
 //! A running node: the state that all its connections share.
 
 pub mod agreed;
+pub mod agreed_value;
 pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
@@ -121,7 +122,7 @@ pub struct Node {
     pub acl: Acl,
     /// The users, libraries and settings of the cluster, as far as they are in force here.
     pub agreed: agreed::Agreed,
-    /// Time of the last backup of a standalone server, Unix milliseconds. See [`last_backup::time_ms`].
+    /// See [`last_backup::time_ms`].
     last_backup_ms: AtomicU64,
     /// See [`last_backup::note_running`].
     running_backup_ms: AtomicU64,

@@ -5,14 +5,13 @@ use coterie_protocol::internal::{READ_INDEX_VERSION, REGIONS_VERSION};
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::acl;
-use crate::commands::agreement::Proposer;
+use crate::commands::agreement::{Proposer, is_value};
 use crate::config::Config;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
 use crate::node::cluster_view::may_pose_as_standalone;
-use crate::redis_replication::inbound;
-use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone, region};
+use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 const PASSWORD: &str = "requirepass";
@@ -109,16 +108,14 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let news = common.since(earlier, Topic::Setting);
     let applied_elsewhere = [
-        inbound::plan::NAME.as_bytes(),
-        crate::node::last_backup::NAME.as_bytes(),
-        crate::executor::catalog::NAME.as_bytes(),
         healing::NAME,
         layout::NAME,
         layout::OUTGROWN,
         conflicts::NAME,
-        region::NAME.as_bytes(),
     ];
-    for (name, value) in news.filter(|(name, _)| !applied_elsewhere.contains(name)) {
+    for (name, value) in
+        news.filter(|(name, _)| !is_value(name) && !applied_elsewhere.contains(name))
+    {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
             tracing::error!(%error, "this version can't apply a cluster-wide setting");
         }

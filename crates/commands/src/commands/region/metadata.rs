@@ -10,7 +10,7 @@ use crate::acl::file::Users;
 use crate::aside::try_aside;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
 use crate::commands::{acl, functions};
-use crate::executor::consensus::{Drafted, agree_for_node, refusal};
+use crate::executor::consensus::{Drafted, LoneTurn, agree_for_node, refusal};
 use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
@@ -38,12 +38,9 @@ async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> Comma
     let (policies, own) = (metadata.policies.take(), node.clone());
     let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
-    if !node.agreed.is_begun() {
-        // A change of roles needs this turn too. The semaphore is never closed.
-        let (_turn, own) = (node.agreed.turn.acquire().await, node.clone());
-        return try_aside(move || wanted.apply_here(&own))
-            .await
-            .map_err(CommandError::err)?;
+    // A change of roles needs this turn too.
+    if let Some(turn) = LoneTurn::take(&node).await? {
+        return turn.run(move |node| wanted.apply_here(node)).await?;
     }
     while agree_for_node(&node, |node| wanted.draft(node)).await? {}
     match policies.or_else(|| Policies::of(&node).map(Policies::linearizable)) {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::agreed_value::{append_checksum, verified};
 use super::{Node, last_backup};
 use crate::aside::aside;
 use crate::lock::{Mutex, place};
@@ -72,10 +73,7 @@ impl Node {
 pub fn open(node: &Node) {
     let (path, recorder) = (node.config.load().dir.join(FILE), &node.metadata_history);
     let bytes = fs::read(&path).unwrap_or_default();
-    let checked = bytes
-        .split_last_chunk()
-        .filter(|(body, sum)| checksum(body) == **sum);
-    match checked.and_then(|(body, _)| postcard::from_bytes::<History>(body).ok()) {
+    match verified(&bytes).and_then(|body| postcard::from_bytes::<History>(body).ok()) {
         Some(history) if last_backup::is_next_expected(node) => {
             // A crash may have come between a change and its record.
             if !history.changes_to(Snapshot::of(node).items()).is_empty() {
@@ -145,15 +143,11 @@ fn add_queued(node: &Node, history: &mut History) -> bool {
 
 fn save(node: &Node, history: &History) {
     let (path, mut bytes) = (node.config.load().dir.join(FILE), encode(history));
-    bytes.extend(checksum(&bytes));
+    append_checksum(&mut bytes);
     // It has the hashes of passwords.
     if let Err(error) = durable::replace(&path, &bytes, Readers::Owner) {
         tracing::warn!(%error, "can't write the file '{FILE}'; back up before this node restarts");
         // The next start would take the old file for complete.
         let _ = fs::remove_file(path);
     }
-}
-
-fn checksum(bytes: &[u8]) -> [u8; 8] {
-    xxhash_rust::xxh3::xxh3_64(bytes).to_le_bytes()
 }

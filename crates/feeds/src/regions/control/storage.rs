@@ -1,18 +1,16 @@
-//! Keeps a side's state: in the cluster's agreement, or in a file while the node has always been alone.
+//! Keeps a side's state, which is an agreed value.
 
-use std::fs;
-use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::io;
 use std::sync::Arc;
 
 use super::{ControlError, Step, users};
-use crate::aside::try_aside;
-use crate::config::{Config, replace_file};
+use crate::config::Config;
 use crate::executor::admission::region::unblock_writers;
-use crate::executor::{CommandError, consensus};
+use crate::executor::consensus;
 use crate::node::Node;
+use crate::node::agreed_value::{self, AgreedValue};
 use crate::node::region::{Region, Role};
-use crate::topology::{Common, Entries, Topic, joins_others, region::NAME};
+use crate::topology::{joins_others, region};
 
 /// The `change-log-size` of a linked side that has set none.
 const CHANGE_LOG_BYTES: u64 = 1 << 30;
@@ -25,19 +23,13 @@ pub(super) fn change_log_size(config: &Config) -> u64 {
     }
 }
 
-/// Reads the state of a standalone server before its data is opened, and keeps the change log on if it is linked.
-pub fn read(config: &mut Config) -> io::Result<Option<Region>> {
-    let path = config.dir.join(NAME);
+/// Checks the state of a standalone server before its data is opened, and keeps the change log on if it is linked.
+pub fn prepare_start(config: &mut Config) -> io::Result<()> {
     // If something is wrong with the directory, opening the data reports it.
-    if !path.exists() {
-        return Ok(None);
+    if !config.dir.join(region::NAME).exists() {
+        return Ok(());
     }
-    let region: Region = serde_json::from_slice(&fs::read(&path)?).map_err(|error| {
-        io::Error::other(format!(
-            "{} is damaged ({error}), so this server can't tell whether it is a primary or a standby",
-            path.display()
-        ))
-    })?;
+    let region = agreed_value::read::<RegionState>(&config.dir)?.unwrap_or_default();
     if joins_others(config) {
         return Err(io::Error::other(
             "this server was linked to another region, so it can join a cluster only with an empty data directory",
@@ -46,7 +38,7 @@ pub fn read(config: &mut Config) -> io::Result<Option<Region>> {
     if region.link.is_some() {
         config.change_log_size = change_log_size(config);
     }
-    Ok(Some(region))
+    Ok(())
 }
 
 /// Returns the state in force on this node.
@@ -64,97 +56,62 @@ pub async fn latest(node: &Node) -> Result<Arc<Region>, ControlError> {
 
 /// Takes a step, and returns the state after it. All nodes that can be reached have that in force, or a later one.
 pub(crate) async fn change(node: &Arc<Node>, step: Step) -> Result<Region, ControlError> {
-    if !node.agreed.is_begun() {
-        // As a task, it keeps its turn until the file is written even if the caller is dropped.
-        let changed = tokio::spawn(change_file(node.clone(), step)).await;
-        return changed.map_err(CommandError::err)?;
-    }
-    let draft = |node: &Node| {
-        let before = current(node);
-        let next = before.after(&step);
-        let changed = next.as_ref().ok().filter(|next| **next != *before);
-        Ok((changed.map(entries).unwrap_or_default(), next))
+    let take = |region: &mut Region| {
+        *region = region.after(&step)?;
+        Ok(())
     };
-    Ok(consensus::agree_for_node(node, draft).await??)
+    consensus::change::<RegionState, ControlError>(node, take).await
 }
 
-async fn change_file(node: Arc<Node>, step: Step) -> Result<Region, ControlError> {
-    // The semaphore is never closed.
-    let _turn = node.agreed.turn.acquire().await;
-    if node.others().is_some() || node.agreed.is_begun() {
-        return Err(consensus::NOT_BEGUN.into());
+pub struct RegionState;
+
+impl AgreedValue for RegionState {
+    type Value = Region;
+
+    const NAME: &str = region::NAME;
+    const IF_DAMAGED: &str = "This server can't tell whether it is a primary or a standby";
+    const PREDATES_CHECKSUM: bool = true;
+    const SIDE_FILES: &[&str] = &[users::FILE];
+
+    fn encode(region: &Region) -> Vec<u8> {
+        serde_json::to_vec(region).unwrap_or_default()
     }
-    let before = current(&node);
-    let next = before.after(&step)?;
-    if next != *before {
-        let (node, next) = (node.clone(), next.clone());
-        let keep = move || {
-            users::prepare_for(&node, next.role)?;
-            replace_file(
-                &node.config.load().dir.join(NAME),
-                &serde_json::to_vec(&next)?,
-            )
-            .map(|()| put(&node, next))
-        };
-        let kept = try_aside(keep).await;
-        kept.map_err(CommandError::err)?.map_err(|error| {
-            CommandError::err(format_args!("Can't write the file '{NAME}': {error}"))
-        })?;
+
+    fn decode(bytes: &[u8]) -> Option<Region> {
+        serde_json::from_slice(bytes).ok()
     }
-    Ok(next)
-}
 
-/// Applies the agreed state if it has changed since `earlier`. Blocks on the disk.
-pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    let Some(value) = common.region().filter(|it| earlier.region() != Some(it)) else {
-        return;
-    };
-    match serde_json::from_slice(value) {
-        Ok(region) => put(node, region),
-        Err(error) => node.fail(format!(
-            "this version can't read the role of its region: {error}"
-        )),
+    fn current(node: &Node) -> Region {
+        Region::clone(&current(node))
     }
-    let directory = &node.config.load().dir;
-    if let Err(error) = remove(&directory.join(NAME)).and(remove(&directory.join(users::FILE))) {
-        tracing::warn!(%error, "could not remove the file '{NAME}', which the cluster overrides");
-    }
-}
 
-/// Returns the entry for a state that this node has had since it was alone.
-pub fn unagreed(node: &Node, common: &Common) -> Entries {
-    let region = node.region.state().filter(|_| common.region().is_none());
-    region.as_deref().map(entries).unwrap_or_default()
-}
-
-fn entries(region: &Region) -> Entries {
-    let value = serde_json::to_vec(region).unwrap_or_default();
-    Entries::from([((Topic::Setting, NAME.into()), value)])
-}
-
-/// Puts a state in force. A cluster's agreement later overrides one that comes from [`read`].
-pub fn put(node: &Node, region: Region) {
-    let (role, generation) = (region.role, region.generation);
-    match role {
-        _ if role == node.region.role() => {}
-        Role::Fenced => {
-            tracing::warn!("the standby region was promoted, so this one accepts no more writes")
+    fn apply(node: &Node, region: Region) {
+        let (role, generation) = (region.role, region.generation);
+        match role {
+            _ if role == node.region.role() => {}
+            Role::Fenced => {
+                tracing::warn!(
+                    "the standby region was promoted, so this one accepts no more writes"
+                )
+            }
+            _ => tracing::info!(
+                role = role.name(),
+                generation,
+                "the role of this region has changed"
+            ),
         }
-        _ => tracing::info!(
-            role = role.name(),
-            generation,
-            "the role of this region has changed"
-        ),
+        node.region.set_state(region);
+        if role != Role::Primary {
+            unblock_writers(node);
+        }
     }
-    node.region.set_state(region);
-    if role != Role::Primary {
-        unblock_writers(node);
-    }
-}
 
-pub(super) fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
+    fn save_side_files(node: &Node, region: &Region) -> io::Result<()> {
+        users::prepare_for(node, region.role)
+    }
+
+    /// A node that does not know its role might accept writes as a second primary.
+    fn report_unreadable(node: &Node, message: String) {
+        node.fail(message);
     }
 }

@@ -4,11 +4,11 @@
 
 use std::{fs, io};
 
-use super::storage::remove;
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, User};
 use crate::config::replace_file;
 use crate::node::Node;
+use crate::node::agreed_value::remove_file;
 use crate::node::region::Role;
 
 pub(super) const FILE: &str = "region-users";
@@ -27,7 +27,7 @@ pub fn keep_own_password(node: &Node, users: &mut Users) {
 /// Replaces the configured users of a starting server, if it has the file.
 pub fn load(node: &Node) -> io::Result<()> {
     let path = node.config.load().dir.join(FILE);
-    if !path.exists() {
+    if node.region.state().is_none() || !path.exists() {
         return Ok(());
     }
     let users = parse(node.acl.known(), FILE, &fs::read(&path)?, false);
@@ -51,7 +51,7 @@ pub fn save(node: &Node) -> io::Result<()> {
 pub(super) fn prepare_for(node: &Node, role: Role) -> io::Result<()> {
     match role {
         Role::Standby => save(node),
-        Role::Primary if are_as_configured(node) => remove(&node.config.load().dir.join(FILE)),
+        Role::Primary if are_as_configured(node) => remove_file(node, FILE),
         _ => Ok(()),
     }
 }
@@ -65,7 +65,7 @@ fn are_as_configured(node: &Node) -> bool {
 /// Notes that the configuration has the present users, so that a primary needs the file no more.
 pub fn note_configured(node: &Node) {
     if !node.region.is_read_only()
-        && let Err(error) = remove(&node.config.load().dir.join(FILE))
+        && let Err(error) = remove_file(node, FILE)
     {
         tracing::warn!(%error, "could not remove the file '{FILE}', which overrides the configured users");
     }
