@@ -88,7 +88,13 @@ impl ClusterNode {
         if !common.is_begun() && !self.all_understand() {
             return false;
         }
-        let unshared = agreement::unshared(&self.node(), &common);
+        let node = self.node();
+        // The first amendment overrides the node's files, so they must not change once it is drafted.
+        let _turn = match common.is_begun() {
+            true => None,
+            false => Some(node.agreed.turn.acquire().await),
+        };
+        let unshared = agreement::unshared(&node, &common);
         let (amendment, is_all) = as_many_as_fit(&common, unshared);
         if common.is_begun() && amendment.entries.is_empty() {
             if !is_all {
