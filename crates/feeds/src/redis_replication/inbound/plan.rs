@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::node::agreed_value::{self, AgreedValue};
 use crate::node::cluster_view::ClusterView;
 use crate::node::following::{Plan, Progress, Stage};
+use crate::topology::joins_others;
 
 /// Returns a new order to follow a source with this node as the runner, in place of an earlier one.
 pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
@@ -31,10 +32,9 @@ pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
 /// The file can't be written.
 pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
     let config = node.config.load_full();
-    let is_first = !config.joins();
-    let kept = node.following.plan().filter(|_| is_first);
+    let kept = node.following.plan().filter(|_| !joins_others(&config));
     let has_data = node.engine.store().has_keys() || node.functions.libraries().iter().len() > 0;
-    let wanted = (replicaof.clone()).filter(|_| is_first && (kept.is_some() || !has_data));
+    let wanted = (replicaof.clone()).filter(|_| kept.is_some() || !(config.joins() || has_data));
     if let Some(source) = replicaof.filter(|_| wanted.is_none()) {
         tracing::warn!(
             "'replicaof' is ignored because this node has data or is joining a cluster. If the cluster is not yet a \
