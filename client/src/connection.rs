@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::{Kind, REQUEST_ID_VERSION, Reason, Refusal};
+use coterie_protocol::internal::{Capability, Kind, Reason, Refusal};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, timeout};
@@ -32,7 +32,7 @@ impl Connection {
     pub(crate) fn new(options: &Options, version: u16) -> Arc<Connection> {
         Arc::new(Connection {
             queue: Queue::new(options.output_limit),
-            ids: (version >= REQUEST_ID_VERSION).then(Ids::default),
+            ids: (Capability::RequestIds.is_in(version)).then(Ids::default),
             ticks: AtomicU32::new(0),
             silent: watch::Sender::new(false),
         })
@@ -198,7 +198,7 @@ mod tests {
         node.write_all(&reply[..reply.len() - 1]).await.unwrap();
         drop(node);
 
-        let connection = Connection::new(&Options::new([""; 0]), REQUEST_ID_VERSION);
+        let connection = Connection::new(&Options::new([""; 0]), Capability::RequestIds.since());
         connection.ticks.store(9, Relaxed);
         connection.silent.send_replace(true);
         connection.read(&mut FrameReader::new(Box::new(read))).await;

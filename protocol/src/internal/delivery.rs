@@ -16,14 +16,7 @@ use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};
 use crate::{DatabaseId, PartitionId};
 
-/// The version from which nodes read these frames.
-pub const DELIVERY_VERSION: u16 = 7;
-/// The version from which nodes read [`DeliveryFrame::Watermarks`].
-pub const WATERMARK_VERSION: u16 = 8;
-/// The version from which nodes read [`DeliveryFrame::ReadBy`].
-pub const READ_BY_VERSION: u16 = 12;
-/// The version from which nodes read [`DeliveryFrame::Subkeys`].
-pub const SUBKEYS_VERSION: u16 = 14;
+pub use super::released::delivery_versions::*;
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

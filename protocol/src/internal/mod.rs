@@ -34,6 +34,7 @@
 //! Each datagram is signed and protected against replay: see [`datagram`].
 
 pub mod batch;
+mod capability;
 pub mod client;
 #[cfg(feature = "codec")]
 pub mod codec;
@@ -46,12 +47,16 @@ pub mod handshake;
 pub mod login;
 pub mod pubsub;
 pub mod refusal;
+mod released;
 pub mod request_id;
 mod secret;
 pub mod unit;
 
+#[doc(hidden)]
+pub use capability::Capability;
 pub use frame::{Frame, FrameError, Kind, Scan};
 pub use refusal::{Reason, Refusal};
+pub use released::versions::*;
 pub use secret::Secret;
 
 /// The first bytes that either side sends on a TCP connection.
@@ -60,49 +65,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 14;
-/// The version from which nodes read effects on whole blocks and ranges of elements.
-pub const BULK_VERSION: u16 = 2;
-/// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
-pub const DETOUR_VERSION: u16 = 3;
-/// The version from which nodes read users, libraries and settings in the topology.
-pub const COMMON_VERSION: u16 = 4;
-/// The version from which nodes read a large batch of changes in parts.
-pub const PARTS_VERSION: u16 = 5;
-/// The first version in which replicas are resynchronized from their leader's log.
-pub const RESYNC_VERSION: u16 = 7;
-/// The version from which nodes go on waiting for a forwarded request while they are told that it is late.
-pub const LATE_VERSION: u16 = 5;
-/// The version from which nodes accept that an idle leader stops renewing its leases.
-pub const IDLE_VERSION: u16 = 7;
-/// The version from which nodes give native clients a [`request_id`] for each write.
-pub const REQUEST_ID_VERSION: u16 = 6;
-/// The version from which a database with majority writes is linearizable whatever its read quorum.
-pub const MAJORITY_WRITES_VERSION: u16 = 6;
-/// The version from which a cluster may have another layout than `sharded`.
-pub const LAYOUT_VERSION: u16 = 7;
-/// The version from which a database may keep concurrent values as siblings.
-pub const SIBLINGS_VERSION: u16 = 8;
-/// The version from which nodes read compressed copies of data and samples of hot keys, and help to repair damaged values.
-pub const TIER_VERSION: u16 = 9;
-/// First version with the change feed, standby clusters, and leases that state their duration.
-pub const REGIONS_VERSION: u16 = 10;
-/// The version from which nodes read the time that a change states.
-pub const TIME_VERSION: u16 = 11;
-/// The version from which a source of the change feed tells its consumer how much memory it holds.
-pub const HELD_BYTES_VERSION: u16 = 11;
-/// The version from which a leader sends all that the replica of a group lacks in one batch, if it is small enough.
-pub const WHOLE_REPLAY_VERSION: u16 = 12;
-/// The version from which a leader gives its followers a read index, and hears which keys they have read.
-pub const READ_INDEX_VERSION: u16 = 12;
-/// The version from which a follower takes the bytes of a large change before its leader logs it.
-pub const PRECOPY_VERSION: u16 = 13;
-/// The version from which the participant of a distributed transaction can prepare with its first step.
-pub const EARLY_PREPARE_VERSION: u16 = 13;
-/// The version from which nodes read module values, such as JSON documents, and definitions of indexes.
-pub const MODULES_VERSION: u16 = 14;
-/// The version from which nodes execute a [`batch`] of forwarded requests.
-pub const PIPELINE_VERSION: u16 = 7;
+pub const NEWEST_VERSION: u16 = 15;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -12,7 +12,7 @@ use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
 use coterie_executor::node::metadata_lease::LEASE_NS;
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::COMMON_VERSION;
+use coterie_protocol::internal::Capability;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -116,7 +116,7 @@ impl ClusterNode {
         let version = |id| self.transport.link(id).map(|link| link.status().version);
         let topology = self.topology.current();
         let mut members = topology.members.keys();
-        members.all(|id| *id == self.own || version(*id) >= Some(COMMON_VERSION))
+        members.all(|id| *id == self.own || version(*id) >= Some(Capability::AgreedEntries.since()))
     }
 
     pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {

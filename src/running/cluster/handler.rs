@@ -15,9 +15,7 @@ use coterie_commands::commands;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::own_id;
 use coterie_feeds::changes;
-use coterie_protocol::internal::{
-    BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION, REGIONS_VERSION, SIBLINGS_VERSION,
-};
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{ClusterId, NodeId};
 use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
@@ -225,30 +223,32 @@ impl Handler for Dispatch {
 
 /// Answers a node of this protocol version that asks to join.
 async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
-    if version < COMMON_VERSION && cluster.all_understand() {
+    if !Capability::AgreedEntries.is_in(version) && cluster.all_understand() {
         // Another node may have begun the agreement. Without a majority, the join fails too.
         let _ = cluster.catch_up().await;
     }
     let topology = cluster.topology.current();
-    if version < BULK_VERSION || version < COMMON_VERSION && topology.common.is_begun() {
+    if !Capability::BulkEffects.is_in(version)
+        || !Capability::AgreedEntries.is_in(version) && topology.common.is_begun()
+    {
         return answer_to_outdated();
     }
-    if version < REGIONS_VERSION && cluster.node().region.state().is_some() {
+    if !Capability::Regions.is_in(version) && cluster.node().region.state().is_some() {
         return answer_to_outdated();
     }
-    if version < SIBLINGS_VERSION && topology.common.uses_siblings() {
+    if !Capability::Siblings.is_in(version) && topology.common.uses_siblings() {
         return answer_to_outdated();
     }
-    if version < LAYOUT_VERSION && !cluster.admits_without_layouts().await {
+    if !Capability::Layouts.is_in(version) && !cluster.admits_without_layouts().await {
         return answer_to_outdated();
     }
-    if version >= COMMON_VERSION
+    if Capability::AgreedEntries.is_in(version)
         && topology.members.len() == 1
         && cluster.topology.would_admit(request)
     {
         // The new node then has the users of this one before it serves. After a failure, they follow soon.
         cluster.share().await;
-        if version >= LAYOUT_VERSION
+        if Capability::Layouts.is_in(version)
             && let Err(error) = cluster.store_first_layout().await
         {
             return encode_answer(&Err(error));

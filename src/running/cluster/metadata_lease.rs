@@ -15,7 +15,7 @@ use coterie_cluster::topology::Common;
 use coterie_cluster::transport::{Link, Service};
 use coterie_executor::node::metadata_lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::COMMON_VERSION;
+use coterie_protocol::internal::Capability;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -182,7 +182,8 @@ impl Renewer {
             }
             // Such a version would close the connection.
             let status = link.status();
-            if status.connected_since.is_some() && status.version < COMMON_VERSION {
+            if status.connected_since.is_some() && !Capability::AgreedEntries.is_in(status.version)
+            {
                 exchange.grant = Some(Grant {
                     asked_ns,
                     revision: None,

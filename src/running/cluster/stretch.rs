@@ -6,7 +6,7 @@ use coterie_cluster::topology::{Timing, Topic, Topology, leader_zone};
 use coterie_config::config::Config;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
-use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::start::with_agreed;
 use super::upkeep::Upkeep;
@@ -34,7 +34,8 @@ pub(super) async fn store_leader_zone(upkeep: Upkeep) {
     let node = upkeep.cluster.node();
     while unstored(&node).is_some() {
         let replication = &upkeep.replication;
-        let older = replication.older_than(REGIONS_VERSION, &replication.routes().topology);
+        let older =
+            replication.older_than(Capability::Regions.since(), &replication.routes().topology);
         if node.agreed.is_begun() && older.is_none() {
             let draft = |node: &Node| Ok((unstored(node).unwrap_or_default(), ()));
             let _tried_again = agree_for_node(&node, draft).await;

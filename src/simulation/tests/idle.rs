@@ -1,6 +1,6 @@
 //! An idle cluster is quiet, and fails over as fast as a busy one.
 
-use coterie_protocol::internal::IDLE_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::{DEFAULT_TIMEOUT, Fault, Ms, World, few_seeds, one_of, simulate, three_nodes};
 
@@ -28,7 +28,7 @@ fn an_idle_cluster_sends_little_and_keeps_its_leaders() {
 fn leases_are_renewed_for_older_peers() {
     let verdict = simulate(0, None, || {
         three_nodes(DEFAULT_TIMEOUT)
-            .with_version(IDLE_VERSION - 1)
+            .with_version(Capability::IdleLeaders.since() - 1)
             .run_idle(100)
     });
     assert!(verdict.is_err_and(|wrong| wrong.starts_with("noisy")));

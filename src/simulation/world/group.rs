@@ -2,7 +2,7 @@
 
 use coterie_config::config::Layout;
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::WHOLE_REPLAY_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::{Call, Fault, Ms, Process, World};
 
@@ -94,7 +94,7 @@ impl World {
     /// Returns the two leaders that have failed, and the partial replica.
     fn leave_partial(&mut self, fate: Partial) -> Result<[usize; 3], String> {
         // With a later version, it takes a lag of many megabytes.
-        self.network.newest_version = WHOLE_REPLAY_VERSION - 1;
+        self.network.newest_version = Capability::WholeReplay.since() - 1;
         let [first, second, partial] = self.roles()?;
         self.take_down(partial)?;
         self.append_much(first)?;

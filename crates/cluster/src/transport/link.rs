@@ -10,7 +10,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
-use coterie_protocol::internal::{Refusal, Service};
+use coterie_protocol::internal::{Capability, Refusal, Service};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -112,6 +112,12 @@ impl Link {
     /// Returns the version of the internal protocol in use; 0 while the link is down.
     pub fn protocol_version(&self) -> u16 {
         (self.session.load().as_ref()).map_or(0, |session| session.peer.version)
+    }
+
+    /// Returns whether the link is up, and the peer has a capability.
+    #[doc(hidden)]
+    pub fn supports(&self, capability: Capability) -> bool {
+        capability.is_in(self.protocol_version())
     }
 
     /// Returns the number of connections so far.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::LAYOUT_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::{Reason, Refusal, Shared, Transport};
 
@@ -30,7 +30,7 @@ impl Shared {
         if version >= self.required_version.load(SeqCst) {
             return Ok(());
         }
-        let feature = if version < LAYOUT_VERSION {
+        let feature = if !Capability::Layouts.is_in(version) {
             "layouts"
         } else {
             "siblings"

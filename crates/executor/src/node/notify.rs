@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::internal::delivery::{DeliveryFrame, READ_BY_VERSION};
+use coterie_protocol::internal::Capability;
+use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 use coterie_protocol::{DatabaseId, NodeId};
 
@@ -235,7 +236,7 @@ impl Node {
                 .load()
                 .get(reader.node)
                 .and_then(|it| it.link());
-            link.is_some_and(|it| it.protocol_version() >= READ_BY_VERSION)
+            link.is_some_and(|it| it.supports(Capability::TrackedReads))
         };
         for keys in Vec::from_iter(keys).chunks(KEYS_PER_FRAME) {
             let frame = DeliveryFrame::ReadBy(reader.client, keys.to_vec());

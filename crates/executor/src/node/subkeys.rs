@@ -1,7 +1,8 @@
 //! Publishes the events of hashes on the channels that name their fields.
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::delivery::{DeliveryFrame, SUBKEYS_VERSION};
+use coterie_protocol::internal::Capability;
+use coterie_protocol::internal::delivery::DeliveryFrame;
 
 use crate::node::Node;
 use crate::store::events::{EventClasses, Subkeys};
@@ -21,10 +22,9 @@ impl Node {
         };
         let mut nodes = self.interested(|it| it.events & wanted != 0);
         for peer in replication.peers.all().iter() {
-            if peer
-                .link()
-                .is_some_and(|it| (1..SUBKEYS_VERSION).contains(&it.protocol_version()))
-            {
+            if peer.link().is_some_and(|it| {
+                (1..Capability::SubkeyEvents.since()).contains(&it.protocol_version())
+            }) {
                 nodes &= !peer.bit();
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -80,7 +80,7 @@ pub(super) fn is_worth_retrying(node: &Node, host: Host, failing_since: Instant)
 /// An older node would close the connection after a request.
 fn link_to(node: &Node, id: NodeId) -> Option<Arc<Link>> {
     let link = node.replication()?.transport.link(id);
-    link.filter(|it| it.status().version >= REGIONS_VERSION)
+    link.filter(|it| it.supports(Capability::Regions))
 }
 
 pub(super) async fn ask(node: &Arc<Node>, host: Host, request: Request) -> Answer {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::internal::HELD_BYTES_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -119,7 +119,7 @@ impl Request {
 /// Encodes an answer for a node that speaks this version of the protocol.
 pub(super) fn encode_answer(answer: &Answer, version: u16) -> Vec<u8> {
     let encoded = match answer {
-        Ok(it) if version >= HELD_BYTES_VERSION => postcard::to_stdvec(&(
+        Ok(it) if Capability::FeedMemory.is_in(version) => postcard::to_stdvec(&(
             HELD_BYTES,
             u32::try_from(it.held_bytes).unwrap_or(u32::MAX),
             answer,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::fetcher::{Fetcher, Update};
 use super::shared::{HEARTBEAT, Member};
@@ -37,7 +37,7 @@ impl Subscription {
     ) -> Result<Subscription, ChangesError> {
         if node
             .others()
-            .is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
+            .is_some_and(|it| it.has_peer_before(Capability::Regions.since()))
         {
             return Err(ChangesError::Outdated);
         }

@@ -1,7 +1,7 @@
 //! Compresses messages that copy data between nodes. A compressed message is [`MARK`] and a Zstandard frame.
 
 use bytes::Bytes;
-use coterie_protocol::internal::TIER_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::wire::Malformed;
 use crate::aside::aside;
@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 16 << 20;
 
 /// Returns a message in its compressed form, if a peer of this protocol version reads that and it is smaller.
 pub(super) async fn compress(body: &[u8], version: u16) -> Option<Vec<u8>> {
-    if version < TIER_VERSION || !(BYTES_MIN..=BYTES_MAX).contains(&body.len()) {
+    if !Capability::DiskTier.is_in(version) || !(BYTES_MIN..=BYTES_MAX).contains(&body.len()) {
         return None;
     }
     let body = body.to_vec();
@@ -40,14 +40,17 @@ mod tests {
     #[tokio::test]
     async fn only_newer_peers_get_frames_and_these_expand_within_the_limit() {
         let body = Bytes::from(vec![7; BYTES_MIN]);
-        assert_eq!(compress(&body, TIER_VERSION - 1).await, None);
-        let sent = Bytes::from(compress(&body, TIER_VERSION).await.unwrap());
+        assert_eq!(
+            compress(&body, Capability::DiskTier.since() - 1).await,
+            None
+        );
+        let sent = Bytes::from(compress(&body, Capability::DiskTier.since()).await.unwrap());
         assert_eq!(expand(&sent).await.unwrap(), body);
         assert_eq!(expand(&body).await.unwrap(), body);
         assert_eq!(expand(&sent.slice(..sent.len() - 1)).await, Err(Malformed));
 
         let large = vec![0; BYTES_MAX + 1];
-        assert_eq!(compress(&large, TIER_VERSION).await, None);
+        assert_eq!(compress(&large, Capability::DiskTier.since()).await, None);
         let sent = [&MARK[..], &compression::compress(&large).unwrap()].concat();
         assert!(expand(&sent.into()).await.is_err());
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::TIER_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::Replication;
 use super::wire::{Reader, put_bytes};
@@ -62,7 +62,7 @@ impl Replication {
             }
             let link = peer
                 .link()
-                .filter(|it| body.len() > 1 && it.status().version >= TIER_VERSION);
+                .filter(|it| body.len() > 1 && it.supports(Capability::DiskTier));
             answers.extend(link.map(|it| it.call_in_background(Service::Order, &body)));
         }
         answers

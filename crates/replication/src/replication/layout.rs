@@ -1,6 +1,6 @@
 //! What replication knows about a change of the layout: whether it is possible, and how far it has come.
 
-use coterie_protocol::internal::LAYOUT_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 
 use super::Replication;
@@ -10,7 +10,7 @@ use crate::topology::Topology;
 impl Replication {
     /// Returns a member that is not known to support layouts: it is older, or not connected.
     pub fn without_layouts(&self, topology: &Topology) -> Option<NodeId> {
-        self.older_than(LAYOUT_VERSION, topology)
+        self.older_than(Capability::Layouts.since(), topology)
     }
 
     /// Returns a member that is not known to speak a protocol version: it is older, or not connected.

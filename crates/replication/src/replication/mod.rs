@@ -60,7 +60,7 @@ use crate::lock::{Mutex, place};
 use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use coterie_protocol::internal::{BULK_VERSION, LAYOUT_VERSION, REGIONS_VERSION, SIBLINGS_VERSION};
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
@@ -383,11 +383,11 @@ impl Replication {
             return;
         };
         if topology.common.region().is_some() {
-            self.transport.require_version(REGIONS_VERSION);
+            self.transport.require_version(Capability::Regions.since());
         } else if topology.common.uses_siblings() {
-            self.transport.require_version(SIBLINGS_VERSION);
+            self.transport.require_version(Capability::Siblings.since());
         } else if topology.uses_layouts() {
-            self.transport.require_version(LAYOUT_VERSION);
+            self.transport.require_version(Capability::Layouts.since());
         }
         let epoch = routes.epoch;
         self.lead(&routes);
@@ -427,14 +427,14 @@ impl Replication {
         };
         // Unlike those effects, times can't wait for a member that is away: versions may be far ahead of the clock.
         self.engine
-            .set_peers_read_times(!self.has_peer_before(coterie_protocol::internal::TIME_VERSION));
+            .set_peers_read_times(!self.has_peer_before(Capability::ChangeTimes.since()));
         // Nor can module values, which have no older form: their writes would stop while a node is down.
-        self.engine.set_peers_read_modules(
-            !self.has_peer_before(coterie_protocol::internal::MODULES_VERSION),
-        );
-        self.engine.set_peers_read_bulk(all_have(BULK_VERSION));
         self.engine
-            .set_peers_copy_keys(all_have(coterie_protocol::internal::REGIONS_VERSION));
+            .set_peers_read_modules(!self.has_peer_before(Capability::Modules.since()));
+        self.engine
+            .set_peers_read_bulk(all_have(Capability::BulkEffects.since()));
+        self.engine
+            .set_peers_copy_keys(all_have(Capability::Regions.since()));
     }
 
     fn start_stream(self: &Arc<Self>, id: NodeId) {

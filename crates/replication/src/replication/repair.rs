@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use coterie_protocol::internal::TIER_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -114,9 +114,7 @@ impl Replication {
     }
 
     async fn rebuild(&self, peer: &Peer, database: DatabaseId, key: &[u8]) -> Option<()> {
-        let link = peer
-            .link()
-            .filter(|it| it.status().version >= TIER_VERSION)?;
+        let link = peer.link().filter(|it| it.supports(Capability::DiskTier))?;
         let (engine, name) = (self.engine.clone(), key.to_vec());
         let mut repair = aside(move || Repair::begin(&engine, database, name)).await?;
         let mut request = [&[FETCH][..], &database.0.to_le_bytes(), key].concat();

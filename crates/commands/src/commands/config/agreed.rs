@@ -1,6 +1,6 @@
 //! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
 
-use coterie_protocol::internal::{READ_INDEX_VERSION, REGIONS_VERSION};
+use coterie_protocol::internal::Capability;
 
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
@@ -43,7 +43,7 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
         if value.is_some_and(|it| it[..] != *off)
             && node
                 .others()
-                .is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
+                .is_some_and(|it| it.has_peer_before(Capability::Regions.since()))
         {
             return Err(CommandError::err(format!(
                 "A node runs a version without {}. Upgrade all nodes first",
@@ -54,7 +54,7 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
     // An older node would keep the mode that it has started with.
     let has_older = node
         .others()
-        .is_some_and(|it| it.has_peer_before(READ_INDEX_VERSION));
+        .is_some_and(|it| it.has_peer_before(Capability::ReadIndex.since()));
     match has_older && settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) {
         true => Err(CommandError::err(
             "A node can't change cluster-enabled while it runs. Upgrade all nodes first",

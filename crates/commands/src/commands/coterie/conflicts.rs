@@ -1,6 +1,6 @@
 //! The `conflicts` field of `COTERIE.POLICY`: whether a database keeps concurrent values as siblings.
 
-use coterie_protocol::internal::SIBLINGS_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
 
 use crate::commands::agreement::Proposer;
@@ -61,7 +61,7 @@ fn check_members(node: &Node) -> CommandResult {
         "ERR This server is standalone, and 'conflicts siblings' needs a cluster",
     ))?;
     let topology = &replication.routes().topology;
-    match replication.older_than(SIBLINGS_VERSION, topology) {
+    match replication.older_than(Capability::Siblings.since(), topology) {
         Some(member) => Err(CommandError::err(format_args!(
             "Node {member} is offline or runs a version without siblings. Start, upgrade or remove it first"
         ))),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coterie_protocol::internal::EARLY_PREPARE_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
@@ -120,8 +120,8 @@ impl Attempt {
     ) {
         let (courier, node) = (&self.courier, &self.courier.node);
         let partitions = Vec::from_iter(keys.map(|key| courier.partition_of(key)));
-        let is_known =
-            (node.replication()).is_some_and(|it| !it.has_peer_before(EARLY_PREPARE_VERSION));
+        let is_known = (node.replication())
+            .is_some_and(|it| !it.has_peer_before(Capability::EarlyPrepare.since()));
         // It would have no such point.
         let pauses = matches!(
             *node.distributed.breakpoint.lock(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coterie_protocol::internal::batch::{Head, put_ends, put_item};
-use coterie_protocol::internal::{PIPELINE_VERSION, execute};
+use coterie_protocol::internal::{Capability, execute};
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ pub(crate) fn takes(
         && replication.is_leader(partition, peer)
         && replication.half_of(partition, origin.database) == Half::Ordered
         && (batches.any(|it| it.peer.index == peer.index)
-            || (peer.link()).is_some_and(|it| it.protocol_version() >= PIPELINE_VERSION))
+            || (peer.link()).is_some_and(|it| it.supports(Capability::ForwardedBatches)))
 }
 
 /// Adds a request to the batch for its leader, and ends the command. Its reply belongs at the position `at` of the output.
@@ -251,7 +251,7 @@ pub(super) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> 
     let Leader::Peer(peer) = replication.leader(rest.first()?.subject.partition) else {
         return None;
     };
-    (peer.link()).filter(|it| it.protocol_version() >= PIPELINE_VERSION && it.has_room())?;
+    (peer.link()).filter(|it| it.supports(Capability::ForwardedBatches) && it.has_room())?;
     for request in rest {
         let partition = request.subject.partition;
         request.term = replication.ordered.leaders.term(partition);

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::internal::delivery::{
-    DeliveryFrame, Fence, PartitionWatermark, WATERMARK_VERSION,
-};
+use coterie_protocol::internal::Capability;
+use coterie_protocol::internal::delivery::{DeliveryFrame, Fence, PartitionWatermark};
 use coterie_protocol::{DatabaseId, NodeId};
 use tokio::task::yield_now;
 
@@ -70,7 +69,7 @@ impl Node {
         let mut sent = self.messages.sent_expiries.lock().clone();
         let is_wanted = !sent.is_empty()
             && self.engine.watch().wanted().wants(EventClasses::EXPIRED)
-            && !replication.has_peer_before(WATERMARK_VERSION);
+            && !replication.has_peer_before(Capability::Watermarks.since());
         sent.retain(|source, _| is_wanted && is_sender(replication, *source));
         for ((partition, _), latest) in &mut sent {
             *latest = self.engine.store().due_at(*partition).min(*latest + 1);
@@ -102,7 +101,7 @@ impl Node {
         }
         let has_watermarks = self
             .others()
-            .is_some_and(|it| !it.has_peer_before(WATERMARK_VERSION));
+            .is_some_and(|it| !it.has_peer_before(Capability::Watermarks.since()));
         let factor = if has_watermarks { BURST_FACTOR } else { 1 };
         let watermarks = messages.watermarks.lock().clone();
         let step = || {

@@ -7,15 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-use coterie_protocol::internal::MODULES_VERSION;
+use coterie_protocol::internal::Capability;
 
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::origin::Origin;
 use crate::transport::{Inbound, Service};
 
-/// The protocol version from which nodes read announcements of monitors.
-const MONITORS_VERSION: u16 = MODULES_VERSION;
 /// Unsent bytes of a connection beyond which lines are dropped, so that they neither hold up replies nor break it.
 const UNSENT_BYTES_MAX: usize = 4 << 20;
 
@@ -63,7 +61,7 @@ impl Node {
         let _announcing = self.monitors.remote.announcing.lock();
         let body = [u8::from(self.monitors.any())];
         let links = peers.iter().filter_map(|peer| peer.link());
-        for link in links.filter(|it| it.protocol_version() >= MONITORS_VERSION) {
+        for link in links.filter(|it| it.supports(Capability::Monitors)) {
             // A link that is down is told when it comes up.
             let _ = link.send_in_background(Service::Execute, &body);
         }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::DETOUR_VERSION;
-use coterie_protocol::internal::delivery::DELIVERY_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
 
 use crate::replication::peers::NodeSet;
@@ -36,7 +35,7 @@ struct Route {
     connected_since: Instant,
     /// Whether the node at its end reads envelopes.
     has_envelopes: bool,
-    /// Whether its version is below [`DELIVERY_VERSION`].
+    /// Whether its version is below that of [`Capability::DeliveryFrames`].
     is_outdated: bool,
 }
 
@@ -47,8 +46,8 @@ impl Route {
         Some(Route {
             link,
             connected_since: status.connected_since?,
-            has_envelopes: status.version >= DETOUR_VERSION,
-            is_outdated: status.version < DELIVERY_VERSION,
+            has_envelopes: Capability::Envelopes.is_in(status.version),
+            is_outdated: !Capability::DeliveryFrames.is_in(status.version),
         })
     }
 

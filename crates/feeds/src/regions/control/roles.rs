@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::internal::Capability;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{Sender, encode};
@@ -28,7 +28,7 @@ pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
     }
     let older = node
         .others()
-        .and_then(|it| it.older_than(REGIONS_VERSION, &it.routes().topology));
+        .and_then(|it| it.older_than(Capability::Regions.since(), &it.routes().topology));
     // A linked cluster admits no older node, so one that is offline does not matter.
     match older.filter(|_| node.region.state().is_none()) {
         Some(member) => Err(Refusal::Outdated(member)),

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::IDLE_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -89,7 +89,11 @@ pub async fn renew(replication: Arc<Replication>) {
         let leads = replication.ordered.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
         // An older peer would take over the partitions of a leader that asks for no leases.
-        if is_wanted || is_news || stays_busy || replication.has_peer_before(IDLE_VERSION) {
+        if is_wanted
+            || is_news
+            || stays_busy
+            || replication.has_peer_before(Capability::IdleLeaders.since())
+        {
             activity.note_work();
         }
         if !activity.is_busy() {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::MAJORITY_WRITES_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
 
@@ -109,7 +109,7 @@ impl Replication {
 
     /// Returns whether a peer takes every database with stale reads for one that merges, and routes requests accordingly.
     fn has_older_peer(&self) -> bool {
-        self.has_peer_before(MAJORITY_WRITES_VERSION)
+        self.has_peer_before(Capability::MajorityWrites.since())
     }
 
     /// Returns where databases have to change over that this node leads: at once; and, by the replicas, after all of those have

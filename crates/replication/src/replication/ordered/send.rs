@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
-use coterie_protocol::internal::{PARTS_VERSION, TIME_VERSION};
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
@@ -100,7 +100,7 @@ async fn open(
     peer.ordered.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
     let reader = log.tail(if gap { oldest } else { from })?;
-    let reads_times = link.status().version >= TIME_VERSION;
+    let reads_times = link.supports(Capability::ChangeTimes);
     let sending = Sending {
         replication,
         peer,
@@ -355,7 +355,7 @@ impl Sending<'_> {
         catches_up: bool,
     ) -> Result<(), Ended> {
         self.complete_head(&mut body, end, about);
-        if body.len() < parts::CUT_FROM_BYTES || self.link.status().version < PARTS_VERSION {
+        if body.len() < parts::CUT_FROM_BYTES || !self.link.supports(Capability::BatchParts) {
             return self.send_frame(&body, catches_up).await;
         }
         for part in parts::cut(&body) {

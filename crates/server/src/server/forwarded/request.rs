@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::LATE_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
@@ -150,7 +150,8 @@ impl Forwarded {
             return self.session.request.operation.is_none();
         }
         let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));
-        self.to.0.version() < LATE_VERSION || origin.is_none_or(|peer| peer.has_paused())
+        !Capability::LateNotices.is_in(self.to.0.version())
+            || origin.is_none_or(|peer| peer.has_paused())
     }
 
     /// Executes a command that may block, on this thread.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::internal::TIER_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId, Version};
 
 use crate::replication::Replication;
@@ -189,7 +189,7 @@ impl Replication {
                 wanted,
             } => {
                 self.merge(partition, states).await;
-                let may_omit = from.version() >= TIER_VERSION;
+                let may_omit = Capability::DiskTier.is_in(from.version());
                 match self.states_of(partition, &wanted, may_omit).await {
                     Some((joined, states, omitted)) if may_omit || !omitted.is_unreadable => {
                         trailer = may_omit.then_some(omitted);

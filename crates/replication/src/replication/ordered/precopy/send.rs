@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use coterie_protocol::internal::PRECOPY_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId, Version};
 use tokio::time::Instant;
 
@@ -74,7 +74,7 @@ impl<'a> Transfer<'a> {
     fn new(replication: &'a Replication, partition: PartitionId) -> Self {
         let holders = replication.routes().route(partition).all_holders();
         let recipient = |peer: &Arc<Peer>| {
-            let link = (peer.link()).filter(|it| it.protocol_version() >= PRECOPY_VERSION)?;
+            let link = (peer.link()).filter(|it| it.supports(Capability::Precopy))?;
             let counts = peer.bit() & holders != 0 && peer.is_live() && !peer.lacks.has(partition);
             counts.then(|| Recipient {
                 peer: peer.clone(),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use coterie_protocol::internal::READ_INDEX_VERSION;
+use coterie_protocol::internal::Capability;
 use tokio::time::Instant;
 
 use super::{REQUEST, ReadIndex};
@@ -120,7 +120,7 @@ impl Replication {
         let mut request = [REQUEST; 9];
         request[1..].copy_from_slice(&state.sent.to_le_bytes());
         let is_sent = (self.ordered.followers.connection(leader.id))
-            .filter(|it| it.version() >= READ_INDEX_VERSION)
+            .filter(|it| Capability::ReadIndex.is_in(it.version()))
             .is_some_and(|it| it.push(Service::Order, &request));
         if is_sent {
             state.open_since.get_or_insert_with(Instant::now);

@@ -18,7 +18,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use coterie_protocol::PartitionId;
-use coterie_protocol::internal::RESYNC_VERSION;
+use coterie_protocol::internal::Capability;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::aside::aside;
@@ -124,7 +124,7 @@ impl Resync {
                 self.active.insert(partition, term);
             }
         }
-        if link.status().version < RESYNC_VERSION {
+        if !link.supports(Capability::PartialResync) {
             self.failed.append(&mut self.active);
         }
         if self.active.is_empty() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::PartitionId;
-use coterie_protocol::internal::TIME_VERSION;
+use coterie_protocol::internal::Capability;
 
 use super::wire::{Action, Divergences, put_step};
 use crate::engine::Piece;
@@ -106,7 +106,7 @@ impl Replay {
             history,
             replicas: replicas.collect(),
             is_begun: false,
-            reads_times: !replication.has_peer_before(TIME_VERSION),
+            reads_times: !replication.has_peer_before(Capability::ChangeTimes.since()),
             keys_known_at: replication.engine.log().appended(),
             budget: DIVERGED_BYTES_MAX,
             pieces: VecDeque::new(),

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_protocol::internal::TIER_VERSION;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::time::Instant;
 
@@ -87,7 +87,7 @@ impl Sending<'_> {
             return Some(piece);
         };
         // One lost value must not keep a replica from counting for all other keys.
-        let on_damage = match self.link.status().version >= TIER_VERSION {
+        let on_damage = match self.link.supports(Capability::DiskTier) {
             true => OnDamage::PassOn,
             false => OnDamage::Fail,
         };
