@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages and the image for a tag such as v0.1.11.
+# Publishes the archives, the Debian packages and the image for a tag such as v0.1.12.
 name: Release
 
 on:

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::{Clock, Steady};
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lasting::lasting;
 use coterie_commands::commands;
 use coterie_commands::commands::config::unsaved::Unsaved;
@@ -128,6 +129,10 @@ impl Prepared {
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
+        if engine.log().format().created == ClusterVersion::NEWEST {
+            (engine.raise_cluster_version(ClusterVersion::NEWEST))
+                .map_err(std::io::Error::other)?;
+        }
         tracing::info!(
             entries = summary.checkpoint_entries,
             records = summary.records,

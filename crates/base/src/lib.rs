@@ -12,6 +12,8 @@ pub mod aside;
 #[doc(hidden)]
 pub mod clock;
 #[doc(hidden)]
+pub mod cluster_version;
+#[doc(hidden)]
 pub mod compaction;
 #[doc(hidden)]
 pub mod events;

@@ -4,11 +4,13 @@ use std::sync::OnceLock;
 
 use coterie_protocol::internal::NEWEST_VERSION;
 
+use crate::cluster_version::ClusterVersion;
+
 /// The version of the product.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The format of data directories that this build writes. Raise it together with the last number of [`VERSION`].
-pub const DATA_FORMAT: u32 = 11;
+/// The format of data directories that this build writes once an upgrade is finalized.
+pub const DATA_FORMAT: u32 = ClusterVersion::NEWEST.format();
 
 /// The newest version of the protocol between nodes that this build speaks.
 pub const PROTOCOL: u16 = NEWEST_VERSION;
@@ -38,6 +40,6 @@ mod tests {
     /// Cargo takes all of 0.1.x for compatible, so the requirements of users keep matching.
     #[test]
     fn the_version_rises_with_the_data_format() {
-        assert_eq!(VERSION, format!("0.1.{DATA_FORMAT}"));
+        assert_eq!(VERSION, ClusterVersion::NEWEST.to_string());
     }
 }

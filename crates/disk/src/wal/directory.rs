@@ -1,9 +1,9 @@
-//! The files in a log's directory, and handling of the small ones: lock, format with log id, and boot id.
+//! The files in a log's directory, and handling of the small ones: the lock and the boot id.
 //!
 //! | file                        |                                                             |
 //! |-----------------------------|-------------------------------------------------------------|
 //! | `LOCK`                      | locked (`flock`) by the owner, holds its process id         |
-//! | `FORMAT`                    | text: format version and log id                             |
+//! | `FORMAT`                    | text: format version and log id (`format.rs`)               |
 //! | `UNTIMED`                   | text: where and when the records of formats before 9 end    |
 //! | `BOOT`                      | id of the machine's boot in which the log was last opened   |
 //! | `REACHED`                   | how far the log went, and if it is clean (`reached.rs`)     |
@@ -21,15 +21,10 @@ use std::path::{Path, PathBuf};
 use super::durable::replace_with;
 use super::error::OpenError;
 use super::files::{Files, write_all_at};
-use super::{FORMAT_VERSION, LogOffset};
-use coterie_base::clock::Clock;
 
 const LOCK_NAME: &str = "LOCK";
 pub(crate) const FORMAT_NAME: &str = "FORMAT";
 const BOOT_NAME: &str = "BOOT";
-const UNTIMED_NAME: &str = "UNTIMED";
-const FIRST_TIMED_FORMAT: u32 = 9;
-const FORMAT_TITLE: &str = "coterie log";
 /// The small text files are read up to this many bytes.
 const TEXT_LIMIT: u64 = 4096;
 
@@ -153,111 +148,6 @@ pub(crate) fn remove(files: &dyn Files, directory: &Path, name: &str) -> Result<
         removed => removed
             .and_then(|()| files.sync_directory(directory))
             .map_err(OpenError::io("removing", &path)),
-    }
-}
-
-/// Returns the log id from `FORMAT`; `None` if there is no such file.
-pub(crate) fn read_format(directory: &Path) -> Result<Option<u128>, OpenError> {
-    Ok(read_version_and_id(directory)?.map(|it| it.1))
-}
-
-fn read_version_and_id(directory: &Path) -> Result<Option<(u32, u128)>, OpenError> {
-    let path = directory.join(FORMAT_NAME);
-    let Some(text) = read_text(&path).map_err(OpenError::io("reading", &path))? else {
-        return Ok(None);
-    };
-    let damaged = |reason: &str| OpenError::NotALog {
-        path: path.clone(),
-        reason: reason.to_owned(),
-    };
-    let mut lines = text.lines();
-    if lines.next() != Some(FORMAT_TITLE) {
-        return Err(damaged("is not the FORMAT file of a log"));
-    }
-    let version = lines.next().and_then(|line| line.strip_prefix("version "));
-    let version: u32 = version
-        .and_then(|version| version.parse().ok())
-        .ok_or_else(|| damaged("has no format version"))?;
-    if version > FORMAT_VERSION {
-        return Err(OpenError::NewerFormat {
-            found: version,
-            supported: FORMAT_VERSION,
-            path,
-        });
-    }
-    let id = lines.next().and_then(|line| line.strip_prefix("id "));
-    let id = id.and_then(|id| u128::from_str_radix(id, 16).ok());
-    id.map(|id| Some((version, id)))
-        .ok_or_else(|| damaged("has no log id"))
-}
-
-/// Writes `FORMAT` with this program's version, unless it says that already.
-pub(crate) fn write_format(
-    files: &dyn Files,
-    directory: &Path,
-    log_id: u128,
-) -> Result<(), OpenError> {
-    write_version(files, directory, FORMAT_VERSION, log_id)
-}
-
-fn write_version(
-    files: &dyn Files,
-    directory: &Path,
-    version: u32,
-    log_id: u128,
-) -> Result<(), OpenError> {
-    let text = format!("{FORMAT_TITLE}\nversion {version}\nid {log_id:032x}\n");
-    if read_text(&directory.join(FORMAT_NAME)).is_ok_and(|old| old.as_ref() == Some(&text)) {
-        return Ok(());
-    }
-    replace(files, directory, FORMAT_NAME, &text)
-}
-
-/// Raises `FORMAT` as far as that is possible without knowing where the log ends: see [`note_untimed`].
-pub(crate) fn raise_format_unopened(
-    files: &dyn Files,
-    directory: &Path,
-    id: u128,
-) -> Result<(), OpenError> {
-    match read_version_and_id(directory)? {
-        Some((..FIRST_TIMED_FORMAT, _)) => {
-            write_version(files, directory, FIRST_TIMED_FORMAT - 1, id)
-        }
-        _ => write_format(files, directory, id),
-    }
-}
-
-/// Notes where the log ends, if its format is from before changes stated their time. `FORMAT` must be raised afterwards.
-pub(crate) fn note_untimed(
-    files: &dyn Files,
-    directory: &Path,
-    end: LogOffset,
-) -> Result<(), OpenError> {
-    match read_version_and_id(directory)? {
-        Some((..FIRST_TIMED_FORMAT, _)) => replace(
-            files,
-            directory,
-            UNTIMED_NAME,
-            &format!("{} {}\n", end.to_u64(), Clock::System.now_ms()),
-        ),
-        _ => Ok(()),
-    }
-}
-
-/// Returns where the records end that a format before 9 has written, and when it was left, in Unix milliseconds; `None` if
-/// there never were any.
-pub fn untimed_end(directory: &Path) -> Result<Option<(LogOffset, u64)>, OpenError> {
-    let path = directory.join(UNTIMED_NAME);
-    let Some(text) = read_text(&path).map_err(OpenError::io("reading", &path))? else {
-        return Ok(None);
-    };
-    let numbers = Vec::from_iter(text.split_whitespace().map(|it| it.parse().ok()));
-    match numbers[..] {
-        [Some(end), Some(time_ms)] => Ok(Some((LogOffset::from_u64(end), time_ms))),
-        _ => Err(OpenError::NotALog {
-            path,
-            reason: "has no offset and time".to_owned(),
-        }),
     }
 }
 

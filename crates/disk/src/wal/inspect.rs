@@ -41,7 +41,7 @@ pub fn inspect(directory: &Path, start: LogOffset) -> Result<Inspection, OpenErr
     // This is read before the segments, since a log in use grows.
     let reached = reached::read(directory, rebooted(directory))?;
     let listing = directory::list(&SystemFiles, directory)?;
-    let log_id = match directory::read_format(directory)? {
+    let log_id = match super::Format::read(directory)?.map(|it| it.log_id) {
         Some(id) => id,
         None => {
             let id = id_of_segments(&listing.segments);

@@ -8,6 +8,8 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use coterie_base::cluster_version::ClusterVersion;
+
 use super::waiting::Heralds;
 use crate::lock::{Condvar, Mutex, MutexGuard, place};
 use tokio::sync::Notify;
@@ -18,6 +20,7 @@ use super::directory::DirectoryLock;
 use super::error::NoRoom;
 use super::files::Files;
 use super::flusher::Flusher;
+use super::format::Format;
 use super::loss::Loss;
 use super::marks::Marks;
 use super::offset::LogOffset;
@@ -42,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
     pub(crate) files: Arc<dyn Files>,
     pub(crate) log_id: u128,
+    /// Locked while its file is written.
+    format: Mutex<Format, { place::TABLE }>,
     pub(crate) seed: u32,
     pub(crate) segment_bytes: u32,
     pub(crate) margin: u32,
@@ -96,7 +101,7 @@ pub(crate) struct Shared {
 pub(crate) struct Parts {
     pub(crate) directory: PathBuf,
     pub(crate) files: Arc<dyn Files>,
-    pub(crate) log_id: u128,
+    pub(crate) format: Format,
     pub(crate) seed: u32,
     pub(crate) segment_bytes: u32,
     pub(crate) margin: u32,
@@ -125,7 +130,8 @@ impl Shared {
             suits_direct_io: parts.files.has_direct_io(&parts.directory),
             directory: parts.directory,
             files: parts.files,
-            log_id: parts.log_id,
+            log_id: parts.format.log_id,
+            format: Mutex::new(parts.format),
             seed: parts.seed,
             segment_bytes: parts.segment_bytes,
             margin: parts.margin,
@@ -276,6 +282,24 @@ impl Log {
     /// The random id that the log got when its directory was created.
     pub fn id(&self) -> u128 {
         self.shared.log_id
+    }
+
+    /// Returns the format of the directory. Blocks while that is being raised.
+    #[doc(hidden)]
+    pub fn format(&self) -> Format {
+        *self.shared.format.lock()
+    }
+
+    /// Keeps programs before a version out of the directory. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn raise_format(&self, version: ClusterVersion) -> Result<(), super::OpenError> {
+        let Shared {
+            format,
+            files,
+            directory,
+            ..
+        } = &*self.shared;
+        format.lock().raise(&**files, directory, version)
     }
 
     /// Appends a record and returns its end: it is durable when [`Log::durable`] has reached that.

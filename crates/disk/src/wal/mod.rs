@@ -20,6 +20,7 @@ pub mod durable;
 mod error;
 mod files;
 mod flusher;
+mod format;
 mod hot;
 mod huge_page;
 mod inspect;
@@ -55,9 +56,12 @@ mod tests;
 mod waiting;
 mod wakeups;
 
-pub use directory::{DirectoryLock, is_unused, replace as replace_file, untimed_end};
+pub use directory::{DirectoryLock, is_unused, replace as replace_file};
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
+#[doc(hidden)]
+pub use format::Format;
+pub use format::untimed_end;
 pub use inspect::{Inspection, inspect};
 pub use log::Log;
 pub use loss::Loss;
@@ -72,6 +76,5 @@ pub use space::{KeptFree, Space};
 pub use status::LogStatus;
 pub use tail_reader::{TailError, TailReader};
 
-/// The version of the format that this program writes, and the newest that it reads. It stands for the whole
-/// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.
+/// The newest format that this program reads. A directory gets it when the upgrade to this version is finalized.
 pub const FORMAT_VERSION: u32 = crate::version::DATA_FORMAT;

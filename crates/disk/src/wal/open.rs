@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coterie_base::cluster_version::ClusterVersion;
+
 use super::catalog::Catalog;
 use super::directory::{self, DirectoryLock, Listing};
 use super::error::OpenError;
 use super::files::{File, Files, fill_with_zeros};
+use super::format::{Format, note_untimed};
 use super::log::{Log, Parts};
 use super::loss::Loss;
 use super::offset::LogOffset;
@@ -44,7 +47,8 @@ impl Log {
             .clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
         let segment_bytes = fit_segments(wanted, files.space(&directory));
         let lock = DirectoryLock::acquire(&directory)?;
-        let log_id = identify(&options, start)?;
+        let mut format = identify(&options, start)?;
+        let log_id = format.log_id;
         let listing = directory::list(&*files, &directory)?;
         remove_temporary(&*files, &directory, &listing)?;
         let seed = record::seed(log_id);
@@ -73,8 +77,8 @@ impl Log {
             options.durability == Durability::Always,
         );
         let reached = Arc::new(Reached::open(&*files, &directory, end, is_clean)?);
-        directory::note_untimed(&*files, &directory, end)?;
-        take_over(&options, log_id)?;
+        note_untimed(&*files, &directory, end)?;
+        take_over(&options, &mut format)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
         let takes_space = files.takes_space_again(
             &directory.join(directory::FORMAT_NAME),
@@ -110,7 +114,7 @@ impl Log {
         let parts = Parts {
             directory: directory.clone(),
             files,
-            log_id,
+            format,
             seed,
             segment_bytes,
             margin,
@@ -158,10 +162,10 @@ fn note_loss(options: &Options) -> Result<Option<Loss>, OpenError> {
     Ok(loss)
 }
 
-/// Marks a directory with this program's format and this boot of the machine.
-fn take_over(options: &Options, log_id: u128) -> Result<(), OpenError> {
+/// Marks a directory with the oldest format that this program writes, and with this boot of the machine.
+fn take_over(options: &Options, format: &mut Format) -> Result<(), OpenError> {
     let (files, directory) = (&*options.files, &options.directory);
-    directory::write_format(files, directory, log_id)?;
+    format.raise(files, directory, ClusterVersion::OLDEST_WRITTEN)?;
     if let Some(boot) = &options.boot
         && directory::read_boot(directory).as_ref() != Some(boot)
     {
@@ -170,11 +174,11 @@ fn take_over(options: &Options, log_id: u128) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Returns the id of the log in the directory. Creates the `FORMAT` file with a new id if there is no log yet.
-fn identify(options: &Options, start: LogOffset) -> Result<u128, OpenError> {
+/// Reads `FORMAT`, or creates it with a new id if there is no log yet.
+fn identify(options: &Options, start: LogOffset) -> Result<Format, OpenError> {
     let directory = &options.directory;
-    if let Some(id) = directory::read_format(directory)? {
-        return Ok(id);
+    if let Some(format) = Format::read(directory)? {
+        return Ok(format);
     }
     let listing = directory::list(&*options.files, directory)?;
     if let Some((_, path)) = listing.segments.first() {
@@ -202,8 +206,9 @@ fn identify(options: &Options, start: LogOffset) -> Result<u128, OpenError> {
         .sync_directory(parent)
         .map_err(OpenError::io("syncing", parent))?;
     let id = options.log_id.unwrap_or_else(rand::random);
-    directory::write_format(&*options.files, directory, id)?;
-    Ok(id)
+    let format = Format::new(id, ClusterVersion::NEWEST);
+    format.write(&*options.files, directory)?;
+    Ok(format)
 }
 
 /// Returns the old segments to recycle: at most `limit`, all of the right size. Removes the others.

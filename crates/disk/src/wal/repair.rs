@@ -6,10 +6,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use coterie_base::cluster_version::ClusterVersion;
+
 use super::checkpoint::{Checkpoint, CheckpointError};
 use super::directory::{self, DirectoryLock};
 use super::error::OpenError;
 use super::files::{Files, SystemFiles, fill_with_zeros, write_all_at};
+use super::format::Format;
 use super::inspect::{id_of_segments, rebooted};
 use super::loss::Loss;
 use super::offset::LogOffset;
@@ -114,7 +117,7 @@ pub fn repair(directory: &Path) -> Result<Vec<RepairStep>, RepairError> {
     let Some(end) = find_damage(&request, &listing.segments, &mut steps)? else {
         return Ok(steps);
     };
-    note_loss(directory, log_id)?;
+    note_loss(directory)?;
     // Numbers of segments are used again, so their old records would be valid.
     for path in &listing.free {
         SystemFiles
@@ -132,15 +135,15 @@ pub fn repair(directory: &Path) -> Result<Vec<RepairStep>, RepairError> {
 
 /// Returns the id of the log. Writes `FORMAT` if it is missing.
 fn identify(directory: &Path, steps: &mut Vec<RepairStep>) -> Result<u128, OpenError> {
-    if let Some(id) = directory::read_format(directory)? {
-        return Ok(id);
+    if let Some(format) = Format::read(directory)? {
+        return Ok(format.log_id);
     }
     let listing = directory::list(&SystemFiles, directory)?;
     let id = id_of_segments(&listing.segments).ok_or_else(|| OpenError::NotALog {
         path: directory.to_owned(),
         reason: "there is neither a FORMAT file nor a segment".to_owned(),
     })?;
-    directory::write_format(&SystemFiles, directory, id)?;
+    Format::new(id, ClusterVersion::OLDEST_WRITTEN).write(&SystemFiles, directory)?;
     steps.push(RepairStep::FormatWritten);
     Ok(id)
 }
@@ -148,12 +151,15 @@ fn identify(directory: &Path, steps: &mut Vec<RepairStep>) -> Result<u128, OpenE
 /// Has the next start take a directory for repaired, because data outside its log is about to be given up.
 pub fn note_repair(directory: &Path) -> Result<(), OpenError> {
     let _lock = DirectoryLock::acquire(directory)?;
-    note_loss(directory, identify(directory, &mut Vec::new())?)
+    identify(directory, &mut Vec::new())?;
+    note_loss(directory)
 }
 
 /// Notes a loss before it happens. Older programs would overlook the note, so the format keeps them out.
-fn note_loss(directory: &Path, log_id: u128) -> Result<(), OpenError> {
-    directory::raise_format_unopened(&SystemFiles, directory, log_id)?;
+fn note_loss(directory: &Path) -> Result<(), OpenError> {
+    if let Some(format) = Format::read(directory)? {
+        format.raise_unopened(&SystemFiles, directory)?;
+    }
     Loss::Repair.write(&SystemFiles, directory)
 }
 
@@ -166,7 +172,7 @@ fn sound_checkpoint(
     for path in Checkpoint::list(directory)?.iter().rev() {
         match Checkpoint::open(path).and_then(|it| it.verify().map(|_| it.log_start())) {
             Err(CheckpointError::Corrupt { .. } | CheckpointError::CorruptBlock { .. }) => {
-                note_loss(directory, log_id)?;
+                note_loss(directory)?;
                 steps.push(move_away(path)?);
             }
             start => return Ok(start?),

@@ -5,7 +5,7 @@
 //! | bytes  | field    |                                                          |
 //! |--------|----------|----------------------------------------------------------|
 //! | 0..8   | magic    | `COTERWAL`                                               |
-//! | 8..12  | format   | version of the format, 1 to 3                            |
+//! | 8..12  | format   | the oldest format that its program writes                |
 //! | 12..16 | number   | of this segment, from 1                                  |
 //! | 16..32 | log id   | random, one per directory                                |
 //! | 32     | recycled | 1 if the file holds bytes of an earlier life, else zeros |
@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coterie_base::cluster_version::ClusterVersion;
 use memmap2::{MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
@@ -87,7 +88,7 @@ impl SegmentHeader {
     pub(crate) fn encode(self) -> [u8; SEGMENT_HEADER_BYTES as usize] {
         let mut bytes = [0; SEGMENT_HEADER_BYTES as usize];
         bytes[0..8].copy_from_slice(MAGIC);
-        bytes[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        bytes[8..12].copy_from_slice(&ClusterVersion::OLDEST_WRITTEN.format().to_le_bytes());
         bytes[12..16].copy_from_slice(&self.number.to_le_bytes());
         bytes[16..32].copy_from_slice(&self.log_id.to_le_bytes());
         bytes[32] = u8::from(self.recycled);

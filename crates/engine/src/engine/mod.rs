@@ -6,6 +6,7 @@ pub mod backup;
 pub mod changes;
 mod checkpoint;
 pub mod chunks;
+mod cluster_version;
 pub mod compression;
 pub mod deferred;
 mod discarded;
@@ -203,6 +204,8 @@ pub struct Engine {
     discarded_files: AtomicU64,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
+    /// The data format of [`Engine::cluster_version`].
+    cluster_format: std::sync::atomic::AtomicU32,
     /// See [`Engine::set_peers_read_bulk`].
     peers_read_bulk: AtomicBool,
     /// See [`Engine::track_written_keys`].

@@ -14,6 +14,7 @@ mod values;
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
@@ -174,6 +175,7 @@ pub(super) fn open(
         everywhere: Default::default(),
         sibling_databases: Default::default(),
         has_sibling_databases: Default::default(),
+        cluster_format: ClusterVersion::OLDEST_WRITTEN.format().into(),
         peers_read_bulk: Default::default(),
         tracks_written_keys: Default::default(),
         peers_read_modules: true.into(),

@@ -194,7 +194,11 @@ fn a_newer_format_is_refused() {
     let format = fs::read_to_string(&path).unwrap();
     let (own, next) = (crate::wal::FORMAT_VERSION, crate::wal::FORMAT_VERSION + 1);
     let newer = format!("version {next}\nnew: things");
-    fs::write(&path, format.replace(&format!("version {own}"), &newer)).unwrap();
+    fs::write(
+        &path,
+        format.replace(format.lines().nth(1).unwrap(), &newer),
+    )
+    .unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
@@ -218,12 +222,15 @@ fn an_older_format_is_raised_so_that_its_program_refuses_the_directory() {
     let directory = tempfile::tempdir().unwrap();
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
-    let format = fs::read_to_string(&path).unwrap();
     for version in [1, 2] {
         let older = format!("coterie log\nversion {version}\nid {:032x}\n", 7);
         fs::write(&path, older).unwrap();
         drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
-        assert_eq!(fs::read_to_string(&path).unwrap(), format);
+        let format = crate::wal::Format::read(directory.path()).unwrap().unwrap();
+        assert_eq!(
+            (format.version.format(), format.created.format()),
+            (11, version)
+        );
         assert!(crate::wal::untimed_end(directory.path()).unwrap().is_some());
     }
 }
