@@ -158,19 +158,10 @@ impl PartitionGuard<'_> {
         if let Some(rest) = self.rest {
             self.widen(rest);
         }
-        if self.halves.all().any(Partition::is_tapped) {
-            self.drain_tap();
-        }
-        for half in self.halves.all_mut() {
-            if !half.departed.is_empty() {
-                let keys = std::mem::take(&mut half.departed);
-                let which = if half.is_replicated() {
-                    Half::Merging
-                } else {
-                    Half::Ordered
-                };
-                self.departed.add(half.id(), which, keys);
-            }
+        self.drain_tap();
+        let halves = self.halves.all_mut().zip([Half::Ordered, Half::Merging]);
+        for (half, which) in halves.filter(|it| it.0.has_departed()) {
+            self.departed.add(half.id(), which, half.take_expiries());
         }
     }
 }
@@ -178,7 +169,7 @@ impl PartitionGuard<'_> {
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
         let has_news = |half: &Partition| {
-            half.is_tapped() || !half.departed.is_empty() || !half.cold.loaded.is_empty()
+            half.is_tapped() || half.has_departed() || !half.cold.loaded.is_empty()
         };
         if self.rest.is_some() || self.halves.all().any(has_news) {
             self.hand_over();

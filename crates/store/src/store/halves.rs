@@ -75,8 +75,7 @@ impl Halves {
             let mut merging = Box::new(Partition::new(id, seed));
             merging.set_replicated(true);
             merging.cold.shared = self.ordered.cold.shared.clone();
-            merging.unlogged = self.ordered.unlogged.split_off(&[]);
-            merging.notes_departed = self.ordered.notes_departed;
+            merging.observers = self.ordered.observers.split_off(&[]);
             self.merging = Some(merging);
         }
     }

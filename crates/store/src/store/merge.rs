@@ -200,9 +200,7 @@ impl Partition {
             Effect::Operation { .. } => return Merged::Known,
             _ => effect.key().unwrap_or_default(),
         };
-        if self.is_tapped() {
-            self.tell_whole(database, key);
-        }
+        self.tell_whole(database, key);
         self.make_keyspace(database);
         self.change_beside(database, |_| ());
         if let Effect::Put {

@@ -216,7 +216,7 @@ impl Store {
             .map(|id| {
                 let mut halves = Halves::new(id, seed);
                 halves.get_mut(Half::Ordered).cold.shared = cold.clone();
-                halves.get_mut(Half::Ordered).unlogged.is_wanted = logs_expiry.clone();
+                halves.get_mut(Half::Ordered).observers.unlogged.is_wanted = logs_expiry.clone();
                 Padded(Mutex::new(halves))
             })
             .collect();
@@ -301,7 +301,7 @@ impl Store {
     ) -> PartitionGuard<'a> {
         let noted = self.departed.noted();
         for half in halves.all_mut() {
-            half.notes_departed = noted;
+            half.observers.noted = noted;
         }
         let before = measure(&halves);
         PartitionGuard {

@@ -137,7 +137,7 @@ impl Transaction<'_> {
         };
         debug_assert!(effects.iter().all(|effect| effect.key() == Some(key)));
         let index = self.guard(key);
-        let is_new = self.begin_change(index, database, key);
+        let is_new = self.begin_change(database, key);
         let mut added = 0;
         if let Some(actor) = self.actor {
             self.merge_all(index, database, effects, actor);
@@ -145,16 +145,16 @@ impl Transaction<'_> {
             added = self.change_all(index, database, effects);
         }
         if is_new {
-            self.note_new(index, database, key);
+            self.note_new(database, key);
         }
         added
     }
 
     /// Begins a change of a key. Returns whether the key's creation has to be noted afterwards.
     #[inline]
-    pub(super) fn begin_change(&mut self, index: usize, database: DatabaseId, key: &[u8]) -> bool {
+    pub(super) fn begin_change(&mut self, database: DatabaseId, key: &[u8]) -> bool {
         self.is_whole_aside = false;
-        !self.wanted.is_nothing() && self.note_effects(index, database, key)
+        !self.wanted.is_nothing() && self.note_effects(database, key)
     }
 
     /// Applies effects to a key of a partition that is not replicated. All are recorded before the first is applied.
@@ -345,9 +345,7 @@ impl Transaction<'_> {
             undo.push(Undo::Swap(database, *with));
         }
         let version = self.record(database, effect);
-        if self.guards.iter().any(|guard| guard.is_tapped()) {
-            tap::tell_everywhere(&mut self.guards, database, effect);
-        }
+        tap::tell_everywhere(&mut self.guards, database, effect);
         for index in 0..self.guards.len() {
             let version = self.version_in(index, version);
             self.guards[index].apply(database, effect, version, &self.moment.access);

@@ -40,6 +40,9 @@ impl Transaction<'_> {
                 false if guard.clock().next(now_ms) > self.next => return false,
                 false => self.version,
             };
+            if self.undo.is_some() {
+                guard.begin_journal();
+            }
             guard.set_change_time(self.engine.timing(version, now_ms).time_ms);
         }
         self.guards.insert(index, guard);

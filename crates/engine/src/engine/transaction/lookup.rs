@@ -80,7 +80,7 @@ impl Transaction<'_> {
     ) -> Option<&Entry> {
         let index = self.guard(key);
         if !self.wanted.is_nothing() {
-            self.note_lookup(index, database, key, tells_miss);
+            self.note_lookup(database, key, tells_miss);
         }
         let clock = touch.then_some(&self.moment.access);
         let found = self.guards[index].get(database, key, self.moment.now_ms, clock);

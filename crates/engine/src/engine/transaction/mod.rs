@@ -12,6 +12,8 @@ mod lookup;
 mod merge;
 mod narrowing;
 mod notices;
+#[cfg(test)]
+mod observer_tests;
 mod record;
 mod region;
 mod siblings;

@@ -174,17 +174,8 @@ impl Transaction<'_> {
     }
 
     /// Records that a key has expired, or that a missing key was looked up.
-    pub(super) fn note_lookup(
-        &mut self,
-        index: usize,
-        database: DatabaseId,
-        key: &[u8],
-        tells_miss: bool,
-    ) {
-        let now_ms = self.moment.now_ms;
-        let is_there = self.guards[index]
-            .get(database, key, now_ms, None)
-            .is_some();
+    pub(super) fn note_lookup(&mut self, database: DatabaseId, key: &[u8], tells_miss: bool) {
+        let is_there = self.is_there(database, key);
         self.note_departed();
         if !is_there && tells_miss {
             self.notify(database, EventClasses::MISS, "keymiss", key);
@@ -204,23 +195,16 @@ impl Transaction<'_> {
     }
 
     /// Records that a key is about to change. Returns whether a `new` event is due if the change creates the key.
-    pub(super) fn note_effects(&mut self, index: usize, database: DatabaseId, key: &[u8]) -> bool {
-        let now_ms = self.moment.now_ms;
-        let wants_new = self.wanted.wants(EventClasses::NEW);
-        let is_there = wants_new
-            && self.guards[index]
-                .get(database, key, now_ms, None)
-                .is_some();
+    pub(super) fn note_effects(&mut self, database: DatabaseId, key: &[u8]) -> bool {
+        let is_new = self.wanted.wants(EventClasses::NEW) && !self.is_there(database, key);
         self.note_departed();
         self.note_change(key);
-        wants_new && !is_there
+        is_new
     }
 
     /// Records a `new` event if the key exists now.
-    pub(super) fn note_new(&mut self, index: usize, database: DatabaseId, key: &[u8]) {
-        let now_ms = self.moment.now_ms;
-        let guard = &mut self.guards[index];
-        if guard.get(database, key, now_ms, None).is_some() {
+    pub(super) fn note_new(&mut self, database: DatabaseId, key: &[u8]) {
+        if self.is_there(database, key) {
             self.notify(database, EventClasses::NEW, "new", key);
         }
     }

@@ -12,7 +12,7 @@ use crate::engine::records::{COORDINATED, EFFECTS, effects_of};
 use crate::engine::watch::Notice;
 use crate::store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
 use crate::store::events::EventClasses;
-use crate::store::{Aside, Keyspace, tap};
+use crate::store::{Aside, Expiry, Keyspace, tap};
 use crate::wal::{LogOffset, RecordHeader};
 
 /// Size of the scratch space, in bytes, that is kept after use.
@@ -106,6 +106,9 @@ impl Transaction<'_> {
             self.payload.extend_from_slice(&value);
         }
         if self.version == Version::ZERO {
+            if self.undo.is_some() {
+                self.guards.iter_mut().for_each(|it| it.begin_journal());
+            }
             let (now_ms, has_sections) = (self.moment.now_ms, self.has_sections());
             let guards = self.guards.iter_mut().map(|guard| match has_sections {
                 // Followers learn the time only of the partitions that change.
@@ -149,9 +152,11 @@ impl Transaction<'_> {
         self.has_changes().then(|| self.append())
     }
 
-    /// Discards what a rollback would need.
+    /// Publishes the journals, and discards what a rollback would need.
     #[inline(never)]
     fn keep_changes(&mut self) {
+        assert!(!self.is_tentative, "tentative work is never committed");
+        self.guards.iter_mut().for_each(|it| it.commit_journal());
         for change in self.undo.take().into_iter().flatten() {
             match change {
                 Undo::Key { guard, before, .. } => self.guards[guard].discard(before),
@@ -175,13 +180,7 @@ impl Transaction<'_> {
                 database,
                 before,
             } => self.guards[guard].put_keyspace(database, before),
-            Undo::Swap(one, other) => {
-                for guard in &mut self.guards {
-                    guard.swap(one, other);
-                    // Keys that have expired since were told under the other number.
-                    guard.break_tap();
-                }
-            }
+            Undo::Swap(one, other) => self.guards.iter_mut().for_each(|it| it.swap(one, other)),
         }
     }
 
@@ -275,36 +274,44 @@ impl Drop for Transaction<'_> {
 }
 
 impl Transaction<'_> {
-    /// Rolls back what can be rolled back.
-    pub(super) fn undo_all(&mut self) {
-        if let Some(undo) = self.undo.take() {
-            for change in undo.into_iter().rev() {
-                self.undo(change);
-            }
-            for guard in self.guards.iter_mut() {
-                let id = guard.id();
-                let is_own = |key: &[u8]| self.engine.store.partition_of(key) == id;
-                guard.take_back_told();
-                if self.is_tentative {
-                    guard.forget_tentative(&is_own);
+    /// Rolls back what can be rolled back. Returns the expiries whose notices it has dropped, latest first.
+    pub(super) fn undo_all(&mut self) -> Vec<Expiry> {
+        let Some(undo) = self.undo.take() else {
+            return Vec::new();
+        };
+        undo.into_iter().rev().for_each(|change| self.undo(change));
+        self.give_payload_back();
+        self.version = Version::ZERO;
+
+        self.note_departed();
+        let mut outcomes = Vec::from_iter(self.guards.iter_mut().map(|it| it.roll_back_journal()));
+        let (mut details, mut undone) = (std::mem::take(&mut self.expiries), Vec::new());
+        // Only misses and some expiries remain true. A journal has the last expiries of its partition.
+        for mut notice in std::mem::take(&mut self.notices).into_iter().rev() {
+            match &mut notice {
+                Notice::Event { class, .. } if *class == EventClasses::MISS => {}
+                Notice::Expired {
+                    database,
+                    key,
+                    what,
+                    ..
+                } => {
+                    let detail = details.pop().unwrap_or_default();
+                    let outcome = outcomes[self.search_guard(key)].pop();
+                    let Some(within) = outcome.unwrap_or(Some(*database)) else {
+                        undone.push((*database, std::mem::take(key), *what, detail));
+                        continue;
+                    };
+                    *database = within;
+                    self.expiries.push(detail);
                 }
-                if guard.has_unlogged() {
-                    guard.recheck_unlogged(&is_own);
-                }
+                _ => continue,
             }
-            self.give_payload_back();
-            self.version = Version::ZERO;
-            // Only these notices remain true after a rollback.
-            self.notices.retain(|notice| match notice {
-                Notice::Expired { .. } => true,
-                Notice::Event { class, .. } => *class == EventClasses::MISS,
-                Notice::Changed { .. }
-                | Notice::Read { .. }
-                | Notice::Fields(_)
-                | Notice::Cleared
-                | Notice::Published { .. } => false,
-            });
+            self.notices.push(notice);
         }
+        self.notices.reverse();
+        self.expiries.reverse();
+        undone
     }
 
     /// Rolls back or logs what was not committed, and passes garbage and notices on.

@@ -57,10 +57,10 @@ impl Transaction<'_> {
     ) -> Option<Stamp> {
         debug_assert!(self.may_change() && self.is_replicated());
         let (key, index) = (replacement.key, self.guard(replacement.key));
-        let is_new = self.begin_change(index, database, key);
+        let is_new = self.begin_change(database, key);
         let stamp = self.supersede(index, database, replacement);
         if is_new {
-            self.note_new(index, database, key);
+            self.note_new(database, key);
         }
         stamp
     }
@@ -73,7 +73,7 @@ impl Transaction<'_> {
             return self.apply(database, &delete);
         }
         let index = self.guard(key);
-        self.begin_change(index, database, key);
+        self.begin_change(database, key);
         self.merge(index, database, &delete, self.actor());
     }
 

@@ -9,7 +9,7 @@ use super::record::Undo;
 use crate::engine::{Engine, Moment, Notice, Scope};
 use crate::lock::Mutex;
 use crate::store::effect::{Effect, Effects, MalformedEffect};
-use crate::store::events::{EventClasses, Subkeys};
+use crate::store::events::EventClasses;
 use crate::store::intents::{Changes, Event, Intent, Phase, Staged};
 use crate::store::{Departure, Entry, Half};
 
@@ -21,10 +21,14 @@ pub struct Mark {
 }
 
 impl Transaction<'_> {
-    /// Lets its one partition hold keys of others, until [`Transaction::roll_back`]. It must not be committed before.
+    /// Makes its one partition a scratch one, which may hold keys of others, until [`Transaction::roll_back`].
+    /// It must not be committed before.
     pub fn begin_tentatively(&mut self) {
         debug_assert!(self.guards.len() == 1 && self.undo.is_some());
-        self.is_tentative = true;
+        self.note_departed();
+        if !std::mem::replace(&mut self.is_tentative, true) {
+            self.guards[0].begin_scratch();
+        }
     }
 
     /// Returns whether the changes are only staged, and will be applied with other versions.
@@ -34,45 +38,34 @@ impl Transaction<'_> {
 
     /// Undoes all changes, and stays usable.
     pub fn roll_back(&mut self) {
-        self.undo_all();
-        (self.undo, self.version) = (Some(Vec::new()), Version::ZERO);
-        (self.mixed, self.is_tentative) = (false, false);
+        self.end_tentatively();
     }
 
-    /// Drops the notices of the expiries that [`Transaction::roll_back`] has undone, and those of other partitions' keys. Returns
-    /// the events that have to wait for the commit instead, which deletes such keys.
+    /// The same, and returns the events of its own keys that a staged time has ended. They wait for the commit, which deletes
+    /// such keys. Fields of a remaining hash expire again after it.
     #[doc(hidden)]
-    pub fn take_undone_expiries(&mut self) -> Vec<Event> {
-        self.note_departed();
-        let mut details = std::mem::take(&mut self.expiries).into_iter();
+    pub fn end_tentatively(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
-        for notice in std::mem::take(&mut self.notices) {
-            if let Notice::Expired {
-                database,
-                ref key,
-                what,
-                ..
-            } = notice
-            {
-                let detail = details.next().unwrap_or_default();
-                if !self.covers(key) {
-                    continue;
-                }
-                let is_absent =
-                    |field: Option<&[u8]>| self.guards[0].is_absent(database, key, field);
-                let stands = match what {
-                    Departure::Fields => detail.fields.names().all(|it| is_absent(Some(it))),
-                    Departure::Key | Departure::LastField => is_absent(None),
-                };
-                if !stands {
-                    events.extend(expiry_events(database, key, what, detail.fields));
-                    continue;
-                }
-                self.expiries.push(detail);
+        for (database, key, what, mut detail) in self.undo_all().into_iter().rev() {
+            if what != Departure::Fields && self.covers(&key) {
+                events.extend(what.events().iter().map(|&(class, name)| Event {
+                    class,
+                    name: name.to_owned(),
+                    database,
+                    key: key.to_vec(),
+                    fields: std::mem::take(&mut detail.fields),
+                }));
             }
-            self.notices.push(notice);
         }
+        (self.undo, self.version) = (Some(Vec::new()), Version::ZERO);
+        (self.mixed, self.is_tentative) = (false, false);
         events
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "a rollback leaves none; `end_tentatively` returns their events"]
+    pub fn take_undone_expiries(&mut self) -> Vec<Event> {
+        Vec::new()
     }
 
     /// Lets a working copy stand in for a key that is still unchanged, until the rollback. Returns whether it could.
@@ -269,25 +262,6 @@ impl Engine {
     }
 }
 
-fn expiry_events(
-    database: DatabaseId,
-    key: &[u8],
-    what: Departure,
-    mut fields: Subkeys,
-) -> Vec<Event> {
-    if what == Departure::Fields {
-        // They expire again after the commit.
-        return Vec::new();
-    }
-    Vec::from_iter(what.events().iter().map(|&(class, name)| Event {
-        class,
-        name: name.to_owned(),
-        database,
-        key: key.to_vec(),
-        fields: std::mem::take(&mut fields),
-    }))
-}
-
 /// Appends an effect without its expiry, and drops the earlier ones that it overwrites.
 fn stage(staged: &mut Staged, mut effect: Effect<'_>) {
     match &mut effect {
@@ -362,8 +336,7 @@ mod tests {
                 step.apply(DATABASE, &field(key, None));
                 step.apply(DATABASE, &expiry);
                 assert!(step.get(DATABASE, key).is_none());
-                step.roll_back();
-                let staged = step.take_undone_expiries();
+                let staged = step.end_tentatively();
                 assert_eq!(
                     staged.first().map(|it| &it.name[..]),
                     (key == own).then_some(event)

@@ -1,4 +1,4 @@
-//! Executes the actions of a step with the ordinary handlers, keeps their effects, and rolls the partition back.
+//! Executes the actions of a step with the ordinary handlers in a scratch partition, keeps their effects, and rolls back.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -86,10 +86,8 @@ impl Tentative {
         for (database, key) in std::mem::take(&mut step.attached) {
             step.staged(database, &key).working_copy.0 = call.transaction.detach(database, &key);
         }
-        call.transaction.roll_back();
         // Time stands still during a step, so these keys had expired before its commands.
-        step.events
-            .splice(..0, call.transaction.take_undone_expiries());
+        step.events.splice(..0, call.transaction.end_tentatively());
         done.map(|()| step)
     }
 

@@ -33,7 +33,7 @@ impl Effect<'_> {
     }
 
     /// Returns the type of value that it changes in part. A key of another type is replaced or left alone.
-    pub(super) fn edited_kind(&self) -> Option<Kind> {
+    pub(in crate::store) fn edited_kind(&self) -> Option<Kind> {
         match *self {
             Effect::Splice { .. }
             | Effect::ModuleEdit { .. }

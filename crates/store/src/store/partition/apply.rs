@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
 
-use super::{Garbage, Partition, discard, note_gone};
+use super::{Cause, Garbage, Partition, Removal, discard};
 use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
@@ -254,10 +254,9 @@ impl Partition {
             is_over.then(|| keyspace.remove(key, hash)).flatten()
         });
         if let Some(entry) = expired.flatten() {
-            self.note_expired(database, key, None, entry.version());
-            (self.tap.iter_mut()).for_each(|tap| tap.expired(database, key));
+            let removal = Removal::of(database, &entry, Cause::Edit);
+            self.observers.note(removal, !self.follows);
             self.note_removal(now_ms);
-            note_gone(&mut self.walks, database, &entry);
             discard(&mut self.garbage, entry);
         }
         self.lapse_fields(database, key, hash, now_ms);
@@ -434,7 +433,7 @@ impl Partition {
         let is_new = self.change(database, |keyspace, garbage| {
             let replaced = keyspace.update(parts.key, hash, |entry| {
                 let is_over = entry.is_expired(now_ms);
-                expired = is_over.then(|| entry.version());
+                expired = is_over.then(|| Box::new(Removal::of(database, entry, Cause::Overwrite)));
                 if entry.is_costly_to_free() {
                     let access = entry.access();
                     let new = Entry::new(&Parts { access, ..*parts });
@@ -452,8 +451,8 @@ impl Partition {
             }
             replaced.unwrap_or(true)
         });
-        if let Some(version) = expired {
-            self.note_expired(database, parts.key, None, version);
+        if let Some(removal) = expired {
+            self.observers.note(*removal, !self.follows);
         }
         if is_new == Some(true) {
             self.count_birth(database, hash);

@@ -3,8 +3,7 @@
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Partition, discard, note_gone};
-use crate::store::departed::{Departure, ExpiryDetail};
+use super::{Cause, Partition, Removal, discard};
 
 /// Maximum number of fields to remove from one hash in a step.
 const STEP: usize = 64;
@@ -62,17 +61,8 @@ impl Partition {
         let Some(entry) = expired.flatten() else {
             return false;
         };
-        self.expired += 1;
-        self.note_expired(database, entry.key(), None, entry.version());
-        (self.tap.iter_mut()).for_each(|tap| tap.expired(database, entry.key()));
-        if self.notes_departed.keys {
-            self.departed.push((
-                database,
-                entry.key().into(),
-                Departure::Key,
-                ExpiryDetail::of_key(entry.expire_at().unwrap_or(0)),
-            ));
-        }
+        let removal = Removal::of(database, &entry, Cause::Lookup);
+        self.observers.note(removal, !self.follows);
         match &mut self.replica {
             Some(replica) => {
                 let hash = xxh3_64_with_seed(entry.key(), self.seed);
@@ -81,7 +71,6 @@ impl Partition {
             }
             None => {
                 self.note_removal(now_ms);
-                note_gone(&mut self.walks, database, &entry);
                 discard(&mut self.garbage, entry);
             }
         }
@@ -97,7 +86,7 @@ impl Partition {
         };
         let key = entry.map(|entry| entry.key().to_vec());
         // Followers and recovery remove all that are due with the first logged one, and could not log the rest.
-        let max = if !self.is_replicated() && self.unlogged.is_wanted() {
+        let max = if !self.is_replicated() && self.observers.unlogged.is_wanted() {
             usize::MAX
         } else {
             STEP

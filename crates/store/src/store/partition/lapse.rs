@@ -5,8 +5,8 @@
 
 use coterie_protocol::DatabaseId;
 
-use super::Partition;
-use crate::store::departed::{Departure, ExpiryDetail};
+use super::{Cause, Partition, Removal};
+use crate::store::departed::Departure;
 use crate::store::events::Subkeys;
 use crate::store::state::KeyState;
 
@@ -35,25 +35,19 @@ impl Partition {
         now_ms: u64,
         max: usize,
     ) -> usize {
-        let found = self
-            .keyspace(database)
-            .and_then(|keyspace| keyspace.find(key, hash));
+        let found = self.keyspace(database).and_then(|it| it.find(key, hash));
         // If the whole key has expired, it is removed as such instead.
-        let is_due =
-            found.is_some_and(|entry| entry.has_lapsed(now_ms) && !entry.is_expired(now_ms));
-        if !is_due {
+        let Some(entry) = found.filter(|it| it.has_lapsed(now_ms) && !it.is_expired(now_ms)) else {
             return 0;
-        }
-        if let Some(entry) = found.filter(|_| self.marks_items(database, key)) {
+        };
+        if self.marks_items(database, key) {
             let due = entry.lapsed_fields(now_ms, max);
             let fields = Vec::from_iter(due.iter().map(Vec::as_slice));
             let lapse = |it: &mut Self| it.lapse(database, key, hash, now_ms, max);
             return self.changing_items((database, key), &fields, lapse);
         }
-        let due = found.filter(|_| {
-            self.is_tapped() || self.unlogged.is_wanted() || self.notes_departed.fields
-        });
-        let due = due.map(|entry| (entry.lapsed_fields(now_ms, max), entry.version()));
+        let mut removal = Removal::of(database, entry, Cause::Lookup);
+        let due = (self.observers.wants_fields()).then(|| entry.lapsed_fields(now_ms, max));
         let count = if self.is_replicated() {
             self.hide_lapsed(database, key, hash, (now_ms, max))
         } else {
@@ -70,43 +64,22 @@ impl Partition {
             self.time.is_untold = true;
             change.unwrap_or(0)
         };
-        self.expired_fields += count as u64;
-        if let Some((fields, version)) = &due {
-            for field in fields {
-                self.note_expired(database, key, Some(field), *version);
-            }
-            self.tell_lapsed(database, key, fields);
-        }
-        if self.notes_departed.keys && count > 0 {
-            let due = due.filter(|_| self.notes_departed.fields);
-            self.note_departed_fields(database, key, hash, due.map_or(Vec::new(), |it| it.0));
+        // Some of those that are due may be left for a later step.
+        let is_gone = |field: &Vec<u8>| self.is_absent(database, key, Some(field));
+        let fields = Subkeys::of(due.into_iter().flatten().filter(is_gone));
+        (removal.detail.deadline, removal.detail.fields) = (0, fields);
+        removal.what =
+            (self.entry(database, key)).map_or(Departure::LastField, |_| Departure::Fields);
+        removal.count = count as u64;
+        if count > 0 {
+            self.observers.note(removal, !self.follows);
         }
         count
     }
 
-    /// Records that fields have expired. Some of those that are `due` may be left for a later step.
-    fn note_departed_fields(
-        &mut self,
-        database: DatabaseId,
-        key: &[u8],
-        hash: u64,
-        mut due: Vec<Vec<u8>>,
-    ) {
-        let found = self
-            .keyspace(database)
-            .and_then(|keyspace| keyspace.find(key, hash));
-        let what = found.map_or(Departure::LastField, |_| Departure::Fields);
-        due.retain(|field| found.and_then(|it| it.hash()?.value(field)).is_none());
-        let detail = ExpiryDetail {
-            fields: Subkeys::of(due),
-            ..ExpiryDetail::default()
-        };
-        self.departed.push((database, key.into(), what, detail));
-    }
-
     /// Number of expired fields that were removed since the start.
     pub fn expired_fields(&self) -> u64 {
-        self.expired_fields
+        self.observers.counts.1
     }
 
     /// Hides expired fields of a replicated hash, which keeps them in its history.

@@ -3,7 +3,9 @@
 mod apply;
 mod copying;
 mod due;
+mod journal;
 mod lapse;
+mod observers;
 mod ordered;
 mod parts;
 mod tapped;
@@ -21,18 +23,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::access::AccessClock;
 use super::cold::{Cold, Wait};
 use super::collection::Collection;
-use super::departed::{Departure, Expiry, ExpiryDetail, Noted};
+use super::departed::{Departure, Expiry};
 use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
 use super::region::{Access, RegionTable};
 use super::replica::Replica;
 use super::state::Context;
-use super::tap::Tap;
+use observers::{Cause, Observers, Removal};
 use ordered::Ordered;
 use time::{Time, note_removal};
-use unlogged::Unlogged;
 use used::UsedKeys;
-use walked::{Walks, note_gone};
 
 pub use copying::CopiedKey;
 pub use undo::Aside;
@@ -69,23 +69,14 @@ pub struct Partition {
     pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
     /// Number of swaps of databases and copies of keys. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
-    expired: u64,
-    /// Number of fields of hashes that have expired since the start.
-    expired_fields: u64,
     /// No key or field expires before this time, Unix milliseconds.
     due_at: u64,
-    /// The details that are recorded in `departed`.
-    pub(super) notes_departed: Noted,
-    /// Keys that expired since the partition was locked.
-    pub(super) departed: Vec<Expiry>,
-    pub(super) unlogged: Unlogged,
+    pub(super) observers: Observers,
     /// Memory of all databases, in bytes.
     pub(super) allocated_bytes: usize,
     pub(super) garbage: Vec<Garbage>,
     /// Additional state of a replicated partition.
     pub(super) replica: Option<Box<Replica>>,
-    /// Tells the changes to Redis replicas; `None` if there are none.
-    pub(super) tap: Option<Box<Tap>>,
     pub(super) cold: Cold,
     /// State of an ordered partition.
     ordered: Option<Ordered>,
@@ -93,7 +84,6 @@ pub struct Partition {
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
     used: UsedKeys,
-    walks: Walks,
     /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
     joined: Epoch,
     /// Number of keys created, by hash: a caller that found a key absent can tell later whether it was created
@@ -118,22 +108,16 @@ impl Partition {
             time: Time::ZERO,
             databases: SmallVec::new(),
             swaps: 0,
-            expired: 0,
-            expired_fields: 0,
             due_at: u64::MAX,
-            notes_departed: Noted::default(),
-            departed: Vec::new(),
-            unlogged: Unlogged::default(),
+            observers: Observers::default(),
             allocated_bytes: 0,
             garbage: Vec::new(),
             replica: None,
-            tap: None,
             cold: Cold::default(),
             ordered: None,
             region: RegionTable::default(),
             follows: false,
             used: UsedKeys::default(),
-            walks: Walks::default(),
             joined: Epoch::default(),
             births: Box::new([0; BIRTH_COUNTERS]),
         }
@@ -162,7 +146,7 @@ impl Partition {
             time: self.time,
             joined: self.joined,
             cold: std::mem::take(&mut self.cold),
-            unlogged: self.unlogged.split_off(&[]),
+            observers: self.observers.split_off(&[]),
             ..Partition::new(self.id, seed)
         };
     }
@@ -205,7 +189,7 @@ impl Partition {
 
     /// Number of expired keys that were removed since the start.
     pub fn expired(&self) -> u64 {
-        self.expired
+        self.observers.counts.0
     }
 
     /// Memory of all databases, in bytes.
@@ -324,9 +308,7 @@ impl Partition {
 
     /// Version of a key's entry, even if it has expired; `None` if there is no entry.
     pub fn version_of(&self, database: DatabaseId, key: &[u8]) -> Option<Version> {
-        self.keyspace(database)?
-            .find(key, self.hash(key))
-            .map(Entry::version)
+        self.entry(database, key).map(Entry::version)
     }
 
     /// Version of a key's entry for `WATCH`; `None` if it has expired. Does not remove an expired entry.
@@ -358,50 +340,23 @@ impl Partition {
         }
         let hash = self.hash(key);
         self.lapse_fields(database, key, hash, now_ms);
-        // Borrows the fields separately, since the returned entry borrows `databases`.
-        let Partition {
-            databases,
-            expired,
-            garbage,
-            allocated_bytes,
-            replica,
-            notes_departed,
-            departed,
-            walks,
-            clock,
-            time,
-            tap,
-            unlogged,
-            ..
-        } = self;
-        let keyspace = databases.get_mut(database.index())?.as_deref_mut()?;
+        let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
         let entry = match keyspace.find_live(key, hash, now_ms)? {
             Lookup::Live(entry) => entry,
             Lookup::Expired { entry, freed_bytes } => {
-                *expired += 1;
-                unlogged.add(database, key, None, entry.version());
-                tap.iter_mut().for_each(|tap| tap.expired(database, key));
-                if notes_departed.keys {
-                    departed.push((
-                        database,
-                        key.into(),
-                        Departure::Key,
-                        ExpiryDetail::of_key(entry.expire_at().unwrap_or(0)),
-                    ));
-                }
-                *allocated_bytes = allocated_bytes.wrapping_add_signed(-freed_bytes);
-                match replica {
-                    Some(replica) => {
-                        let grown = replica.remember(database, hash, entry);
-                        *allocated_bytes = allocated_bytes.wrapping_add_signed(grown);
-                    }
+                // No method can be called here, since the returned entry borrows `databases`.
+                let removal = Removal::of(database, &entry, Cause::Lookup);
+                self.observers.note(removal, true);
+                let mut grown = -freed_bytes;
+                match &mut self.replica {
+                    Some(replica) => grown += replica.remember(database, hash, entry),
                     None => {
-                        time.is_untold = true;
-                        note_removal((clock, time), now_ms);
-                        note_gone(walks, database, &entry);
-                        discard(garbage, entry);
+                        self.time.is_untold = true;
+                        note_removal((&mut self.clock, &mut self.time), now_ms);
+                        discard(&mut self.garbage, entry);
                     }
                 }
+                self.allocated_bytes = self.allocated_bytes.wrapping_add_signed(grown);
                 return None;
             }
         };
@@ -413,9 +368,7 @@ impl Partition {
 
     /// Completes a `Put` that was applied without its value.
     pub fn adopt_value(&mut self, database: DatabaseId, key: &[u8], value: bytes::Bytes) {
-        if self.is_tapped() {
-            self.tell_whole(database, key);
-        }
+        self.tell_whole(database, key);
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |entry| entry.adopt(value))
@@ -442,10 +395,7 @@ impl Partition {
         for database in [one, other].into_iter().filter(|_| one != other) {
             self.change(database, |keyspace, _| keyspace.subscribers.clear());
         }
-        self.unlogged
-            .all
-            .iter_mut()
-            .for_each(|it| it.swap(one, other));
+        (self.observers.pending()).for_each(|it| unlogged::follow_swap(it.0, one, other));
         self.swaps += 1;
     }
 
@@ -474,13 +424,13 @@ impl Partition {
 
     /// The same with their deadlines.
     pub fn take_expiries(&mut self) -> Vec<Expiry> {
-        std::mem::take(&mut self.departed)
+        std::mem::take(&mut self.observers.departed)
     }
 
     /// Whether any key expired since the partition was locked, if that is recorded.
     #[inline]
     pub fn has_departed(&self) -> bool {
-        !self.departed.is_empty()
+        !self.observers.departed.is_empty()
     }
 
     /// Returns the data to be freed after the partition was unlocked.

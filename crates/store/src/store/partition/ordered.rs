@@ -94,7 +94,7 @@ impl Partition {
         self.follows = !ordered.copy.leads();
         if self.follows {
             ordered.operations.intents.abort_active();
-            self.unlogged.all.clear();
+            self.observers.unlogged.all.clear();
         }
         result
     }
@@ -258,7 +258,7 @@ impl Partition {
     /// never find them, and this replica may have to send their events after a failover.
     #[inline]
     pub fn note_overwritten(&mut self, database: DatabaseId, effects: &[u8], now_ms: u64) {
-        if !self.notes_departed.keys || self.due_at >= now_ms {
+        if !self.observers.noted.keys || self.due_at >= now_ms {
             return;
         }
         let mut last = None;
@@ -266,16 +266,11 @@ impl Partition {
             if let Some(key) = effect.key()
                 && last.replace((database, key)) != Some((database, key))
                 && !matches!(effect, Effect::ExpireAt { .. })
-                && let Some(keyspace) = self.keyspace(database)
-                && let Some(entry) = keyspace.find(key, self.hash(key))
+                && let Some(entry) = self.entry(database, key)
                 && let Some(deadline) = entry.expire_at().filter(|_| entry.is_expired(now_ms))
             {
-                self.departed.push((
-                    database,
-                    key.into(),
-                    Departure::Key,
-                    ExpiryDetail::of_key(deadline),
-                ));
+                let detail = ExpiryDetail::of_key(deadline);
+                (self.observers.departed).push((database, key.into(), Departure::Key, detail));
             }
         }
     }

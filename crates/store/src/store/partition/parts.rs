@@ -13,14 +13,13 @@ impl Partition {
         let mut part = Partition {
             clock: self.clock,
             time: self.time,
-            notes_departed: self.notes_departed,
-            walks: self.walks.split_off(),
             births: self.births.clone(),
             cold: self.cold.split_off(),
-            unlogged: self.unlogged.split_off(keys),
+            observers: self.observers.split_off(keys),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
             ..Partition::new(self.id, self.seed)
         };
+        part.observers.walks = self.observers.walks.split_off();
         if writes {
             std::mem::swap(&mut self.ordered, &mut part.ordered);
         }
@@ -63,7 +62,7 @@ impl Partition {
                 self.put_entries(database, entries);
             }
         }
-        (self.unlogged.all.iter_mut()).for_each(|it| it.version = later(it.version));
+        (self.observers.pending()).for_each(|(_, version)| *version = later(*version));
         self.clock.observe(later(self.version()));
     }
 
@@ -87,15 +86,15 @@ impl Partition {
         self.time.join(part.time);
         self.cold.join(&part.cold);
         self.swaps += part.swaps;
-        self.expired += part.expired;
-        self.expired_fields += part.expired_fields;
         if part.has_unlogged() {
-            self.unlogged.all.append(&mut part.unlogged.all);
             // Active expiry comes to log them.
             self.due_at = 0;
         }
-        self.departed.append(&mut part.departed);
+        let (own, other) = (&mut self.observers, &mut part.observers);
+        own.counts = (own.counts.0 + other.counts.0, own.counts.1 + other.counts.1);
+        own.unlogged.all.append(&mut other.unlogged.all);
+        own.departed.append(&mut other.departed);
+        own.walks.join(&mut other.walks);
         self.garbage.append(&mut part.garbage);
-        self.walks.join(&mut part.walks);
     }
 }

@@ -15,20 +15,11 @@ impl Partition {
         effect: &Effect<'_>,
         version: Version,
     ) {
-        if let Effect::ElementSet { key, .. }
-        | Effect::BlockSet { key, .. }
-        | Effect::FieldUntil { key, .. }
-        | Effect::AttributeSet { key, .. }
-        | Effect::ElementDelete { key, .. }
-        | Effect::AttributeDelete { key, .. }
-        | Effect::StreamTrim { key, .. }
-        | Effect::RangeDelete { key, .. } = *effect
-        {
+        let Some(key) = effect.key() else { return };
+        if effect.edited_kind().is_some_and(|it| it != Kind::String) {
             self.remove_expired(database, key, version);
         }
-        if let Some(key) = effect.key() {
-            self.preserve_stub(database, key);
-        }
+        self.preserve(database, key);
         self.require_for(database, effect);
         self.tell(database, effect);
     }
@@ -46,7 +37,7 @@ impl Partition {
             (entry.filter(|entry| entry.kind() == kind && !entry.is_damaged()))
                 .map_or(0, Entry::element_count)
         };
-        self.preserve_stub(database, key);
+        self.preserve(database, key);
         self.require(database, key, kind);
         let before = count(self);
         for effect in effects {

@@ -217,9 +217,7 @@ impl Partition {
         // Reading the counter usually means a wait for memory.
         let births = (!overwrites).then(|| self.births[super::birth_counter(database, hash)]);
         let live = if is_moved {
-            if self.is_tapped() {
-                self.tell(database, &Effect::Delete { key });
-            }
+            self.tell(database, &Effect::Delete { key });
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
             removed.flatten()
         } else {
@@ -238,7 +236,9 @@ impl Partition {
         // At the next change, a snapshot would take the substitute for the key.
         self.preserve(database, key);
         let (hash, live) = (self.hash(key), self.detach(database, key));
-        if let Some(entry) = entry {
+        if let Some(mut entry) = entry {
+            // The journal tells uncommitted data by its version.
+            entry.set_version(self.version().successor());
             self.change(database, |keyspace, _| {
                 keyspace.insert(hash, entry);
             })?;
@@ -313,14 +313,6 @@ impl Partition {
                 debug_assert!(found.flatten().is_some());
             }
         }
-    }
-
-    /// Has Redis replicas, checkpoints and backups forget a step of a distributed transaction that was just undone. They would
-    /// delete the keys of other partitions that it had copies of, and the keys that expired only by its staged changes.
-    #[doc(hidden)]
-    pub fn forget_tentative(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        self.forget_told_tentatively(is_own);
-        self.recheck_gone(is_own);
     }
 
     /// Returns whether a key, or else a field of it, is not even there as an expired one.

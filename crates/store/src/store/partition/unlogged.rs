@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
+use super::observers::Removal;
 use crate::store::effect::{Effect, Effects, Kind};
 
 /// A key or hash field that has expired.
@@ -28,11 +29,15 @@ impl Expired {
 
     /// Follows its database through a swap.
     pub fn swap(&mut self, one: DatabaseId, other: DatabaseId) {
-        if self.database == one {
-            self.database = other;
-        } else if self.database == other {
-            self.database = one;
-        }
+        follow_swap(&mut self.database, one, other);
+    }
+}
+
+pub(super) fn follow_swap(database: &mut DatabaseId, one: DatabaseId, other: DatabaseId) {
+    if *database == one {
+        *database = other;
+    } else if *database == other {
+        *database = one;
     }
 }
 
@@ -50,21 +55,14 @@ impl Unlogged {
         self.is_wanted.load(Ordering::Relaxed)
     }
 
-    #[cold]
-    pub(super) fn add(
-        &mut self,
-        database: DatabaseId,
-        key: &[u8],
-        field: Option<&[u8]>,
-        version: Version,
-    ) {
+    pub(super) fn add(&mut self, removal: &Removal) {
         if self.is_wanted() {
-            self.all.push(Expired {
-                database,
-                key: key.into(),
+            self.all.extend(removal.parts().map(|field| Expired {
+                database: removal.database,
+                key: removal.key[..].into(),
                 field: field.map(<[u8]>::to_vec),
-                version,
-            });
+                version: removal.version,
+            }));
         }
     }
 
@@ -82,19 +80,6 @@ impl Unlogged {
 }
 
 impl Partition {
-    /// Notes that a key with this version, or a field of it, was removed because it had expired.
-    pub(super) fn note_expired(
-        &mut self,
-        database: DatabaseId,
-        key: &[u8],
-        field: Option<&[u8]>,
-        version: Version,
-    ) {
-        if !self.follows {
-            self.unlogged.add(database, key, field, version);
-        }
-    }
-
     /// Applies a leader's logged expiries, and returns the version of their record here. Clients see versions, so the keys
     /// keep theirs, and the next change can have that of the record, as at the leader.
     #[cold]
@@ -108,7 +93,7 @@ impl Partition {
         for (database, effect) in Effects::new(database, effects).flatten() {
             self.remove_expired(database, effect.key().unwrap_or_default(), leader);
         }
-        self.unlogged.followed_ms = self.time();
+        self.observers.unlogged.followed_ms = self.time();
         self.clock = clock;
         self.clock
             .observe(Version::from_bits(version.to_bits() - 1));
@@ -117,18 +102,18 @@ impl Partition {
 
     /// Returns when its leader last logged expiries, in Unix milliseconds.
     pub fn expiries_followed_ms(&self) -> u64 {
-        self.unlogged.followed_ms
+        self.observers.unlogged.followed_ms
     }
 
     #[inline(always)]
     pub fn has_unlogged(&self) -> bool {
-        !self.unlogged.all.is_empty()
+        !self.observers.unlogged.all.is_empty()
     }
 
     /// Takes the expiries that precede a change with this version. Those of keys that it wrote itself have to follow it.
     pub fn take_unlogged(&mut self, before: Version) -> Vec<Expired> {
-        let mut earlier = std::mem::take(&mut self.unlogged.all);
-        self.unlogged.all = earlier.extract_if(.., |it| it.version >= before).collect();
+        let mut earlier = std::mem::take(&mut self.observers.unlogged.all);
+        self.observers.unlogged.all = earlier.extract_if(.., |it| it.version >= before).collect();
         self.recheck_unlogged(&|_| true);
         earlier
     }
@@ -136,10 +121,10 @@ impl Partition {
     /// Forgets the expiries of other partitions' keys, and of anything that exists again, which logging them would delete.
     #[cold]
     pub fn recheck_unlogged(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        let mut all = std::mem::take(&mut self.unlogged.all);
+        let mut all = std::mem::take(&mut self.observers.unlogged.all);
         all.retain(|it| {
             is_own(&it.key) && self.is_absent(it.database, &it.key, it.field.as_deref())
         });
-        self.unlogged.all = all;
+        self.observers.unlogged.all = all;
     }
 }

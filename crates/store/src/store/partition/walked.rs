@@ -8,6 +8,8 @@
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
+use super::observers::{Cause, Removal};
+use crate::store::Departure;
 use crate::store::collection::{Reader, Slice, Told};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::{Entry, element_effect};
@@ -50,13 +52,24 @@ pub(super) struct Walks {
 }
 
 impl Walks {
+    /// Records an expired key. Strings don't matter, since only effects that add elements create a missing key.
+    pub fn add(&mut self, removal: &Removal) {
+        let is_collection = removal.what == Departure::Key && removal.kind != Kind::String;
+        let matters = is_collection && removal.cause != Cause::Overwrite;
+        for gone in self.gone.iter_mut().flatten().filter(|_| matters) {
+            gone.push(Gone {
+                database: removal.database,
+                version: removal.version,
+                key: removal.key[..].into(),
+                expire_at: removal.detail.deadline,
+            });
+        }
+    }
+
     pub fn split_off(&self) -> Walks {
         Walks {
             are_running: self.are_running,
-            gone: self
-                .gone
-                .each_ref()
-                .map(|it| it.as_ref().map(|_| Vec::new())),
+            gone: self.are_running.map(|it| it.then(Vec::new)),
         }
     }
 
@@ -66,22 +79,6 @@ impl Walks {
                 own.append(other);
             }
         }
-    }
-}
-
-/// Records a key that was removed by expiry, if a checkpoint needs to know. Strings don't matter, since only effects that add
-/// elements create a missing key.
-pub(super) fn note_gone(walks: &mut Walks, database: DatabaseId, entry: &Entry) {
-    let Some(expire_at) = entry.expire_at().filter(|_| entry.kind() != Kind::String) else {
-        return;
-    };
-    for gone in walks.gone.iter_mut().flatten() {
-        gone.push(Gone {
-            database,
-            version: entry.version(),
-            key: entry.key().into(),
-            expire_at,
-        });
     }
 }
 
@@ -135,9 +132,10 @@ impl Partition {
 
     /// Begins or ends any walk.
     pub fn set_walking(&mut self, walker: Walker, is_running: bool) {
-        self.walks.are_running[walker as usize] = is_running;
-        self.walks.gone[walker as usize] = (is_running && !self.is_replicated()).then(Vec::new);
-        self.hold_tombstones(self.walks.are_running.contains(&true));
+        self.observers.walks.are_running[walker as usize] = is_running;
+        self.observers.walks.gone[walker as usize] =
+            (is_running && !self.is_replicated()).then(Vec::new);
+        self.hold_tombstones(self.observers.walks.are_running.contains(&true));
     }
 
     /// Returns the keys that expired since the last call, or since the checkpoint's walk began.
@@ -147,21 +145,8 @@ impl Partition {
 
     /// The same for any walk.
     pub fn take_gone_for(&mut self, walker: Walker) -> Vec<Gone> {
-        let gone = self.walks.gone[walker as usize].as_mut();
+        let gone = self.observers.walks.gone[walker as usize].as_mut();
         gone.map(std::mem::take).unwrap_or_default()
-    }
-
-    /// Forgets the expiries of other partitions' keys, and of keys that a rollback has brought back.
-    pub(super) fn recheck_gone(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        let mut all = std::mem::take(&mut self.walks.gone);
-        for gone in all.iter_mut().flatten() {
-            gone.retain(|it| {
-                // A key that was created anew has a later version.
-                let present = self.version_of(it.database, &it.key);
-                is_own(&it.key) && present.is_none_or(|version| version > it.version)
-            });
-        }
-        self.walks.gone = all;
     }
 
     /// Appends effects that recreate the next slice of a key. All slices together recreate it as it was at the

@@ -26,24 +26,23 @@ struct Command {
     database: DatabaseId,
     count: u32,
     arguments: Vec<u8>,
-    /// The expiry that it tells of, which a rollback does not take back.
-    expired: Option<Box<Expired>>,
+    /// Whether it tells of an expiry outside of a journal, which a rollback does not take back.
+    is_final: bool,
     /// A cold key, whose commands take the place of this one once it is read.
     pinned: Option<Pinned>,
-}
-
-struct Expired {
-    key: Vec<u8>,
-    field: Option<Vec<u8>>,
 }
 
 type Name = (DatabaseId, Vec<u8>);
 
 #[derive(Default)]
-pub(super) struct Commands {
+pub(in crate::store) struct Commands {
     list: Vec<Command>,
     /// Keys that are sent whole at the end, so that their further changes need no command.
     restated: BTreeSet<Name>,
+    /// Those of them that a snapshot could not encode, which are sent after a rollback too.
+    pub owed: Vec<Name>,
+    /// Whether a database was flushed or swapped, which ends the snapshots.
+    pub is_flushed: bool,
     /// Streams whose mark is sent at the end, with the last id that replicas know of.
     marked: BTreeMap<Name, StreamId>,
     /// The placeholders that the latest `LREM` removes.
@@ -66,7 +65,7 @@ impl Command {
             database,
             count: 0,
             arguments: Vec::new(),
-            expired: None,
+            is_final: false,
             pinned: None,
         };
         command.extend(words);
@@ -95,7 +94,7 @@ impl Commands {
         self.list.append(&mut others.list);
     }
 
-    pub fn about<'a>(&'a mut self, database: DatabaseId, key: &'a [u8]) -> About<'a> {
+    pub(super) fn about<'a>(&'a mut self, database: DatabaseId, key: &'a [u8]) -> About<'a> {
         About {
             commands: self,
             database,
@@ -108,48 +107,39 @@ impl Commands {
     }
 
     /// Adds the removal of a key, or of one of its fields, that has expired.
-    pub fn expired(&mut self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) {
+    pub fn expired(&mut self, name: (DatabaseId, &[u8]), field: Option<&[u8]>, is_final: bool) {
+        let (database, key) = name;
         let mut command = match field {
             _ if self.is_restated(database, key) => return,
             Some(field) => Command::new(database, &[b"HDEL", key, field]),
             None => Command::new(database, &[b"DEL", key]),
         };
-        command.expired = Some(Box::new(Expired {
-            key: key.to_vec(),
-            field: field.map(<[u8]>::to_vec),
-        }));
+        command.is_final = is_final;
         self.list.push(command);
     }
 
     pub fn take_back(&mut self) {
-        self.list.retain(|command| command.expired.is_some());
+        self.list.retain(|command| command.is_final);
+        self.restated = self.owed.iter().cloned().collect();
+        self.is_flushed = false;
         self.marked.clear();
-    }
-
-    pub fn forget_tentative(&mut self, partition: &Partition, is_own: &dyn Fn(&[u8]) -> bool) {
-        self.restated.retain(|(_, key)| is_own(key));
-        self.list.retain(|command| {
-            command
-                .expired
-                .as_deref()
-                .is_none_or(|Expired { key, field }| {
-                    is_own(key) && partition.is_absent(command.database, key, field.as_deref())
-                })
-        });
     }
 
     /// Adds the commands that were left for the end.
     pub fn finish(&mut self, partition: &Partition, dump: fn(&Entry) -> Payload) {
         for (database, key) in std::mem::take(&mut self.marked).into_keys() {
             let entry = partition
-                .held(database, &key)
+                .entry(database, &key)
                 .filter(|_| !self.is_restated(database, &key));
             if let Some(stream) = entry.and_then(Entry::stream) {
                 streams::tell_mark(&mut self.about(database, &key), stream);
             }
         }
         for (database, key) in std::mem::take(&mut self.restated) {
-            match partition.held(database, &key).filter(|it| !it.is_partial()) {
+            match partition
+                .entry(database, &key)
+                .filter(|it| !it.is_partial())
+            {
                 Some(entry) if entry.is_read_unlocked() => self.list.push(Command {
                     pinned: Some(partition.pin(database, entry)),
                     ..Command::new(database, &[])
@@ -159,7 +149,7 @@ impl Commands {
         }
     }
 
-    pub fn encode(&self, unit: &mut Unit) {
+    pub(super) fn encode(&self, unit: &mut Unit) {
         let out = &mut unit.commands;
         for command in &self.list {
             if let Some(pinned) = &command.pinned {
@@ -203,8 +193,7 @@ impl About<'_> {
     pub fn join(&mut self, name: &str, element: &[&[u8]]) {
         let mut next = self.command(name, &[]);
         let is_like = |last: &&mut Command| {
-            last.database == next.database
-                && last.expired.is_none()
+            (last.database, last.is_final) == (next.database, false)
                 && last.count < JOINED_MAX
                 && last.arguments.starts_with(&next.arguments)
         };

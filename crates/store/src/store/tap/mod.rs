@@ -33,40 +33,29 @@ pub(super) struct Tap {
     /// Snapshots that lack keys of the partition.
     copies: Vec<Copying>,
     /// The changes since the partition was locked.
-    commands: Commands,
+    pub commands: Commands,
     /// Whether a request has been told in place of the effects that are being applied.
     is_muted: bool,
 }
 
 impl Partition {
-    /// Returns the entry of a key, even if it has expired: replicas have it until they are told.
-    fn held(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
-        self.keyspace(database)?.find(key, self.hash(key))
-    }
-
+    #[inline]
     fn with_tap(&mut self, work: impl FnOnce(&mut Tap, &Partition)) {
-        if let Some(mut tap) = self.tap.take() {
+        if let Some(mut tap) = self.observers.tap.take() {
+            std::hint::cold_path();
             work(&mut tap, self);
-            self.tap = Some(tap);
+            self.observers.tap = Some(tap);
         }
     }
 
-    /// Adds a key to the snapshots that lack it.
+    /// Adds a key to the snapshots that lack it. They keep only a stub if this comes before its value is promoted.
     pub(super) fn preserve(&mut self, database: DatabaseId, key: &[u8]) {
         self.with_tap(|tap, partition| tap.preserve(partition, database, key));
     }
 
-    /// The same for a cold key. They keep only a stub if this comes before its value is promoted.
-    #[cold]
-    pub(super) fn preserve_stub(&mut self, database: DatabaseId, key: &[u8]) {
-        if self.find_stub(database, key).is_some() {
-            self.preserve(database, key);
-        }
-    }
-
     /// Returns the cold shelf that telling an effect reads, besides those that applying it does.
     pub fn cold_to_tell(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<&ColdShelf> {
-        self.tap.as_ref()?;
+        self.observers.tap.as_ref()?;
         let entry = self.find_shelved(database, effect.key()?)?;
         let shelf = match *effect {
             Effect::ElementSet { element, .. } if entry.cold_shelves_for(effect).is_empty() => {
@@ -81,13 +70,13 @@ impl Partition {
     }
 
     /// Tells a change of a key that is about to be applied.
-    #[cold]
+    #[inline]
     pub(super) fn tell(&mut self, database: DatabaseId, effect: &Effect<'_>) {
         let Some(key) = effect.key() else { return };
         self.with_tap(|tap, partition| {
             tap.preserve(partition, database, key);
             if !tap.is_muted && !tap.commands.is_restated(database, key) {
-                let old = partition.held(database, key);
+                let old = partition.entry(database, key);
                 keys::tell(&mut tap.commands.about(database, key), old, effect);
             }
         });
@@ -108,7 +97,7 @@ impl Partition {
     }
 
     /// Has a key sent whole, after changes that are about to be made.
-    #[cold]
+    #[inline]
     pub(super) fn tell_whole(&mut self, database: DatabaseId, key: &[u8]) {
         self.with_tap(|tap, partition| {
             tap.preserve(partition, database, key);
@@ -128,21 +117,9 @@ impl Partition {
         });
     }
 
-    /// Tells that those of some expired fields were removed that the hash no longer has.
-    #[cold]
-    pub(super) fn tell_lapsed(&mut self, database: DatabaseId, key: &[u8], fields: &[Vec<u8>]) {
-        self.with_tap(|tap, partition| {
-            let hash = partition.held(database, key).and_then(Entry::hash);
-            let is_gone = |field: &&Vec<u8>| hash.is_none_or(|hash| hash.value(field).is_none());
-            for field in fields.iter().filter(is_gone) {
-                tap.commands.expired(database, key, Some(field));
-            }
-        });
-    }
-
     /// Ends everything that follows the partition, after a change that can't be told.
     pub fn break_tap(&mut self) {
-        if let Some(tap) = self.tap.take() {
+        if let Some(tap) = self.observers.tap.take() {
             (tap.outlets.iter()).for_each(|outlet| outlet.end(Broken::Replaced));
             (tap.copies.iter()).for_each(|copy| copy.snapshot.end(Broken::Replaced));
         }
@@ -151,17 +128,12 @@ impl Partition {
     /// Returns whether anything follows the partition.
     #[inline]
     pub fn is_tapped(&self) -> bool {
-        self.tap.is_some()
+        self.observers.tap.is_some()
     }
 
     /// Forgets the changes of a transaction that was rolled back.
     pub fn take_back_told(&mut self) {
         self.with_tap(|tap, _| tap.commands.take_back());
-    }
-
-    /// The tap's part of [`Partition::forget_tentative`].
-    pub(super) fn forget_told_tentatively(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
-        self.with_tap(|tap, partition| tap.commands.forget_tentative(partition, is_own));
     }
 
     /// Completes the commands that depend on the state after all changes.
@@ -183,12 +155,6 @@ impl Tap {
         }
     }
 
-    /// Tells that an expired key was removed.
-    #[cold]
-    pub fn expired(&mut self, database: DatabaseId, key: &[u8]) {
-        self.commands.expired(database, key, None);
-    }
-
     fn preserve(&mut self, partition: &Partition, database: DatabaseId, key: &[u8]) {
         for copy in &mut self.copies {
             copy.preserve(partition, database, key, &mut self.commands);
@@ -201,7 +167,10 @@ impl PartitionGuard<'_> {
     pub fn attach(&mut self, outlet: &Arc<Outlet>) {
         let merges = !self.merged().is_empty();
         for half in (self.halves.all_mut()).filter(|half| merges || !half.is_replicated()) {
-            let tap = half.tap.get_or_insert_with(|| Tap::new(outlet.dump).into());
+            let tap = half
+                .observers
+                .tap
+                .get_or_insert_with(|| Tap::new(outlet.dump).into());
             tap.outlets.push(outlet.clone());
         }
     }
@@ -211,7 +180,7 @@ impl PartitionGuard<'_> {
     pub(super) fn drain_tap(&mut self) {
         send_together(std::slice::from_mut(self));
         for half in self.halves.all_mut() {
-            half.tap.take_if(|tap| {
+            half.observers.tap.take_if(|tap| {
                 tap.outlets.retain(|outlet| !outlet.is_ended());
                 tap.copies.retain(|copy| !copy.snapshot.is_ended());
                 tap.outlets.is_empty() && tap.copies.is_empty()
@@ -229,19 +198,22 @@ pub fn send_together(guards: &mut [PartitionGuard<'_>]) {
         let reached = copy.map(|copy| (guard.id(), copy.position()));
         for half in guard.halves.all_mut() {
             half.finish_told();
-            let Some(tap) = half.tap.as_mut().filter(|tap| !tap.commands.is_empty()) else {
+            let Some(tap) = &mut half.observers.tap else {
                 continue;
             };
-            for outlet in &tap.outlets {
+            let commands = std::mem::take(&mut tap.commands);
+            if commands.is_flushed {
+                (tap.copies.iter()).for_each(|copy| copy.snapshot.end(Broken::Flushed));
+            }
+            for outlet in tap.outlets.iter().filter(|_| !commands.is_empty()) {
                 let known = units.iter().position(|it| Arc::ptr_eq(&it.0, outlet));
                 let index = known.unwrap_or_else(|| {
                     units.push((outlet.clone(), outlet::Unit::default()));
                     units.len() - 1
                 });
-                tap.commands.encode(&mut units[index].1);
+                commands.encode(&mut units[index].1);
                 units[index].1.reached.extend(reached);
             }
-            tap.commands = Commands::default();
         }
     }
     for (outlet, unit) in units {
@@ -262,11 +234,8 @@ pub fn tell_everywhere(
         guard.finish_told();
         guard.with_tap(|tap, partition| {
             earlier.append(&mut tap.commands);
-            let is_concerned =
+            tap.commands.is_flushed |=
                 matches!(effect, Effect::Swap { .. }) || partition.keyspace(database).is_some();
-            for copy in tap.copies.iter().filter(|_| is_concerned) {
-                copy.snapshot.end(Broken::Flushed);
-            }
         });
     }
     match effect {
@@ -276,8 +245,8 @@ pub fn tell_everywhere(
         }
         _ => earlier.add(database, &[b"FLUSHDB"]),
     }
-    if let Some(tap) = guards.first_mut().and_then(|first| first.tap.as_mut()) {
-        tap.commands = earlier;
+    if let Some(first) = guards.first_mut() {
+        first.with_tap(|tap, _| tap.commands.append(&mut earlier));
     }
 }
 

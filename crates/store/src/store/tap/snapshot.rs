@@ -122,6 +122,7 @@ impl Snapshot {
             self.unread.lock().pinned.push(pinned);
         } else if !self.encoder.put_key(entry, tally, out) {
             commands.about(database, entry.key()).restate();
+            commands.owed.push((database, entry.key().to_vec()));
         }
     }
 
@@ -155,6 +156,7 @@ impl Copying {
         commands: &mut Commands,
     ) {
         if self.snapshot.is_ended()
+            || commands.is_flushed
             || partition.place_of(database, key) < self.next
             || !self.skipped.insert((database, key.to_vec()))
         {
@@ -169,7 +171,7 @@ impl Copying {
             return self.snapshot.end(Broken::Overflow);
         }
         drop(unread);
-        if let Some(entry) = partition.held(database, key) {
+        if let Some(entry) = partition.entry(database, key) {
             let (mut bytes, mut tally) = (Vec::new(), Tally::default());
             self.snapshot.put_key(
                 (partition, database),
@@ -216,7 +218,7 @@ impl Copying {
 impl PartitionGuard<'_> {
     /// Makes the present keys of a partition that has an outlet part of a snapshot.
     pub fn begin_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
-        for tap in (self.halves.all_mut()).filter_map(|half| half.tap.as_mut()) {
+        for tap in (self.halves.all_mut()).filter_map(|half| half.observers.tap.as_mut()) {
             tap.copies.push(Copying {
                 snapshot: snapshot.clone(),
                 next: (DatabaseId::DEFAULT, 0),
@@ -231,7 +233,7 @@ impl PartitionGuard<'_> {
         for half in self.halves.all_mut() {
             for database in half.databases() {
                 if half
-                    .held(database, key)
+                    .entry(database, key)
                     .is_some_and(|it| it.module_tag().is_some() || it.kind() == Kind::Stream)
                 {
                     half.tell_whole(database, key);

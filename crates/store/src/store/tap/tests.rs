@@ -37,7 +37,7 @@ fn the_shelves_for_the_attributes_of_a_stream_can_be_preloaded() {
         );
     }
     let copy = partition
-        .held(DATABASE, key)
+        .entry(DATABASE, key)
         .unwrap()
         .shelf_copies(0)
         .next()
