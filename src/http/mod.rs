@@ -28,7 +28,7 @@ use coterie_server::server::workers::Worker;
 use data_thread::DataThread;
 use listener::Tls;
 pub use listener::bind;
-pub(crate) use page::answer as answer_survey;
+pub(crate) use page::register;
 use page::{History, Watches};
 pub(crate) use starting::while_starting;
 

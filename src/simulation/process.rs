@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_base::clock::Clock;
+use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
 use coterie_commands::commands;
 use coterie_config::config::Config;
@@ -147,8 +148,10 @@ fn transport(node: &Arc<Node>, view: &ClusterView, plug: Plug) -> Arc<Transport>
     options.broken_after = Duration::from_secs(2);
     let dispatch = Dispatch {
         node: Arc::downgrade(node),
+        endpoints: Endpoints::default(),
         executors: Executors::default(),
     };
+    changes::register(&dispatch.endpoints, node);
     Transport::simulated(options, Arc::new(dispatch), Arc::new(plug))
 }
 
@@ -170,6 +173,7 @@ async fn follow_log(replication: Arc<Replication>) {
 /// Passes messages on. It does not keep the node alive, since thousands of nodes end in one test.
 struct Dispatch {
     node: Weak<Node>,
+    endpoints: Endpoints,
     executors: Executors,
 }
 
@@ -186,12 +190,10 @@ impl Dispatch {
 impl Handler for Dispatch {
     fn received(&self, from: &Arc<Inbound>, service: Service, call: Option<CallId>, body: Bytes) {
         match (service, call) {
-            (Service::Order, Some(call)) if body.first() == Some(&changes::FEED_REQUEST) => {
-                changes::answer_peer(self.node(), from.clone(), call, body);
-            }
             (Service::Execute, Some(call)) => {
                 self.executors.received(&self.node(), from, call, body)
             }
+            (_, Some(call)) if self.endpoints.take(from, service, call, &body) => {}
             _ => self.replication().received(from, service, call, body),
         }
     }

@@ -8,6 +8,7 @@ use axum::extract::State;
 use coterie_cluster::doctor::info::Info;
 use coterie_cluster::doctor::topology::Topology;
 use coterie_cluster::doctor::{self, Facts, Finding};
+use coterie_cluster::transport::endpoint::released::{self, Route};
 use coterie_commands::commands::report::{Topic, tier, without_data};
 use coterie_commands::commands::{cluster_info, write_topology};
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
@@ -49,7 +50,7 @@ fn topology(view: &ClusterView) -> Topology {
 }
 
 impl Report for Facts {
-    const QUESTION: &[u8] = b"facts 1";
+    const ROUTE: Route = released::FACTS;
 
     fn gather(node: &Node) -> Self {
         use Topic::{Clients, Memory, Persistence, Replication, Server, Stats};

@@ -31,7 +31,7 @@ use super::refusal::Refusal;
 use super::visitor::Visitor;
 pub use commands::Watches;
 pub use history::{History, sample};
-pub use survey::answer;
+pub use survey::register;
 
 /// Time for the commands of one request.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);

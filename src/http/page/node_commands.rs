@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_cluster::transport::endpoint::{Endpoint, released};
 use coterie_executor::executor::session::{Origin, Session};
 use coterie_executor::executor::{execute_one, table};
 use coterie_executor::node::Node;
@@ -15,13 +16,16 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::survey::ask;
+use super::survey::{ask, with_json_reply};
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 
-/// Begins the body of a call, before the [`Order`] in JSON.
-pub const QUESTION: &[u8] = b"command 1 ";
+pub const ORDER: Endpoint<Order, Outcome> = Endpoint {
+    encode_request: |order| json!(order).to_string().into_bytes(),
+    decode_request: |bytes| serde_json::from_slice(bytes).ok(),
+    ..with_json_reply(released::NODE_COMMAND)
+};
 
 /// None of these locks a partition, so any thread may run them.
 const COMMANDS: [&str; 7] = [
@@ -43,7 +47,7 @@ pub struct NodeCommand {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Order {
+pub struct Order {
     user: Vec<u8>,
     command: Vec<String>,
 }
@@ -63,16 +67,13 @@ pub async fn node_command(
         .map_err(|error| Refusal::Command(error.to_string()))?;
     visitor.check_right(&Vec::from_iter(command.iter().map(String::as_str)))?;
     let user = visitor.account().name().to_vec();
-    let question = [
-        QUESTION,
-        json!(Order { user, command }).to_string().as_bytes(),
-    ]
-    .concat();
+    let order = Order { user, command };
     let view = ClusterView::of(&site.node);
     let members = view.topology.members.iter();
     let chosen = members.filter(|(id, _)| node.as_ref().is_none_or(|it| *it == id.to_string()));
     let answers = Vec::from_iter(chosen.map(|(id, member)| {
-        let answer = ask::<Outcome>(&site.node, &view, *id, &question);
+        let own = async { Some(execute(&site.node, &order).await) };
+        let answer = ask(&site.node, &view, *id, &ORDER, &order, own);
         let mut entry = json!({ "id": id.to_string(), "address": member.address.to_string() });
         async move {
             match answer.await {
@@ -95,13 +96,8 @@ fn request_of(words: &[String]) -> Option<OwnedRequest> {
     COMMANDS.contains(&name).then_some(request)
 }
 
-/// Executes an order of this or another node, and returns its outcome in JSON.
-pub async fn answer(node: Arc<Node>, order: Vec<u8>) -> Vec<u8> {
-    json!(execute(&node, &order).await).to_string().into_bytes()
-}
-
-async fn execute(node: &Arc<Node>, order: &[u8]) -> Outcome {
-    let order: Order = serde_json::from_slice(order).map_err(|it| it.to_string())?;
+/// Executes an order of this or another node.
+pub async fn execute(node: &Arc<Node>, order: &Order) -> Outcome {
     let request = request_of(&order.command).ok_or("it does not know this command")?;
     console::admit(node, request.request()).map_err(|it| it.message)?;
     let account = node.acl.get(&order.user).filter(|it| it.user().is_on);

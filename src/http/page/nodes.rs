@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use coterie_cluster::transport::endpoint::released::{self, Route};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, log_failure};
 use coterie_executor::node::key_count::{count_cold, count_keys};
@@ -130,7 +131,7 @@ impl DiskTier {
 }
 
 impl Report for Status {
-    const QUESTION: &[u8] = b"status 1";
+    const ROUTE: Route = released::STATUS;
 
     fn gather(node: &Node) -> Self {
         let resources = *node.resources.lock();

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use coterie_base::aside::try_aside;
 use coterie_cluster::doctor::{Answers, Facts};
-use coterie_cluster::transport::Service;
+use coterie_cluster::transport::endpoint::released::Route;
+use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError, Endpoints};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{Answer, ClusterView, Liveness};
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -26,74 +27,68 @@ static GATHERING: Semaphore = Semaphore::const_new(32);
 
 /// What a node tells about itself. It travels as JSON, so that later versions can add fields.
 pub trait Report: Serialize + DeserializeOwned + Send + 'static {
-    /// Body of the call that asks for it. Earlier versions answer with something that is no JSON.
-    const QUESTION: &[u8];
+    const ROUTE: Route;
+    const ENDPOINT: Endpoint<(), Self> = with_json_reply(Self::ROUTE);
 
     /// Gathers it, without waiting for a partition that stays locked.
     fn gather(node: &Node) -> Self;
 }
 
-/// Returns the answer to another node's call; `None` if that asks for no report.
-pub fn answer(node: &Arc<Node>, question: &[u8]) -> Option<Answer<Vec<u8>>> {
-    if question == Status::QUESTION {
-        Some(encoded::<Status>(node.clone()))
-    } else if question == Facts::QUESTION {
-        Some(encoded::<Facts>(node.clone()))
-    } else {
-        let order = question.strip_prefix(node_commands::QUESTION)?;
-        Some(Box::pin(node_commands::answer(
-            node.clone(),
-            order.to_vec(),
-        )))
+pub const fn with_json_reply<Q, R>(route: Route) -> Endpoint<Q, R>
+where
+    Q: Serialize + DeserializeOwned,
+    R: Serialize + DeserializeOwned,
+{
+    Endpoint {
+        encode_reply: |reply, _| serde_json::to_vec(reply).unwrap_or_default(),
+        decode_reply: |bytes| serde_json::from_slice(bytes).ok(),
+        ..Endpoint::at(route, None)
     }
 }
 
-/// Gathers a report on another thread. The result is empty if too many are under way.
-fn encoded<R: Report>(node: Arc<Node>) -> Answer<Vec<u8>> {
-    let Ok(permit) = GATHERING.try_acquire() else {
-        return Box::pin(async { Vec::new() });
-    };
+/// Serves the calls of the consoles of other nodes.
+pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&Status::ENDPOINT, node, |node, _, ()| gather(node));
+    endpoints.serve(&Facts::ENDPOINT, node, |node, _, ()| gather(node));
+    endpoints.serve(&node_commands::ORDER, node, |node, _, order| async move {
+        Some(node_commands::execute(&node, &order).await)
+    });
+}
+
+/// Gathers a report on another thread, unless too many are under way.
+async fn gather<R: Report>(node: Arc<Node>) -> Option<R> {
+    let permit = GATHERING.try_acquire().ok()?;
     let gathered = try_aside(move || {
         let _permit = permit;
-        serde_json::to_vec(&R::gather(&node)).unwrap_or_default()
+        R::gather(&node)
     });
-    Box::pin(async { gathered.await.unwrap_or_default() })
+    gathered.await.ok()
 }
 
 /// Asks all members that are not down, at the same time.
 pub async fn survey<R: Report>(node: &Arc<Node>, view: &ClusterView) -> Answers<R> {
-    let ids = view.topology.members.keys();
-    let answers = Vec::from_iter(ids.map(|id| ask(node, view, *id, R::QUESTION)));
+    let ask = |id: &NodeId| ask(node, view, *id, &R::ENDPOINT, &(), gather(node.clone()));
+    let answers = Vec::from_iter(view.topology.members.keys().map(ask));
     join_all(answers).await
 }
 
-/// Returns a member's answer, or why it has given none; `None` if it is down.
-pub async fn ask<R: DeserializeOwned>(
-    node: &Arc<Node>,
+/// Returns a member's answer, or why it has given none; `None` if it is down. `own` answers for this node.
+pub async fn ask<Q, R: Send>(
+    node: &Node,
     view: &ClusterView,
     id: NodeId,
-    question: &[u8],
+    endpoint: &'static Endpoint<Q, R>,
+    request: &Q,
+    own: impl Future<Output = Option<R>>,
 ) -> Option<Result<R, String>> {
-    let call = match view.peer(id).liveness {
-        _ if id == view.own => answer(node, question)?,
-        Liveness::Down => return None,
-        _ => call(node, id, question),
+    let answer = match (view.peer(id).liveness, node.replication()) {
+        _ if id == view.own => timeout(PATIENCE, own).await.ok().flatten().ok_or(DOWN),
+        (Liveness::Down, _) => return None,
+        (_, Some(it)) => endpoint.ask(&it.transport, id, request, PATIENCE).await,
+        (_, None) => Err(DOWN),
     };
-    Some(decode(&timeout(PATIENCE, call).await.unwrap_or_default()))
-}
-
-fn call(node: &Node, id: NodeId, question: &[u8]) -> Answer<Vec<u8>> {
-    let link = node.replication().and_then(|it| it.peers.find(id)?.link());
-    match link.map(|link| link.call(Service::Membership, question)) {
-        Some(call) => Box::pin(async { call.await.unwrap_or_default().into() }),
-        None => Box::pin(async { Vec::new() }),
-    }
-}
-
-fn decode<R: DeserializeOwned>(answer: &[u8]) -> Result<R, String> {
-    let reason = match answer {
-        [] => "it does not answer",
-        _ => "it runs an earlier version",
-    };
-    serde_json::from_slice(answer).map_err(|_| reason.to_owned())
+    Some(answer.map_err(|error| match error {
+        EndpointError::Malformed => "it runs an earlier version".to_owned(),
+        _ => "it does not answer".to_owned(),
+    }))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_base::aside::aside;
 use coterie_cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
-use coterie_cluster::transport::Service;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_commands::commands::agreement;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
@@ -17,8 +17,16 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::ClusterNode;
-use super::metadata_lease::{ENTRIES, LEASE, Remaining};
+use super::metadata_lease::Remaining;
 use super::upkeep::Upkeep;
+
+/// Waits until a node has a revision in force. Earlier versions report no leases.
+pub(super) const REVISION: Endpoint<u64, Remaining> = Endpoint {
+    encode_request: |revision| revision.to_le_bytes().to_vec(),
+    decode_request: |bytes| bytes.try_into().ok().map(u64::from_le_bytes),
+    decode_reply: released::extended::<1, _>,
+    ..Endpoint::at(released::REVISION, Some(Capability::AgreedEntries))
+};
 
 /// Longest time that a node is given to put an agreed revision in force.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(10);
@@ -66,18 +74,12 @@ pub(super) async fn begin(upkeep: Upkeep) {
     }
 }
 
-/// Answers a call of [`Service::Common`].
-pub(super) async fn answer(cluster: &ClusterNode, from: NodeId, body: &[u8]) -> Vec<u8> {
-    match (body, body.try_into().map(u64::from_le_bytes)) {
-        (LEASE, _) => cluster.grant_lease(from),
-        (ENTRIES, _) => cluster.encode_entries().await,
-        (_, Ok(revision)) => {
-            // The caller gives up after the same time.
-            let _late = timeout(IN_FORCE_WITHIN, cluster.node().agreed.reached(revision)).await;
-            postcard::to_stdvec(&cluster.granted_leases()).expect("a vector takes everything")
-        }
-        _ => Vec::new(),
-    }
+pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
+    endpoints.serve(&REVISION, cluster, |cluster, _, revision| async move {
+        // The caller gives up after the same time.
+        let _late = timeout(IN_FORCE_WITHIN, cluster.node().agreed.reached(revision)).await;
+        Some(cluster.granted_leases())
+    });
 }
 
 impl ClusterNode {
@@ -161,9 +163,7 @@ impl ClusterNode {
         for link in self.transport.links() {
             // The call fails at once without a connection, and when that to a silent node is given up.
             calls.spawn(async move {
-                let answer = link.call(Service::Common, &revision.to_le_bytes()).await;
-                // Earlier versions answer with nothing.
-                let granted: Remaining = postcard::from_bytes(&answer.ok()?).unwrap_or_default();
+                let granted = REVISION.call(&link, &revision).await.ok()?;
                 Some((link.peer(), (Instant::now(), granted)))
             });
         }

@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use coterie_base::lock::Mutex;
-use coterie_cluster::topology::bootstrap::{Answer, Bootstrap, Question};
+use coterie_cluster::topology::bootstrap::Bootstrap;
 use coterie_cluster::topology::{
-    self, BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
 };
+use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 use coterie_commands::commands;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::own_id;
 use coterie_feeds::changes;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{ClusterId, NodeId};
@@ -21,8 +21,10 @@ use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
 use coterie_server::server::native::NativeClients;
 
-use super::{ClusterNode, agreement, healing, ports, recovery, restore, search, sharding};
-use crate::http::answer_survey;
+use super::start::bootstrap;
+use super::{
+    ClusterNode, agreement, healing, metadata_lease, ports, recovery, restore, search, sharding,
+};
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
 /// transport has stopped.
@@ -32,6 +34,7 @@ pub(super) struct Dispatch {
     pub(super) early_callers: Mutex<BTreeMap<NodeId, SocketAddr>>,
     /// Set if the node has started empty, with a `cluster-size`.
     pub(super) bootstrap: OnceLock<Mutex<Bootstrap>>,
+    endpoints: Endpoints,
     executors: Executors,
     clients: NativeClients,
     /// The node's place in the cluster. Until this is set, the node executes nothing for others, since it could not
@@ -43,23 +46,33 @@ impl Dispatch {
     /// Creates the handler of a starting node. Call within the runtime that is to execute the requests of native
     /// clients.
     pub(super) fn new(node: Arc<Node>) -> Arc<Self> {
-        Arc::new(Dispatch {
+        let dispatch = Arc::new(Dispatch {
             node,
             early_callers: Mutex::default(),
             bootstrap: OnceLock::new(),
+            endpoints: Endpoints::default(),
             executors: Executors::default(),
             clients: NativeClients::new(tokio::runtime::Handle::current()),
             cluster: OnceLock::new(),
-        })
+        });
+        let (endpoints, node) = (&dispatch.endpoints, &dispatch.node);
+        bootstrap::register(endpoints, &dispatch);
+        healing::register(endpoints, &dispatch);
+        search::register(endpoints, &dispatch);
+        ports::register(endpoints, node);
+        restore::register(endpoints, node);
+        crate::http::register(endpoints, node);
+        dispatch
     }
 
-    /// Returns `None` for another request, and while a node starts that may have data.
-    fn answer_bootstrap(&self, request: &[u8]) -> Option<Answer> {
-        let question = Question::decode(request)?;
-        match self.cluster.get() {
-            Some(cluster) => Some(Answer::Member(Some(cluster.topology.current().cluster))),
-            None => Some(self.bootstrap.get()?.lock().answer(question)),
-        }
+    /// Begins to serve as a member. Call once, on the transport's runtime.
+    pub(super) fn enter(&self, cluster: &Arc<ClusterNode>) {
+        agreement::register(&self.endpoints, cluster);
+        metadata_lease::register(&self.endpoints, cluster);
+        recovery::register(&self.endpoints, cluster);
+        sharding::register(&self.endpoints, &self.node);
+        changes::register(&self.endpoints, &self.node);
+        let _ = self.cluster.set(cluster.clone());
     }
 }
 
@@ -74,48 +87,13 @@ impl Handler for Dispatch {
         match (service, call, cluster) {
             (Service::PubSub, None, _) => self.node.hear(from.node(), &body),
             (Service::Execute, None, _) => self.node.hear_of_monitors(from, &body),
-            (Service::Membership, Some(call), _) if body == restore::QUESTION => {
-                let own = own_id(self.node.engine.log().id());
-                let (directory, from) = (
-                    topology::directory(&self.node.config.load().dir),
-                    from.clone(),
-                );
-                tokio::spawn(
-                    async move { from.reply(call, &restore::answer(own, directory).await) },
-                );
+            (Service::Execute, Some(call), Some(_)) => {
+                self.executors.received(&self.node, from, call, body);
             }
-            (Service::Membership, Some(call), _)
-                if let Some(answer) = answer_survey(&self.node, &body) =>
-            {
-                let from = from.clone();
-                tokio::spawn(async move { from.reply(call, &answer.await) });
+            (Service::Client, Some(call), Some(_)) => {
+                self.clients.received(&self.node, from, call, body);
             }
-            (Service::Membership, Some(call), Some(cluster))
-                if body.starts_with(recovery::PREFIX) =>
-            {
-                let (cluster, from) = (cluster.clone(), from.clone());
-                tokio::spawn(
-                    async move { from.reply(call, &cluster.answer_recovery(&body).await) },
-                );
-            }
-            (Service::Membership, Some(call), _) if body.starts_with(ports::PREFIX) => {
-                ports::record(&self.node, from.node(), &body);
-                from.reply(call, &[]);
-            }
-            (Service::Membership, Some(call), _) if body == healing::QUESTION => {
-                let (node, from) = (self.node.clone(), from.clone());
-                let answer = healing::answer(node, cluster.is_some_and(|it| it.is_successor()));
-                tokio::spawn(async move { from.reply(call, &answer.await) });
-            }
-            (Service::Membership, Some(call), Some(_)) if body == sharding::QUESTION => {
-                from.reply(call, &sharding::answer(&self.node));
-            }
-            (Service::Join, Some(call), _) if let Some(answer) = self.answer_bootstrap(&body) => {
-                from.reply(call, &answer.encode());
-            }
-            (Service::Membership, Some(call), _) => {
-                from.reply(call, &search::answer(cluster.map(|it| &*it.transport)));
-            }
+            (_, Some(call), _) if self.endpoints.take(from, service, call, &body) => {}
             (Service::Membership, None, None) => {}
             // The other node tries again.
             (_, _, None) => from.close(),
@@ -134,27 +112,12 @@ impl Handler for Dispatch {
             (Service::Membership, None, Some(cluster)) => {
                 cluster.membership.received(from.node(), &body);
             }
-            (Service::Order, Some(call), _) if body.first() == Some(&changes::FEED_REQUEST) => {
-                changes::answer_peer(self.node.clone(), from.clone(), call, body);
-            }
-            (Service::Execute, Some(call), _) => {
-                self.executors.received(&self.node, from, call, body);
-            }
             (Service::Functions, Some(call), _) => {
                 let (node, from) = (self.node.clone(), from.clone());
                 tokio::spawn(async move {
                     commands::hear_of_library(node, &body).await;
                     from.reply(call, &[]);
                 });
-            }
-            (Service::Common, Some(call), Some(cluster)) => {
-                let (cluster, from) = (cluster.clone(), from.clone());
-                tokio::spawn(async move {
-                    from.reply(call, &agreement::answer(&cluster, from.node(), &body).await);
-                });
-            }
-            (Service::Client, Some(call), _) => {
-                self.clients.received(&self.node, from, call, body);
             }
             (service, call, Some(cluster)) => {
                 cluster.replication.received(from, service, call, body);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coterie_base::aside::aside;
 use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
 use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
-use coterie_cluster::transport::Service;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
@@ -16,10 +16,14 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
+use super::handler::Dispatch;
 use super::upkeep::Upkeep;
 
-/// Body of the call that asks a node for its [`Room`] and whether it is a successor, and start of the answer.
-pub(super) const QUESTION: &[u8] = b"room";
+/// Asks a node for its room, and whether it is a successor. Version 0.1.10 answers with the room alone.
+const ROOM: Endpoint<(), (Room, bool)> = Endpoint {
+    decode_reply: released::extended::<1, _>,
+    ..Endpoint::at(released::ROOM, None)
+};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -85,11 +89,11 @@ pub(super) async fn heal(upkeep: Upkeep) {
     }
 }
 
-/// Answers a call with [`QUESTION`].
-pub(super) async fn answer(node: Arc<Node>, is_successor: bool) -> Vec<u8> {
-    let report = (room_of(node).await, is_successor);
-    // Numbers can always be serialized.
-    [QUESTION, &postcard::to_stdvec(&report).unwrap_or_default()].concat()
+pub(super) fn register(endpoints: &Endpoints, dispatch: &Arc<Dispatch>) {
+    endpoints.serve(&ROOM, dispatch, |dispatch, _, ()| async move {
+        let is_successor = dispatch.cluster.get().is_some_and(|it| it.is_successor());
+        Some((room_of(dispatch.node.clone()).await, is_successor))
+    });
 }
 
 async fn room_of(node: Arc<Node>) -> Room {
@@ -135,21 +139,11 @@ impl ClusterNode {
     }
 
     async fn ask_report(&self, id: NodeId) -> Option<(Room, bool)> {
-        let asked = async {
-            if id == self.own {
-                return Some((room_of(self.node()).await, self.is_successor()));
-            }
-            let answer = self
-                .transport
-                .link(id)?
-                .call(Service::Membership, QUESTION)
-                .await;
-            let answer = answer.ok()?;
-            let (room, rest) = postcard::take_from_bytes(answer.strip_prefix(QUESTION)?).ok()?;
-            // Version 0.1.10 answers with the room alone.
-            Some((room, postcard::from_bytes(rest).unwrap_or(false)))
-        };
-        timeout(ANSWER_WITHIN, asked).await.ok()?
+        if id == self.own {
+            let room = timeout(ANSWER_WITHIN, room_of(self.node())).await.ok()?;
+            return Some((room, self.is_successor()));
+        }
+        ROOM.ask(&self.transport, id, &(), ANSWER_WITHIN).await.ok()
     }
 
     /// Has the cluster agree on a remedy, unless its members or settings have changed since `topology`. Returns whether it did.

@@ -12,7 +12,8 @@ use coterie_base::aside::aside;
 use coterie_base::clock::{self, now_ns};
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::Common;
-use coterie_cluster::transport::{Link, Service};
+use coterie_cluster::transport::Link;
+use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints};
 use coterie_executor::node::metadata_lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
@@ -22,10 +23,20 @@ use tokio::task::JoinSet;
 use super::ClusterNode;
 use super::upkeep::Upkeep;
 
-/// Bodies of the calls of [`Service::Common`] that ask for a lease, and for all entries. Earlier versions answer with nothing,
-/// since neither has the length of a revision.
-pub(super) const LEASE: &[u8] = b"lease";
-pub(super) const ENTRIES: &[u8] = b"entries";
+/// Asks for a lease. The reply is the grantor's revision.
+const LEASE: Endpoint<(), u64> = Endpoint {
+    is_periodic: true,
+    ..Endpoint::new("metadata lease", Capability::TypedCalls)
+};
+/// Shows that a node without [`LEASE`] is in reach.
+const PROBE: Endpoint<u64, Remaining> = Endpoint {
+    is_periodic: true,
+    ..super::agreement::REVISION
+};
+const ENTRIES: Endpoint<(), Common> = Endpoint {
+    has_large_reply: true,
+    ..Endpoint::new("metadata entries", Capability::TypedCalls)
+};
 
 /// For how much longer each member may hold a lease.
 pub(super) type Remaining = BTreeMap<NodeId, Duration>;
@@ -53,24 +64,23 @@ impl Default for MetadataLeases {
     }
 }
 
+pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
+    endpoints.serve(&LEASE, cluster, |cluster, from, ()| async move {
+        let granted_ns = &cluster.metadata_leases.granted_ns;
+        granted_ns.lock().insert(from.node(), now_ns());
+        Some(cluster.latest_common().revision)
+    });
+    endpoints.serve(&ENTRIES, cluster, |cluster, _, ()| {
+        aside(move || Some(Common::clone(&cluster.latest_common())))
+    });
+}
+
 impl ClusterNode {
     /// Returns the latest agreed entries that this node has received.
     pub(super) fn latest_common(&self) -> Arc<Common> {
         let logged = self.topology.current().common.clone();
         let fetched = self.metadata_leases.fetched.borrow().clone();
         std::cmp::max_by_key(fetched, logged, |it| it.revision)
-    }
-
-    /// Answers a call with [`LEASE`].
-    pub(super) fn grant_lease(&self, to: NodeId) -> Vec<u8> {
-        self.metadata_leases.granted_ns.lock().insert(to, now_ns());
-        self.latest_common().revision.to_le_bytes().to_vec()
-    }
-
-    /// Answers a call with [`ENTRIES`].
-    pub(super) async fn encode_entries(&self) -> Vec<u8> {
-        let common = self.latest_common();
-        aside(move || postcard::to_stdvec(&*common).expect("a vector takes everything")).await
     }
 
     /// Returns what is left of the leases that this node has granted.
@@ -105,6 +115,17 @@ struct Grant {
     asked_ns: u64,
     /// `None` from an earlier version, which is taken to know nothing new.
     revision: Option<u64>,
+}
+
+async fn ask(link: &Link, asked_ns: u64) -> Option<Grant> {
+    let revision = match LEASE.call(link, &()).await {
+        Err(EndpointError::Unsupported) => match PROBE.call(link, &0).await {
+            Ok(_) | Err(EndpointError::Unsupported) => None,
+            Err(_) => return None,
+        },
+        revision => Some(revision.ok()?),
+    };
+    Some(Grant { asked_ns, revision })
 }
 
 /// The exchange with one member.
@@ -180,25 +201,9 @@ impl Renewer {
             } else if exchange.asked_ns >= round_ns {
                 continue;
             }
-            // Such a version would close the connection.
-            let status = link.status();
-            if status.connected_since.is_some() && !Capability::AgreedEntries.is_in(status.version)
-            {
-                exchange.grant = Some(Grant {
-                    asked_ns,
-                    revision: None,
-                });
-                continue;
-            }
             (exchange.is_asked, exchange.asked_ns) = (true, asked_ns);
-            let call = link.call_in_background(Service::Common, LEASE);
-            self.calls.spawn(async move {
-                let grant = call.await.ok().map(|answer| Grant {
-                    asked_ns,
-                    revision: answer[..].try_into().ok().map(u64::from_le_bytes),
-                });
-                (id, grant)
-            });
+            self.calls
+                .spawn(async move { (id, ask(&link, asked_ns).await) });
         }
     }
 
@@ -247,10 +252,8 @@ impl Renewer {
             && let Some(link) = self.live_link(id)
             && self.fetch.is_empty()
         {
-            self.fetch.spawn(async move {
-                let answer = link.call(Service::Common, ENTRIES).await.ok();
-                (id, aside(move || postcard::from_bytes(&answer?).ok()).await)
-            });
+            self.fetch
+                .spawn(async move { (id, ENTRIES.call(&link, &()).await.ok()) });
         }
     }
 

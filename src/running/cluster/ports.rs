@@ -1,18 +1,18 @@
 //! Tells other nodes the ports at which this one serves clients, and records theirs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_cluster::transport::Service;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_executor::node::Node;
 use coterie_executor::node::ports::{ClientPorts, PeerPorts};
-use coterie_protocol::NodeId;
 use tokio::time::timeout;
 
 use super::upkeep::Upkeep;
 
-/// Beginning of the call. Earlier versions answer it as a search for members, which does no harm.
-pub(super) const PREFIX: &[u8] = b"client ports 1";
+/// Earlier versions answer it as a search for members, which does no harm.
+const PORTS: Endpoint<ClientPorts, ()> = Endpoint::at(released::PORTS, None);
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time after which a silent node no longer holds up the calls to others.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -27,8 +27,7 @@ pub(super) async fn announce(upkeep: Upkeep) {
         for link in upkeep.cluster.transport.links() {
             if let Some(since) = link.status().connected_since
                 && confirmed.get(&link.peer()) != Some(&(since, ports))
-                && let Ok(body) = postcard::to_extend(&ports, PREFIX.to_vec())
-                && let Ok(Ok(_)) = timeout(ANSWER, link.call(Service::Membership, &body)).await
+                && let Ok(Ok(())) = timeout(ANSWER, PORTS.call(&link, &ports)).await
             {
                 confirmed.insert(link.peer(), (since, ports));
             }
@@ -37,16 +36,13 @@ pub(super) async fn announce(upkeep: Upkeep) {
     }
 }
 
-/// Records the announcement of a peer.
-pub(super) fn record(node: &Node, peer: NodeId, body: &[u8]) {
-    if let Some(Ok(ports)) = body
-        .strip_prefix(PREFIX)
-        .map(postcard::from_bytes::<ClientPorts>)
-    {
+pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&PORTS, node, |node, from, ports| async move {
         node.peer_ports.rcu(|known| {
             let mut known = PeerPorts::clone(known);
-            known.insert(peer, ports);
+            known.insert(from.node(), ports);
             known
         });
-    }
+        Some(())
+    });
 }

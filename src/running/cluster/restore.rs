@@ -3,21 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_base::aside::aside;
-use coterie_cluster::topology::{Salvage, Soundness};
-use coterie_cluster::transport::{Service, Transport};
+use coterie_cluster::topology::{self, Salvage, Soundness};
+use coterie_cluster::transport::Transport;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::own_id;
 use coterie_protocol::NodeId;
-use tokio::task::JoinSet;
+use futures_util::future::join_all;
 
 use super::handler::Dispatch;
 use super::search;
 
-/// Body of the call for the files, and beginning of the answer. Earlier versions answer as to a search.
-pub(super) const QUESTION: &[u8] = b"topology files 1";
+const FILES: Endpoint<(), (NodeId, Salvage)> = Endpoint {
+    has_large_reply: true,
+    ..Endpoint::at(released::TOPOLOGY_FILES, None)
+};
 /// Time after which a damaged node gives up.
 const RESTORE_WITHIN: Duration = Duration::from_secs(30);
 /// Time after which a bad last record is taken for one that a power loss has torn.
@@ -26,12 +31,12 @@ const DOUBT_FOR: Duration = Duration::from_secs(5);
 const ANSWER: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Returns the answer to [`QUESTION`]; an empty one if the files can't be read.
-pub(super) async fn answer(own: NodeId, directory: PathBuf) -> Vec<u8> {
-    let read = move || {
-        postcard::to_extend(&(own, Salvage::read(&directory).ok()?), QUESTION.to_vec()).ok()
-    };
-    aside(read).await.unwrap_or_default()
+pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&FILES, node, |node, _, ()| {
+        let own = own_id(node.engine.log().id());
+        let directory = topology::directory(&node.config.load().dir);
+        aside(move || Some((own, Salvage::read(&directory).ok()?)))
+    });
 }
 
 /// Makes the files of a member whole. It blocks the runtime for its I/O, which serves nothing else yet.
@@ -64,11 +69,9 @@ pub(super) async fn restore(
         let mut addresses: BTreeSet<_> = members.map(|member| member.internal).collect();
         addresses.extend(other_addresses(dispatch).await);
         addresses.remove(&transport.advertised());
-        let asked: JoinSet<_> = addresses
-            .into_iter()
-            .map(|it| ask(transport.clone(), it))
-            .collect();
-        all.extend(asked.join_all().await.into_iter().flatten());
+        let ask = |address| FILES.dial(transport, address, &(), ANSWER);
+        let answers = join_all(addresses.into_iter().map(ask)).await;
+        all.extend(answers.into_iter().flatten());
         if let Some(chosen) = Salvage::choose(own, &all) {
             chosen.write(directory)?;
             tracing::warn!(
@@ -100,14 +103,4 @@ async fn other_addresses(dispatch: &Dispatch) -> Vec<SocketAddr> {
         addresses.extend(search::places(name, &dispatch.node).await);
     }
     addresses
-}
-
-async fn ask(transport: Arc<Transport>, address: SocketAddr) -> Option<(NodeId, Salvage)> {
-    let called = transport.call_address(
-        address,
-        Service::Membership,
-        QUESTION,
-        Instant::now() + ANSWER,
-    );
-    postcard::from_bytes(called.await.ok()?.strip_prefix(QUESTION)?).ok()
 }

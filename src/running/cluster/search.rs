@@ -6,15 +6,22 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use coterie_cluster::transport::{Service, Transport};
+use coterie_cluster::transport::Transport;
+use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints, released};
 use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 
+use super::handler::Dispatch;
 use super::seed::Seed;
 use super::upkeep::Upkeep;
+
+type Connected = Vec<(NodeId, SocketAddr)>;
+
+/// Asks a node for those that it is connected to. A starting one names none.
+const MEMBERS: Endpoint<(), Connected> = Endpoint::at(released::MEMBERS, None);
 
 /// Interval at which the search checks for missing members.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -43,10 +50,8 @@ pub(super) async fn search(upkeep: Upkeep) {
         turn += 1;
         let up: Vec<_> = links.iter().filter(|link| link.is_up()).collect();
         if let Some(link) = up.get(turn % up.len().max(1)) {
-            let answer = link.call(Service::Membership, &[]);
-            if let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, answer).await {
-                take_in(transport, &answer);
-            }
+            let answer = MEMBERS.ask(transport, link.peer(), &(), ANSWER).await;
+            take_in(transport, link.address(), answer);
         }
         let config = upkeep.cluster.node().config.load_full();
         if let Some(name) = config.join.get(turn % config.join.len().max(1)) {
@@ -55,21 +60,21 @@ pub(super) async fn search(upkeep: Upkeep) {
     }
 }
 
-/// Returns the answer to a search: the addresses of the nodes that this one is connected to; none while it is starting.
-pub(super) fn answer(transport: Option<&Transport>) -> Vec<u8> {
-    let connected = transport.map(Transport::connected).unwrap_or_default();
-    // Addresses can always be serialized.
-    postcard::to_stdvec(&connected).unwrap_or_default()
+pub(super) fn register(endpoints: &Endpoints, dispatch: &Arc<Dispatch>) {
+    endpoints.serve(&MEMBERS, dispatch, |dispatch, _, ()| async move {
+        let connected = dispatch.cluster.get().map(|it| it.transport.connected());
+        Some(connected.unwrap_or_default())
+    });
 }
 
-fn take_in(transport: &Transport, answer: &[u8]) {
-    match postcard::from_bytes::<Vec<(NodeId, SocketAddr)>>(answer) {
+fn take_in(transport: &Transport, from: SocketAddr, answer: Result<Connected, EndpointError>) {
+    match answer {
         Ok(connected) => {
             for (node, address) in connected {
                 transport.hear_of(node, address);
             }
         }
-        Err(error) => tracing::debug!(%error, "malformed answer to the search for members"),
+        Err(error) => tracing::debug!(%from, %error, "member search got no answer"),
     }
 }
 
@@ -77,13 +82,9 @@ fn take_in(transport: &Transport, answer: &[u8]) {
 async fn ask(transport: &Arc<Transport>, name: &str, node: &Node) {
     let mut places = places(name, node).await;
     places.retain(|address| *address != transport.advertised());
-    let deadline = Instant::now() + ANSWER;
     let ask = async |address| {
-        let called = transport.call_address(address, Service::Membership, &[], deadline);
-        match called.await {
-            Ok(answer) => take_in(transport, &answer),
-            Err(error) => tracing::debug!(name, %address, %error, "member search got no answer"),
-        }
+        let answer = MEMBERS.dial(transport, address, &(), ANSWER).await;
+        take_in(transport, address, answer);
     };
     join_all(places.into_iter().map(ask)).await;
 }

@@ -1,22 +1,26 @@
 //! Has `layout auto` shard if the data needs the room of the spares and no client would suffer, and logs each change of the layout.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::membership::Liveness;
 use coterie_cluster::topology::{Entries, MemberState, Topology, layout};
-use coterie_cluster::transport::Service;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_config::config::Layout;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
-use tokio::time::timeout;
 
 use super::upkeep::Upkeep;
 
-/// Body of the call that asks a node what speaks against sharding, and start of the answer.
-pub(super) const QUESTION: &[u8] = b"sharding";
+/// Asks a node what speaks against sharding.
+const OBSTACLE: Endpoint<(), Option<String>> = Endpoint {
+    is_periodic: true,
+    ..Endpoint::new("sharding obstacle", Capability::TypedCalls)
+};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -129,21 +133,15 @@ async fn ask(upkeep: &Upkeep, id: NodeId) -> Option<String> {
     if id == upkeep.cluster.own {
         return upkeep.cluster.node().sharding_obstacle();
     }
-    let asked = async {
-        let link = upkeep.cluster.transport.link(id)?;
-        let answer = link.call(Service::Membership, QUESTION).await.ok()?;
-        postcard::from_bytes::<Option<String>>(answer.strip_prefix(QUESTION)?).ok()
-    };
-    match timeout(ANSWER_WITHIN, asked).await {
-        Ok(Some(obstacle)) => obstacle,
-        _ => Some(format!("node {id} is down or runs an older version")),
-    }
+    let transport = &upkeep.cluster.transport;
+    let answer = OBSTACLE.ask(transport, id, &(), ANSWER_WITHIN).await;
+    answer.unwrap_or_else(|_| Some(format!("node {id} is down or runs an older version")))
 }
 
-/// Answers a call with [`QUESTION`].
-pub(super) fn answer(node: &Node) -> Vec<u8> {
-    postcard::to_extend(&node.sharding_obstacle(), QUESTION.to_vec())
-        .expect("a vector takes everything")
+pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&OBSTACLE, node, |node, _, ()| async move {
+        Some(node.sharding_obstacle())
+    });
 }
 
 /// Logs the layout whenever it changes, or a spare joins.

@@ -2,7 +2,7 @@
 //! one of its own.
 
 mod address;
-mod bootstrap;
+pub(super) mod bootstrap;
 mod join;
 
 use std::net::{IpAddr, SocketAddr};
@@ -440,7 +440,7 @@ impl Begin {
         // From here on the node replicates what it executes: for other nodes at once, and for clients, which are
         // accepted later.
         node.enter_cluster(cluster.clone(), Some(replication.clone()));
-        let _ = self.dispatch.cluster.set(cluster.clone());
+        self.dispatch.enter(&cluster);
         // Opens the links, and applies changes of the topology since it was read.
         set_topology(&replication, topology.current()).await;
         topology.run_moves(Arc::new(Plane(replication.clone())));

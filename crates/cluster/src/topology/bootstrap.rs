@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::join::encode;
 
 /// Start of both messages. Earlier versions read it as a request to join in a version that they refuse.
-const PREFIX: &[u8] = b"bootstrap";
+const PREFIX: &[u8] = crate::transport::endpoint::released::BOOTSTRAP.prefix;
 
 /// Number of its own rounds after which a node takes back its vote for another. A candidate's vote for itself is what keeps
 /// a second one back; those of others matter only if there are more nodes than `size`.

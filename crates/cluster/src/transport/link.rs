@@ -205,7 +205,7 @@ impl Link {
         self.queue_call(service, body, false)
     }
 
-    fn queue_call(
+    pub(super) fn queue_call(
         &self,
         service: Service,
         body: &[u8],
@@ -395,7 +395,7 @@ impl Link {
 }
 
 /// Returns whether messages of a service make a node busy. The other services also run in an idle cluster.
-fn is_work(service: Service) -> bool {
+pub(super) fn is_work(service: Service) -> bool {
     !matches!(service, Service::Raft | Service::Membership | Service::Sync)
 }
 

@@ -8,6 +8,8 @@ mod activity;
 mod copies;
 mod datagrams;
 mod encryption;
+#[doc(hidden)]
+pub mod endpoint;
 mod error;
 mod handshake;
 mod inbound;

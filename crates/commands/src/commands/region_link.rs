@@ -133,7 +133,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     internal(
         message::GATHER,
         1,
-        Handler::Deferred(apply::gather),
+        Handler::Deferred(|call| apply::GATHERING.serve(call)),
         "Internal: merges the writes of all replicas into their leaders.",
     ),
     internal(

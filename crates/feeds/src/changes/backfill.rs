@@ -1,9 +1,9 @@
 //! Decides which node is asked for history that a leader lacks, and when to give up. No I/O.
 
+use coterie_executor::executor::forward::leaders::Host;
 use coterie_protocol::PartitionId;
 
 use super::Cursor;
-use super::client::Host;
 use super::message::{Gap, Targets};
 use crate::order::Position;
 

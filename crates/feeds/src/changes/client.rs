@@ -1,64 +1,26 @@
 //! Sends the requests of a subscription to this node or another.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
-use coterie_protocol::{NodeId, PartitionId};
-use tokio::time::{Instant, sleep};
+use coterie_cluster::transport::endpoint::EndpointError;
+use coterie_executor::executor::forward::leaders::{Carrier, Host, LeaderCall};
+use tokio::time::Instant;
 
 use super::ChangesError::{self, Unavailable};
-use super::message::{Answer, Delivery, Plan, Request, decode_answer};
+use super::message::{Answer, Delivery, ENDPOINT, Plan, Request};
 use super::{Feed, source};
 use crate::node::Node;
-use crate::replication::ordered::Leader;
-use crate::transport::{Link, Service};
 
-/// Time limit for a node that is still heard. It exceeds the longest heartbeat interval.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
+pub(super) static CHANGES: LeaderCall<Request, Answer> = LeaderCall {
+    endpoint: ENDPOINT,
+    carrier: Carrier::Route(Request::Relay),
+    // It exceeds the longest heartbeat interval.
+    within: Duration::from_secs(120),
+    answer: |node, request| Box::pin(async move { source::answer(&node, request).await }),
+};
 /// A node that has the only copy of some history may be away for this long without causing a reset.
 pub(super) const RETRIED_FOR: Duration = Duration::from_secs(5);
-
-/// Another node; `None` for this one.
-pub(super) type Host = Option<NodeId>;
-
-/// Returns those of some partitions that have a leader, by leader.
-pub(super) fn by_leader(
-    node: &Node,
-    partitions: &[PartitionId],
-) -> BTreeMap<Host, Vec<PartitionId>> {
-    let mut led = BTreeMap::<Host, Vec<PartitionId>>::new();
-    for &partition in partitions {
-        let host = match node.others().map(|it| it.leader(partition)) {
-            None | Some(Leader::Own(_)) => None,
-            // That peer may only be a relay.
-            Some(Leader::Peer(peer)) => Some(elected(node, partition).unwrap_or(peer.id)),
-            Some(Leader::Nobody) => continue,
-        };
-        led.entry(host).or_default().push(partition);
-    }
-    led
-}
-
-fn elected(node: &Node, partition: PartitionId) -> Option<NodeId> {
-    let replication = node.others()?;
-    let term = replication.ordered.leaders.term(partition);
-    replication.peer_of(term.leader()).map(|it| it.id)
-}
-
-/// Returns a live node that may reach another, if this one can't (R15).
-fn relay_to(node: &Node, id: NodeId) -> Option<NodeId> {
-    let peers = &node.others()?.peers;
-    peers.find(id).filter(|it| it.is_out_of_reach())?;
-    let all = peers.all();
-    let live: Vec<_> = all[1..]
-        .iter()
-        .filter(|it| it.id != id && it.is_live())
-        .collect();
-    live.get(crate::seams::random_range(0..live.len().max(1)))
-        .map(|it| it.id)
-}
 
 /// Returns all nodes, to be asked from the end: this one, the connected ones, and then the rest.
 pub(super) fn hosts(node: &Node) -> Vec<Host> {
@@ -77,33 +39,17 @@ pub(super) fn is_worth_retrying(node: &Node, host: Host, failing_since: Instant)
     failing_since.elapsed() < RETRIED_FOR && peer.is_none_or(|it| it.silent_for() < RETRIED_FOR)
 }
 
-/// An older node would close the connection after a request.
-fn link_to(node: &Node, id: NodeId) -> Option<Arc<Link>> {
-    let link = node.replication()?.transport.link(id);
-    link.filter(|it| it.supports(Capability::Regions))
+impl From<EndpointError> for ChangesError {
+    fn from(error: EndpointError) -> Self {
+        match error {
+            EndpointError::Call(_) | EndpointError::Unsupported => Unavailable,
+            EndpointError::Declined | EndpointError::Malformed => ChangesError::Malformed,
+        }
+    }
 }
 
 pub(super) async fn ask(node: &Arc<Node>, host: Host, request: Request) -> Answer {
-    let Some(id) = host else {
-        return source::answer(node, request).await;
-    };
-    match relay_to(node, id) {
-        Some(relay) => call(node, relay, &Request::Relay(id, request.encode()).encode()).await,
-        None => call(node, id, &request.encode()).await,
-    }
-}
-
-/// Sends an encoded request over the link to a node.
-pub(super) async fn call(node: &Node, id: NodeId, request: &[u8]) -> Answer {
-    let peer = node.replication().and_then(|it| it.peers.find(id));
-    let (peer, link) = peer.zip(link_to(node, id)).ok_or(Unavailable)?;
-    let reply = link.call_in_background(Service::Order, request);
-    tokio::select! {
-        biased;
-        reply = reply => decode_answer(&reply.map_err(|_| Unavailable)?),
-        () = peer.lost() => Err(Unavailable),
-        () = sleep(ANSWERED_WITHIN) => Err(Unavailable),
-    }
+    CHANGES.ask(node, host, request).await?
 }
 
 /// A whole delivery, and the time on this node before which it completes all commits.
@@ -142,10 +88,11 @@ impl SourceHandle {
 
 impl Drop for SourceHandle {
     fn drop(&mut self) {
-        match self.host.map(|id| link_to(&self.node, id)) {
+        let link_to = |id| self.node.replication()?.transport.link(id);
+        match self.host.map(link_to) {
             None => Feed::of(&self.node).sources.close(self.id),
             Some(Some(link)) => {
-                drop(link.call_in_background(Service::Order, &Request::Close(self.id).encode()))
+                drop(ENDPOINT.send(&link, &ENDPOINT.body(&Request::Close(self.id))))
             }
             // It ends by itself when nobody asks.
             Some(None) => {}

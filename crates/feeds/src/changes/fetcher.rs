@@ -6,13 +6,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_executor::executor::forward::leaders::{Host, by_leader};
 use coterie_protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};
 
 use super::backfill::Backfill;
-use super::client::{
-    Fetched, Host, RETRIED_FOR, SourceHandle, by_leader, hosts, is_worth_retrying,
-};
+use super::client::{Fetched, RETRIED_FOR, SourceHandle, hosts, is_worth_retrying};
 use super::message::{Gap, Plan, Targets};
 use super::{ChangesError, Copied, Cursor, Item, Items, Scope};
 use crate::node::Node;

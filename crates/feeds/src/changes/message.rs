@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,12 @@ use tokio::time::Instant;
 use super::{ChangesError, Cursor, Progress, Scope};
 use crate::order::Position;
 
-/// First byte of a request, which no other call of `Service::Order` has.
-pub const FEED_REQUEST: u8 = 0x66;
+pub(super) const ENDPOINT: Endpoint<Request, Answer> = Endpoint {
+    is_periodic: true,
+    encode_reply: encode_answer,
+    decode_reply: decode_answer,
+    ..Endpoint::at(released::CHANGES, Some(Capability::Regions))
+};
 
 /// First byte of an answer that has [`Delivery::held_bytes`]. Others begin with the variant of their `Result`.
 const HELD_BYTES: u8 = 2;
@@ -105,46 +110,31 @@ pub(super) struct Delivery {
 
 pub(super) type Answer = Result<Delivery, ChangesError>;
 
-impl Request {
-    pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(FEED_REQUEST, self)).expect("plain data can be encoded")
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Request, ChangesError> {
-        let decoded = postcard::from_bytes::<(u8, Request)>(bytes);
-        Ok(decoded.map_err(|_| ChangesError::Malformed)?.1)
-    }
-}
-
-/// Encodes an answer for a node that speaks this version of the protocol.
-pub(super) fn encode_answer(answer: &Answer, version: u16) -> Vec<u8> {
-    let encoded = match answer {
-        Ok(it) if Capability::FeedMemory.is_in(version) => postcard::to_stdvec(&(
-            HELD_BYTES,
-            u32::try_from(it.held_bytes).unwrap_or(u32::MAX),
-            answer,
-        )),
-        _ => postcard::to_stdvec(answer),
+fn encode_answer(answer: &Answer, version: u16) -> Vec<u8> {
+    let mut bytes = match answer {
+        Ok(it) if Capability::FeedMemory.is_in(version) => {
+            let held_bytes = u32::try_from(it.held_bytes).unwrap_or(u32::MAX);
+            encode(&(HELD_BYTES, held_bytes, answer))
+        }
+        _ => encode(answer),
     };
-    let mut bytes = encoded.expect("plain data can be encoded");
     if let Ok(delivery) = answer {
         bytes.extend_from_slice(&delivery.items);
     }
     bytes
 }
 
-pub(super) fn decode_answer(bytes: &Bytes) -> Answer {
-    let malformed = |_| ChangesError::Malformed;
+fn decode_answer(bytes: &Bytes) -> Option<Answer> {
     let (held_bytes, rest) = match &bytes[..] {
-        [HELD_BYTES, rest @ ..] => postcard::take_from_bytes::<u32>(rest).map_err(malformed)?,
+        [HELD_BYTES, rest @ ..] => postcard::take_from_bytes::<u32>(rest).ok()?,
         rest => (0, rest),
     };
-    let (answer, rest) = postcard::take_from_bytes::<Answer>(rest).map_err(malformed)?;
-    Ok(Delivery {
+    let (answer, rest) = postcard::take_from_bytes::<Answer>(rest).ok()?;
+    Some(answer.map(|delivery| Delivery {
         items: bytes.slice_ref(rest),
         held_bytes: held_bytes as usize,
-        ..answer?
-    })
+        ..delivery
+    }))
 }
 
 #[cfg(test)]
@@ -156,10 +146,10 @@ mod tests {
     proptest! {
         #[test]
         fn fuzz_requests_and_answers(bytes in crate::changes::fuzzing::bytes()) {
-            if let Ok(request) = Request::decode(&bytes) {
-                prop_assert!(Request::decode(&request.encode()).is_ok());
+            if let Some(request) = (ENDPOINT.decode_request)(&bytes) {
+                prop_assert!((ENDPOINT.decode_request)(&encode(&request)).is_some());
             }
-            let complete = decode_answer(&bytes.into()).ok().and_then(|it| it.complete);
+            let complete = decode_answer(&bytes.into()).and_then(|it| it.ok()?.complete);
             let _ = complete.map(|it| it.earliest(Instant::now()));
         }
     }

@@ -1,12 +1,12 @@
 //! Finds the exact cursor at which a subscription starts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coterie_protocol::PartitionId;
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::client::{ask, by_leader, hosts, is_worth_retrying};
+use super::client::{CHANGES, ask, hosts, is_worth_retrying};
 use super::fetcher::{PATIENCE, RETRY_AFTER};
 use super::message::Request;
 use super::{ChangesError, Cursor, Token, history_id};
@@ -51,18 +51,15 @@ pub(super) fn empty(node: &Node) -> Cursor {
 
 /// Asks the leaders for the committed ends of partitions.
 async fn ends(node: &Arc<Node>, partitions: &[PartitionId]) -> Result<Cursor, ChangesError> {
-    let (mut cursor, mut left, began) = (empty(node), partitions.to_vec(), Instant::now());
+    let (mut cursor, began) = (empty(node), Instant::now());
+    let mut left = BTreeSet::from_iter(partitions.iter().copied());
     loop {
-        let led = by_leader(node, &left).into_iter();
-        let asked: Vec<_> = led
-            .map(|(host, ids)| ask(node, host, Request::Ends(ids)))
-            .collect();
-        for (partition, progress) in join_all(asked)
-            .await
-            .into_iter()
-            .flatten()
-            .flat_map(|it| it.found)
-        {
+        let answers = CHANGES.ask_all(node, |mut led| {
+            led.retain(|it| left.contains(it));
+            (!led.is_empty()).then_some(Request::Ends(led))
+        });
+        let deliveries = answers.await.into_iter().flat_map(|it| it.1).flatten();
+        for (partition, progress) in deliveries.flat_map(|it| it.found) {
             cursor.set(partition, Some(progress));
         }
         left.retain(|it| cursor.get(*it).is_none());

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_cluster::topology::{RecoveryPlan, Survivors, Topology};
-use coterie_cluster::transport::{CallError, Reason, Service};
+use coterie_cluster::transport::endpoint::EndpointError;
+use coterie_cluster::transport::{CallError, Reason};
 use coterie_protocol::{ClusterId, NodeId};
-use tokio::task::JoinSet;
+use futures_util::future::join_all;
 
-use super::survivor::{Report, Request, Response, decode, encode};
+use super::survivor::{Report, Request, Response, STEP};
 use crate::running::cluster::ClusterNode;
 
 /// Time limit for a member's response. It includes a sync.
@@ -99,39 +100,33 @@ impl ClusterNode {
         topology: &Topology,
         request: &Request,
     ) -> Result<Vec<Report>, RecoveryError> {
-        let body = bytes::Bytes::from(encode(request));
-        let mut calls = JoinSet::new();
+        let mut calls = Vec::new();
         for (id, member) in topology.members.iter().filter(|(id, _)| **id != self.own) {
             let internal = self
                 .transport
                 .link(*id)
                 .map_or(member.internal, |link| link.address());
-            let (cluster, body, address) = (self.clone(), body.clone(), member.address);
-            calls.spawn(async move {
-                let response = cluster.ask(internal, &body).await?;
-                Some(response.map_err(|why| RecoveryError::Unable(address, why)))
+            calls.push(async move {
+                let response = self.ask(internal, request).await?;
+                Some(response.map_err(|why| RecoveryError::Unable(member.address, why)))
             });
         }
-        calls.join_all().await.into_iter().flatten().collect()
+        join_all(calls).await.into_iter().flatten().collect()
     }
 
     /// Returns `None` if no member is at the address. Dials anew, since a link may be down merely between two attempts.
-    async fn ask(&self, address: SocketAddr, body: &[u8]) -> Option<Response> {
-        let deadline = Instant::now() + RESPOND_WITHIN;
-        let unfit = || Err("it is still starting, or has to be upgraded first".to_owned());
-        match self
-            .transport
-            .call_address(address, Service::Membership, body, deadline)
-            .await
-        {
-            Ok(body) => Some(decode(&body).unwrap_or_else(unfit)),
+    async fn ask(&self, address: SocketAddr, request: &Request) -> Option<Response> {
+        let unfit = |_| Err("it is still starting, or has to be upgraded first".to_owned());
+        let response = STEP.dial(&self.transport, address, request, RESPOND_WITHIN);
+        match response.await {
             // A member with a wrong clock or secret is not lost. Another cluster, or this node, may have a lost one's address.
-            Err(CallError::Refused(refusal))
+            Err(EndpointError::Call(CallError::Refused(refusal)))
                 if !matches!(refusal.reason, Reason::Cluster | Reason::Duplicate) =>
             {
                 Some(Err(refusal.to_string()))
             }
-            Err(_) => None,
+            Err(EndpointError::Call(_)) => None,
+            response => Some(response.unwrap_or_else(unfit)),
         }
     }
 }

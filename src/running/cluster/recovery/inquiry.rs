@@ -2,26 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::aside::aside;
 use coterie_cluster::topology::{RecoveryPlan, Remains, Survivors, Topology};
+use coterie_cluster::transport::endpoint::Endpoint;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Service, Transport};
 use coterie_config::config::Config;
 use coterie_config::tls::Certificates;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, Partitions};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
 use super::lost_writes::Baseline;
-use super::survivor::{Report, decode, encode};
+use super::survivor::Report;
 use crate::running::cluster::start::transport_options;
 use crate::running::cluster::{ClusterError, ClusterNode, seed};
 
-/// It begins like the requests of a recovery. Earlier versions give an empty answer.
-pub(super) const QUESTION: &[u8] = b"recovery 1 inquiry";
+pub(super) const INQUIRY: Endpoint<(), Answer> =
+    Endpoint::new("recovery inquiry", Capability::TypedCalls);
 const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
@@ -32,14 +33,12 @@ pub(super) struct Answer {
 }
 
 impl ClusterNode {
-    pub(super) async fn answer_inquiry(&self) -> Vec<u8> {
-        let cluster = self.clone();
-        let answer = move || Answer {
-            topology: Topology::clone(&cluster.topology.current()),
-            report: cluster.report(),
-            baseline: Baseline::read(&cluster.replication.engine),
-        };
-        encode(&aside(answer).await)
+    pub(super) fn answer_inquiry(&self) -> Answer {
+        Answer {
+            topology: Topology::clone(&self.topology.current()),
+            report: self.report(),
+            baseline: Baseline::read(&self.replication.engine),
+        }
     }
 }
 
@@ -97,15 +96,10 @@ pub(super) async fn ask(
     options.listen.clear();
     let transport = Transport::start(options, Arc::new(OnlyCalls)).await?;
     transport.set_cluster(topology.cluster);
-    let deadline = Instant::now() + RESPOND_WITHIN;
-    let call = |address| transport.call_address(address, Service::Membership, QUESTION, deadline);
+    let call = |address| INQUIRY.dial(&transport, address, &(), RESPOND_WITHIN);
     let answers = join_all(addresses.into_iter().map(call)).await;
     transport.stop().await;
-    Ok(answers
-        .iter()
-        .flatten()
-        .filter_map(|it| decode(it))
-        .collect())
+    Ok(answers.into_iter().flatten().collect())
 }
 
 /// The handler of a transport without a port and without links.

@@ -10,4 +10,4 @@ mod lost_writes;
 mod survivor;
 
 pub(crate) use inquiry::intact_without_this_node;
-pub(super) use survivor::{PREFIX, install};
+pub(super) use survivor::{install, register};

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use coterie_base::aside::try_aside;
+use coterie_base::aside::{aside, try_aside};
 use coterie_cluster::topology::{self, RecoveryPlan};
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{log_failure, own_id};
 use coterie_protocol::{ClusterId, Epoch, NodeId};
@@ -15,8 +17,7 @@ use super::inquiry;
 use super::lost_writes::Baseline;
 use crate::running::cluster::{ClusterNode, removal};
 
-/// Beginning of requests and responses. Earlier versions answer as to a search for members.
-pub(in crate::running::cluster) const PREFIX: &[u8] = b"recovery 1";
+pub(super) const STEP: Endpoint<Request, Response> = Endpoint::at(released::RECOVERY, None);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Request {
@@ -38,32 +39,21 @@ pub(super) struct Report {
     pub(super) replicas: Vec<Claim>,
 }
 
-pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
-    // Plain values can always be serialized.
-    postcard::to_extend(message, PREFIX.to_vec()).unwrap_or_default()
-}
-
-pub(super) fn decode<'b, T: Deserialize<'b>>(body: &'b [u8]) -> Option<T> {
-    postcard::from_bytes(body.strip_prefix(PREFIX)?).ok()
+pub(in crate::running::cluster) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
+    endpoints.serve(&inquiry::INQUIRY, cluster, |cluster, _, ()| {
+        aside(move || Some(cluster.answer_inquiry()))
+    });
+    endpoints.serve(&STEP, cluster, |cluster, _, request| async move {
+        let is_commit = matches!(request, Request::Commit(_));
+        let response = cluster.take_step(request).await;
+        if is_commit && response.is_ok() {
+            cluster.node().restart();
+        }
+        Some(response)
+    });
 }
 
 impl ClusterNode {
-    /// Answers a call of the coordinator.
-    pub(in crate::running::cluster) async fn answer_recovery(&self, body: &[u8]) -> Vec<u8> {
-        if body == inquiry::QUESTION {
-            return self.answer_inquiry().await;
-        }
-        let Some(request) = decode(body) else {
-            return Vec::new();
-        };
-        let is_commit = matches!(request, Request::Commit(_));
-        let response = self.take_step(request).await;
-        if is_commit && response.is_ok() {
-            self.node().restart();
-        }
-        encode(&response)
-    }
-
     /// Carries out a request, on a thread that may block.
     pub(super) async fn take_step(&self, request: Request) -> Response {
         let cluster = self.clone();

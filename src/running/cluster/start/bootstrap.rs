@@ -1,17 +1,22 @@
 //! Asks the nodes in `join`, for as long as it takes, until this empty node is admitted or is to create the cluster.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::topology::Joined;
-use coterie_cluster::topology::bootstrap::{Answer, Bootstrap, Outcome};
-use coterie_cluster::transport::{CallError, Service};
+use coterie_cluster::topology::bootstrap::{Answer, Bootstrap, Outcome, Question};
+use coterie_cluster::transport::CallError;
+use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints, released};
 use coterie_protocol::internal::Reason;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Begin, ClusterError};
+use crate::running::cluster::handler::Dispatch;
 use crate::running::cluster::seed::Seed;
+
+const VOTE: Endpoint<Question, Answer> = Endpoint::at(released::BOOTSTRAP, None);
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Bounds of the pause between rounds, which grows while nothing changes.
@@ -37,6 +42,20 @@ enum Reply {
     Failed(CallError),
 }
 
+pub(in crate::running::cluster) fn register(endpoints: &Endpoints, dispatch: &Arc<Dispatch>) {
+    endpoints.serve(&VOTE, dispatch, |dispatch, from, question| async move {
+        match (dispatch.cluster.get(), dispatch.bootstrap.get()) {
+            (Some(cluster), _) => Some(Answer::Member(Some(cluster.topology.current().cluster))),
+            (None, Some(bootstrap)) => Some(bootstrap.lock().answer(question)),
+            // This starting node may have data, and any reply would pass for a member's.
+            (None, None) => {
+                from.close();
+                None
+            }
+        }
+    });
+}
+
 impl Begin {
     /// Returns the admission to a cluster; `None` if this node is to create it.
     pub(super) async fn bootstrap(&self) -> Result<Option<Joined>, ClusterError> {
@@ -48,7 +67,7 @@ impl Begin {
         let (mut own, mut pause) = (vec![self.description.internal], PAUSE_MIN);
         let (mut logged, mut logged_at) = (String::new(), Instant::now());
         loop {
-            let question = state.lock().question().encode();
+            let question = state.lock().question();
             let mut round = self.ask_all(&question, &mut own).await;
             let outcome = state
                 .lock()
@@ -86,7 +105,7 @@ impl Begin {
     }
 
     /// Resolves all names anew, and asks at each address that is not known to be this node's `own`.
-    async fn ask_all(&self, question: &[u8], own: &mut Vec<SocketAddr>) -> Round {
+    async fn ask_all(&self, question: &Question, own: &mut Vec<SocketAddr>) -> Round {
         let known = &*own;
         let ask = async |name: &String| {
             let seeds = Seed::find(name, &self.dispatch.node).await?;
@@ -104,18 +123,18 @@ impl Begin {
         round
     }
 
-    async fn ask(&self, seed: &Seed, question: &[u8], own: &[SocketAddr]) -> Reply {
+    async fn ask(&self, seed: &Seed, question: &Question, own: &[SocketAddr]) -> Reply {
         if own.contains(&seed.internal) {
             return Reply::Own;
         }
-        let deadline = std::time::Instant::now() + ANSWER_WITHIN;
-        let called = self
-            .transport
-            .call_address(seed.internal, Service::Join, question, deadline);
+        let called = VOTE.dial(&self.transport, seed.internal, question, ANSWER_WITHIN);
         match called.await {
-            Ok(answer) => Reply::Answer(Answer::decode(&answer)),
-            Err(CallError::Refused(refusal)) if refusal.reason == Reason::Duplicate => Reply::Own,
-            Err(error) => Reply::Failed(error),
+            Err(EndpointError::Call(CallError::Refused(it))) if it.reason == Reason::Duplicate => {
+                Reply::Own
+            }
+            Err(EndpointError::Call(error)) => Reply::Failed(error),
+            // Of the versions without this call, only members reply.
+            answer => Reply::Answer(answer.unwrap_or(Answer::Member(None))),
         }
     }
 }

@@ -63,7 +63,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: leaders::FEED,
         arity: 2,
-        handler: Handler::Deferred(leaders::answer),
+        handler: Handler::Deferred(|call| leaders::SOURCE.serve(call)),
         flags: Flags::INTERNAL
             .union(Flags::ADMIN)
             .union(Flags::NOSCRIPT)

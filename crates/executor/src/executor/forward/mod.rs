@@ -6,6 +6,7 @@ pub(crate) mod batch_replies;
 pub mod batching;
 pub(crate) mod eventual;
 pub(crate) mod flush;
+pub mod leaders;
 pub(crate) mod linearizable;
 pub mod scatter;
 pub mod scripts;

@@ -76,19 +76,13 @@ pub struct Answer {
     pub bytes: Vec<u8>,
     pub has_more: bool,
     pub tally: Tally,
-    /// Whether a cut has not begun its copy, as the node could not vouch for it. It is sent behind the rest, since
-    /// earlier versions neither send nor expect it.
-    #[serde(skip)]
+    /// Whether a cut has not begun its copy, as the node could not vouch for it.
     pub is_copy_refused: bool,
-    /// Whether a piece may end inside a key, so that the next one must come from the same node. It is sent behind the
-    /// rest, too.
-    #[serde(skip)]
+    /// Whether a piece may end inside a key, so that the next one must come from the same node.
     pub is_split: bool,
-    /// Whether the copy has [`AmbiguousStreams`] so far. It is sent behind that.
-    #[serde(skip)]
+    /// Whether the copy has [`AmbiguousStreams`] so far.
     pub has_ambiguous_streams: bool,
-    /// Whether the copy has arrays so far. It is sent last.
-    #[serde(skip)]
+    /// Whether the copy has arrays so far.
     pub has_arrays: bool,
 }
 

@@ -8,20 +8,20 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_protocol::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 
 use super::ChangesError::{self, Malformed, Unavailable};
-use super::message::{Answer, Delivery, Plan, Request, encode_answer};
-use super::{Feed, Progress, client, runtime_of};
+use super::client::CHANGES;
+use super::message::{Answer, Delivery, ENDPOINT, Plan, Request};
+use super::{Feed, Progress, runtime_of};
 use crate::aside::aside;
 use crate::clock::now_ns;
 use crate::engine::Engine;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::order::{Position, Term};
-use crate::transport::{CallId, Inbound};
 use leadership::Leadership;
 
 /// The sources of a node. One ends when it is removed.
@@ -35,17 +35,10 @@ impl Sources {
     }
 }
 
-/// Answers another node's call that begins with [`FEED_REQUEST`](super::FEED_REQUEST).
-pub fn answer_peer(node: Arc<Node>, from: Arc<Inbound>, call: CallId, body: Bytes) {
-    tokio::spawn(async move {
-        // A plan may name many keys.
-        let request = match body.len() > 64 << 10 {
-            true => aside(move || Request::decode(&body)).await,
-            false => Request::decode(&body),
-        };
-        let answer = async { answer(&node, request?).await }.await;
-        from.reply_when_writable(call, &encode_answer(&answer, from.version()))
-            .await;
+/// Serves the subscriptions of other nodes.
+pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&ENDPOINT, node, |node, _, request| async move {
+        Some(answer(&node, request).await)
     });
 }
 
@@ -62,7 +55,10 @@ pub(super) async fn answer(node: &Arc<Node>, request: Request) -> Answer {
             let found = runtime_of(node).spawn(ends(node.clone(), partitions));
             return found.await.map_err(|_| Unavailable)?;
         }
-        Request::Relay(to, request) => return client::call(node, to, &request).await,
+        Request::Relay(to, request) => {
+            let peer = node.replication().and_then(|it| it.peers.find(to));
+            return CHANGES.send(&*peer.ok_or(Unavailable)?, &request).await?;
+        }
         Request::Locate(partitions, bound) => return locate(node, partitions, bound).await,
     };
     let (asker, answer) = oneshot::channel();

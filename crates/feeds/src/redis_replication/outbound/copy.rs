@@ -46,7 +46,7 @@ impl Pieces<'_> {
         };
         let ask = Ask::Piece(self.copy.number);
         let (answer, requirements) =
-            leaders::ask_fully(&link.node, &leader, link.feed.number, ask).await?;
+            leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
         requirements.iter().try_for_each(|it| link.check(it))?;
         let assumed = requirements.iter().filter_map(|it| link.assumed_module(it));
         for module in assumed.filter(|it| self.assumed.insert(*it)) {

@@ -172,11 +172,11 @@ impl Pump {
             }
             let (leader, deferred) = (&self.leaders[index], &mut self.deferred[index]);
             let cut = Ask::Cut(copy.filter(|_| !is_copy_refused));
-            let mut answer = leaders::ask(node, leader, number, cut).await?;
+            let mut answer = leaders::ask(node, leader, number, cut).await?.0;
             is_copy_refused |= answer.is_copy_refused;
             let mut changes = answer.bytes;
             while answer.has_more {
-                answer = leaders::ask(node, leader, number, Ask::Changes).await?;
+                answer = leaders::ask(node, leader, number, Ask::Changes).await?.0;
                 changes.append(&mut answer.bytes);
                 tokio::task::yield_now().await;
             }

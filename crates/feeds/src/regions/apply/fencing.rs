@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::{Endpoint, released};
+use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
+use coterie_protocol::internal::Capability;
 use coterie_protocol::quorum::Quorum;
-use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter};
+use coterie_protocol::{OwnedRequest, PartitionId};
 
 use super::ApplyError;
-use super::leaders::{FIRST, Leaders, merging, session};
-use super::message::{GATHER, Message, Part, Round, View, decode, encode};
+use super::leaders::{FIRST, Leaders, merging};
+use super::message::{GATHER, Message, Part, Round, View, encode};
 use crate::changes::{Cursor, Scope, Start, Subscription};
-use crate::executor::{CommandError, Control, Deferred, forward};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::seams::plant;
@@ -23,6 +25,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// The claim of all changes of role. Nodes that make the same change at once must not fence each other.
 const ROLE_CLAIM: u64 = u64::MAX - 1;
+
+/// Has a leader merge the writes of all replicas into its partitions. The reply names those for which that has succeeded.
+pub static GATHERING: LeaderCall<(), Vec<PartitionId>> = LeaderCall {
+    endpoint: Endpoint::at(released::COMMAND, Some(Capability::Regions)),
+    carrier: Carrier::Command(GATHER),
+    // The replicas may differ by much.
+    within: Duration::from_secs(600),
+    answer: |node, ()| Box::pin(gather(node)),
+};
 
 /// The purpose of a claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -170,15 +181,8 @@ pub(crate) async fn seal_as(
     // Each replica of an eventually consistent database accepts writes, and may have some that its leader lacks.
     leaders.origin.consistency.write = Some(Quorum::All);
     claim(&leaders, epoch, claimant).await?;
-    let answers = forward::ask_others(node, &session(node), OwnedRequest::new(&[GATHER]).request());
-    let mut gathered = BTreeSet::from_iter(gather_here(node).await);
-    for answer in answers {
-        let partitions = answer
-            .await
-            .ok()
-            .and_then(|reply| decode::<Vec<PartitionId>>(&reply));
-        gathered.extend(partitions.unwrap_or_default());
-    }
+    let answers = GATHERING.ask_all(node, |_| Some(())).await;
+    let gathered = BTreeSet::from_iter(answers.into_iter().flat_map(|it| it.1).flatten());
     match gathered.len() == leaders.keys.len() {
         true => Ok(()),
         false => Err(ApplyError::Failed(
@@ -187,8 +191,7 @@ pub(crate) async fn seal_as(
     }
 }
 
-/// Merges the writes of all replicas into the partitions that this node leads. Returns those for which that has succeeded.
-async fn gather_here(node: &Node) -> Vec<PartitionId> {
+async fn gather(node: Arc<Node>) -> Vec<PartitionId> {
     let Some(replication) = node.replication() else {
         return Vec::new();
     };
@@ -196,16 +199,6 @@ async fn gather_here(node: &Node) -> Vec<PartitionId> {
     let mut vouched = replication.vouch(&all).await;
     vouched.sure.retain(|id| !vouched.unheard.contains(id));
     vouched.sure
-}
-
-/// Handles [`GATHER`].
-pub fn gather(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        let (partitions, mut out) = (gather_here(&node).await, Vec::new());
-        ReplyWriter::new(&mut out, resp).bulk(&encode(&partitions));
-        out
-    }))
 }
 
 /// Stops all links of a standby (S4). Returns its cursor in the primary's history, and that of the same data in its own.

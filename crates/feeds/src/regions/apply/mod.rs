@@ -14,7 +14,7 @@ mod writing;
 
 pub use applier::Applier;
 pub(crate) use fencing::{Claimant, progress, seal_as};
-pub use fencing::{fence, gather, open, seal};
+pub use fencing::{GATHERING, fence, open, seal};
 pub use leaders::session;
 
 use crate::changes::ChangesError;
