@@ -53,6 +53,31 @@ fn a_minority_refuses_before_it_does_anything() {
     }
 }
 
+#[test]
+fn an_export_reaches_a_leader_through_a_relay() {
+    let cluster = Cluster::start(Setup::new(3, Link::Network).flag("layout", "single"));
+    cluster.client(0).expect_ok("SET key exported");
+    let leader = cluster.only_leader();
+    let follower = (leader + 1) % 3;
+    cluster
+        .network()
+        .set_between(&[leader], &[follower], Path::CUT);
+    let mut client = cluster.client(follower);
+    coterie_harness::wait_until("writes are relayed", || {
+        client.run("SET other 1").text() == "OK"
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("dump.rdb");
+    cluster.operate(follower, &["export", file.to_str().unwrap()]);
+    assert!(
+        std::fs::read(file)
+            .unwrap()
+            .windows(8)
+            .any(|it| it == b"exported")
+    );
+    assert_eq!(cluster.only_leader(), leader);
+}
+
 /// Deletes keys and fields while node 2 is away: `away` takes it away, `back` brings it back.
 fn deleted_while_one_is_away(link: Link, away: fn(&mut Cluster), back: fn(&mut Cluster)) {
     let mut cluster = three(link);

@@ -1,6 +1,7 @@
 //! Clusters on loopback: commands through any node, failovers, and administration.
 
 mod blocking;
+mod calls;
 mod clocks;
 mod costs;
 mod directories;
