@@ -299,6 +299,8 @@ fn replay_key(
 ) -> CommandResult {
     call.haste
         .allow_bytes(call.transaction.changed_bytes() + staged.effects.len())?;
+    // The lookup removes expired fields, for whose rollback a change would copy the whole hash.
+    call.transaction.is_there(database, key);
     call.transaction
         .replay(database, key, staged)
         .map_err(|_| MALFORMED)

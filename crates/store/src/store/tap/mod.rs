@@ -138,23 +138,11 @@ impl Partition {
 
     /// Completes the commands that depend on the state after all changes.
     fn finish_told(&mut self) {
-        self.with_tap(|tap, partition| {
-            tap.commands.finish(partition, tap.dump);
-        });
+        self.with_tap(|tap, partition| tap.commands.finish(partition, tap.dump));
     }
 }
 
 impl Tap {
-    fn new(dump: fn(&Entry) -> Payload) -> Self {
-        Tap {
-            dump,
-            outlets: Vec::new(),
-            copies: Vec::new(),
-            commands: Commands::default(),
-            is_muted: false,
-        }
-    }
-
     fn preserve(&mut self, partition: &Partition, database: DatabaseId, key: &[u8]) {
         for copy in &mut self.copies {
             copy.preserve(partition, database, key, &mut self.commands);
@@ -167,10 +155,15 @@ impl PartitionGuard<'_> {
     pub fn attach(&mut self, outlet: &Arc<Outlet>) {
         let merges = !self.merged().is_empty();
         for half in (self.halves.all_mut()).filter(|half| merges || !half.is_replicated()) {
-            let tap = half
-                .observers
-                .tap
-                .get_or_insert_with(|| Tap::new(outlet.dump).into());
+            let tap = half.observers.tap.get_or_insert_with(|| {
+                Box::new(Tap {
+                    dump: outlet.dump,
+                    outlets: Vec::new(),
+                    copies: Vec::new(),
+                    commands: Commands::default(),
+                    is_muted: false,
+                })
+            });
             tap.outlets.push(outlet.clone());
         }
     }
