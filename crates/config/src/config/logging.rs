@@ -154,17 +154,22 @@ pub fn check_file(config: &Config) -> Result<(), LoggingError> {
         .map(drop)
 }
 
+/// Returns the filter that the process starts with.
+#[doc(hidden)]
+pub fn filter(config: &Config) -> Result<EnvFilter, LoggingError> {
+    Ok(match config.origin.log_filter.as_deref() {
+        Some(filter) => EnvFilter::try_new(with_present_names(filter))?,
+        None => EnvFilter::new(directives(config.loglevel)),
+    })
+}
+
 /// Creates a logger that writes to `writer`.
 fn subscriber(
     config: &Config,
     writer: BoxMakeWriter,
     colours: bool,
 ) -> Result<(impl Subscriber + Send + Sync + use<>, LogControl), LoggingError> {
-    let filter = match config.origin.log_filter.as_deref() {
-        Some(filter) => EnvFilter::try_new(with_present_names(filter))?,
-        None => EnvFilter::new(directives(config.loglevel)),
-    };
-    let (filter, handle) = reload::Layer::new(filter);
+    let (filter, handle) = reload::Layer::new(filter(config)?);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         // They would be printed to standard error, which panics if it is closed (as by the end of a terminal).

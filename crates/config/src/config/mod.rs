@@ -51,6 +51,7 @@ mod redis_conf;
 #[doc(hidden)]
 pub mod redis_files;
 mod rewrite;
+mod source;
 mod substitutes;
 mod suggest;
 mod table;
@@ -62,6 +63,7 @@ mod yaml_file;
 mod tests;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -71,6 +73,8 @@ pub use keywords::{
     CertificateUser, ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType,
     Layout, LogFormat, LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
 };
+#[doc(hidden)]
+pub use source::Source;
 pub use table::Config;
 #[doc(hidden)]
 pub use table::ROUND_TRIP_MAX_MS;
@@ -116,6 +120,8 @@ struct Sources {
     log_filter: Option<String>,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
     disables_cluster: bool,
+    /// The source of each setting that one has given, by its proper name.
+    stated: BTreeMap<&'static str, Source>,
     /// Warnings about environment variables that were ignored.
     warnings: Vec<String>,
 }
@@ -254,6 +260,7 @@ impl Config {
             entry
                 .assign_bytes(&mut config, value)
                 .map_err(|reason| SetError::failed(name, reason))?;
+            (config.origin.stated).insert(entry.parameter.name, Source::Command);
             if entry.parameter.change == Change::Settled && entry.get(&config) != entry.get(self) {
                 return Err(SetError::failed(name, ValueError::IMMUTABLE));
             }

@@ -3,6 +3,7 @@
 use super::error::{ConfigError, Place, ValueError};
 use super::inert::{self, ELSEWHERE, INERT, NEWER};
 use super::kind::Kind;
+use super::source::Source;
 use super::table::{CLUSTER_ENABLED, Config, PARAMETERS, TESTS};
 use super::{substitutes, suggest};
 
@@ -109,7 +110,7 @@ impl NamedParameter {
             .collect()
     }
 
-    /// Sets the value from a text in this name's spelling.
+    /// Sets the value from a text in this name's spelling. It counts as a file's unless the caller notes another source.
     pub(super) fn assign(&self, config: &mut Config, text: &str) -> Result<(), ValueError> {
         let mut text = text;
         if !self.spellings().is_empty() {
@@ -129,6 +130,7 @@ impl NamedParameter {
             Some(substitute) => config.inert.substitutes.insert(name, substitute),
             None => config.inert.substitutes.remove(name),
         };
+        config.origin.stated.insert(name, Source::File);
         if name == CLUSTER_ENABLED {
             config.origin.disables_cluster = !config.cluster_enabled;
         }
@@ -179,7 +181,10 @@ impl Assignment {
     pub(super) fn apply(&self, config: &mut Config) -> Result<(), ConfigError> {
         self.entry
             .assign(config, &self.text)
-            .map_err(|reason| value_error(self.entry, self.place.clone(), reason))
+            .map_err(|reason| value_error(self.entry, self.place.clone(), reason))?;
+        let name = self.entry.parameter.name;
+        config.origin.stated.insert(name, Source::of(&self.place));
+        Ok(())
     }
 }
 

@@ -146,11 +146,19 @@ parameters! {
         protected_mode: bool = "yes", Kind::Bool, Live;
         /// Password of the default user. If it is empty, no password is required.
         requirepass: Secret = "", Kind::Text, ClusterWide;
+        /// File with the password of the default user, which overrides requirepass and the passwords that aclfile or user
+        /// give it. Surrounding white space is ignored. The file is reloaded when it changes.
+        requirepass_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
+        /// File with a second accepted password, for rotating the one in requirepass-file. It may be missing or empty, and
+        /// is reloaded when it changes.
+        requirepass_second_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Whether new users may use all pub/sub channels (allchannels) or none (resetchannels).
         acl_pubsub_default: ChannelDefault = "resetchannels", Kind::Keyword(ChannelDefault::WORDS), ClusterWide;
         /// ACL file with one user per line; empty for none. It is read at startup and by ACL LOAD, and written by ACL
         /// SAVE. Its users replace the default user and its password.
         aclfile: Option<std::path::PathBuf> = "", Kind::File, AtStart;
+        /// Apply edits of the aclfile while the server runs. Unlike ACL LOAD, this changes only what was edited.
+        aclfile_reload: bool = "no", Kind::Bool, AtStart;
         /// Additional users, each as a name followed by ACL rules ("alice on >secret ~app:* +@all"). This cannot be
         /// combined with aclfile. CONFIG REWRITE writes the current users.
         user: Vec<String> = "", Kind::Lines, AtStart;
@@ -396,7 +404,7 @@ parameters! {
         /// replication windows grow with it. No value puts data at risk.
         cluster_round_trip_ms: u32 = "0", integer(0, ROUND_TRIP_MAX_MS as i64), ClusterWide;
         /// Zone whose nodes lead all partitions while they are healthy; empty for no preference. Each partition gets a
-        /// replica there. The cluster stores the first value that a node starts with; change it later with CONFIG SET.
+        /// replica there. One node that starts with a value is enough to give it to a cluster that has none.
         leader_zone: String = "", Kind::Text, ClusterWide;
         /// Amount of WAL retained for unavailable replicas and running backups. A replica that has missed more needs a
         /// full resynchronization.

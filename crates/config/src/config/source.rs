@@ -1,0 +1,107 @@
+//! Tells where each setting's value has come from, and whether any source has stated it at all.
+
+use std::sync::LazyLock;
+
+use super::error::{Place, SetError};
+use super::parameter::{self, lookup};
+use super::table::{CLUSTER_ENABLED, Config};
+
+static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
+
+/// The source that has set a value last.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Source {
+    Default,
+    File,
+    Environment,
+    Flag,
+    /// [`Config::set`], which also applies the cluster's values.
+    Command,
+    /// An assignment to the field, by an embedding program or by the server.
+    Program,
+}
+
+impl Source {
+    pub(super) fn of(place: &Place) -> Source {
+        match place {
+            Place::File { .. } => Source::File,
+            Place::Environment(_) => Source::Environment,
+            Place::Flag(_) => Source::Flag,
+        }
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Source::Default => "default",
+            Source::File => "file",
+            Source::Environment => "environment",
+            Source::Flag => "flag",
+            Source::Command => "command",
+            Source::Program => "program",
+        }
+    }
+}
+
+impl Config {
+    /// The encoding of a setting without a value in the cluster's metadata, whose entries can't be removed. It is not UTF-8,
+    /// so no setting can have it, and earlier versions keep the value of their own files.
+    #[doc(hidden)]
+    pub const UNSET: &[u8] = b"\xff";
+
+    /// Returns the names of all settings that have an effect.
+    #[doc(hidden)]
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        parameter::all()
+            .filter(|it| it.is_documented())
+            .map(|it| it.name)
+    }
+
+    /// Returns the name that an alias or another spelling stands for.
+    #[doc(hidden)]
+    pub fn proper_name(name: &[u8]) -> Option<&'static str> {
+        Some(lookup(str::from_utf8(name).ok()?)?.parameter.name)
+    }
+
+    /// Returns the value of a setting, even of one that `CONFIG GET` leaves out.
+    #[doc(hidden)]
+    pub fn text(&self, name: &str) -> Option<String> {
+        lookup(name).map(|it| it.get(self))
+    }
+
+    /// Returns the source of the setting with this proper name.
+    #[doc(hidden)]
+    pub fn source(&self, name: &str) -> Source {
+        match self.origin.stated.get(name) {
+            Some(source) => *source,
+            None if self.text(name) == DEFAULTS.text(name) => Source::Default,
+            None => Source::Program,
+        }
+    }
+
+    /// Returns the value of a setting if a source has given one, be it equal to the default.
+    #[doc(hidden)]
+    pub fn stated(&self, name: &str) -> Option<String> {
+        self.text(name)
+            .filter(|_| self.source(name) != Source::Default)
+    }
+
+    /// Encodes a setting for the cluster's metadata.
+    #[doc(hidden)]
+    pub fn entry(&self, name: &str) -> Vec<u8> {
+        self.stated(name)
+            .map_or(Config::UNSET.into(), String::into_bytes)
+    }
+
+    /// Returns these settings with one replaced by what [`entry`](Self::entry) has encoded.
+    #[doc(hidden)]
+    pub fn with_entry(&self, name: &[u8], value: &[u8]) -> Result<Config, SetError> {
+        let Some(name) = Config::proper_name(name).filter(|_| value == Config::UNSET) else {
+            return self.set(&[(name, value)]);
+        };
+        let default = DEFAULTS.text(name).unwrap_or_default();
+        let mut config = self.set(&[(name.as_bytes(), default.as_bytes())])?;
+        config.origin.stated.remove(name);
+        config.origin.disables_cluster &= name != CLUSTER_ENABLED;
+        Ok(config)
+    }
+}
