@@ -152,6 +152,7 @@ impl Prepared {
         }
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
+        *node.configured.lock() = Some(configured.clone());
         node.acl.replace(configured.users);
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
@@ -240,6 +241,7 @@ impl Prepared {
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
         if coterie_base::seams::has_threads() {
+            running.keep("reload-users", commands::reload_users);
             running.keep("sample-resources", background::sample_resources);
             running.keep("compress-values", compression::compress_values);
         }
@@ -434,7 +436,9 @@ fn warnings(config: &Config) -> Vec<String> {
         let names = names.join(", ");
         found.push(format!("these Redis settings have no effect here: {names}"));
     }
-    if config.aclfile.is_some() && !config.requirepass.is_empty() {
+    if config.requirepass_file.is_some() && !config.requirepass.is_empty() {
+        found.push("requirepass is ignored because requirepass-file is set".to_owned());
+    } else if config.aclfile.is_some() && !config.requirepass.is_empty() {
         found.push(
             "requirepass is ignored because aclfile is set, unless it is changed later".to_owned(),
         );

@@ -18,9 +18,7 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
             "the users saved before the restart can't be read: {error}"
         ))
     })?;
-    let configured = configured(config)?;
-    let prepared = Prepared::with(configured.clone(), &unsaved, None)?;
-    *prepared.node.configured.lock() = Some(configured);
+    let prepared = Prepared::with(configured(config)?, &unsaved, None)?;
     prepared.node.allow_restart_unless(Box::new(|node| {
         let obstacle = preflight::check(node).err()?;
         Some(obstacle.to_string().replace(['\r', '\n'], " "))

@@ -9,6 +9,7 @@ use coterie_cluster::doctor::info::Info;
 use coterie_cluster::doctor::topology::Topology;
 use coterie_cluster::doctor::{self, Facts, Finding};
 use coterie_cluster::transport::endpoint::released::{self, Route};
+use coterie_commands::commands::config::sources;
 use coterie_commands::commands::report::{Topic, tier, without_data};
 use coterie_commands::commands::{cluster_info, write_topology};
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
@@ -63,7 +64,7 @@ impl Report for Facts {
         let fields = fields
             .iter()
             .map(|it| (format!("{}{}", it.name, it.label), it.value.to_string()));
-        let config = node.config.load();
+        let config = sources::in_force(node);
         let settings = doctor::settings()
             .into_iter()
             .flat_map(|name| config.get(name.as_bytes()));
@@ -74,6 +75,7 @@ impl Report for Facts {
         facts.server = fields.collect();
         facts.cluster = Info::read(&cluster_info(node));
         facts.settings = Some(settings.collect());
+        facts.sources = Some(sources::all(node));
         facts.lets_anyone_in = Some(user.is_on && user.no_password);
         facts.is_restoring = is_restoring(node);
         facts

@@ -224,7 +224,7 @@ pub(crate) fn with_agreed(
     name: &str,
 ) -> Config {
     let agreed = known.and_then(|it| it.common.get(topology::Topic::Setting, name.as_bytes()));
-    let agreed = agreed.and_then(|value| config.set(&[(name.as_bytes(), value)]).ok());
+    let agreed = agreed.and_then(|value| config.with_entry(name.as_bytes(), value).ok());
     agreed.unwrap_or_else(|| config.clone())
 }
 

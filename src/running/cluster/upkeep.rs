@@ -12,8 +12,8 @@ use coterie_executor::node::messages;
 use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
-    ClusterNode, agreement, filling, healing, introduction, layout, metadata_lease, namesakes,
-    ports, removal, search, secrets, sharding, stretch,
+    ClusterNode, agreement, file_reports, filling, healing, introduction, layout, metadata_lease,
+    namesakes, ports, removal, search, secrets, sharding, stretch,
 };
 use crate::running::background;
 
@@ -41,6 +41,9 @@ impl Upkeep {
         self.keep("agreement", agreement::follow);
         self.keep("metadata-lease", metadata_lease::renew);
         self.keep("first-agreement", agreement::begin);
+        if coterie_base::seams::has_threads() {
+            self.keep("file-reports", file_reports::keep_reported);
+        }
         self.keep("first-layout", layout::store_after_upgrade);
         self.keep("room", sharding::watch_room);
         self.keep("healing", healing::heal);

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod compare;
 mod completions;
+mod config;
 mod data;
 mod doctor;
 mod export;
@@ -52,6 +53,9 @@ enum Command {
     /// Restarts, drains, removes and replaces nodes of a cluster
     #[command(subcommand)]
     Node(cluster::node::Command),
+    /// Shows where settings and users come from, and hands them back to the files
+    #[command(subcommand)]
+    Config(config::Command),
     /// Sets up a standby cluster in another region, and switches or fails over to it
     #[command(subcommand)]
     Region(region::Command),
@@ -174,6 +178,7 @@ fn main() -> ExitCode {
         Command::Data(command) => data::run(command, &mut output),
         Command::Cluster(command) => cluster::run(command, &mut output),
         Command::Node(command) => cluster::node::run(command, &mut output),
+        Command::Config(command) => config::run(command, &mut output),
         Command::Region(command) => region::run(command, &mut output),
         Command::Doctor(question) => doctor::run(&question, &mut output),
         Command::Keys(command) => keys::run(command, &mut output),

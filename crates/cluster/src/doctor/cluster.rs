@@ -7,7 +7,7 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use super::{Answers, healing, layout, region, stretch};
+use super::{Answers, healing, layout, region, sources, stretch};
 use crate::topology::Wait;
 
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
@@ -49,6 +49,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     findings.extend(layout::examine(topology, &heard));
     findings.extend(versions(&heard));
     findings.extend(SHARED_SETTINGS.iter().filter_map(|it| setting(it, &heard)));
+    findings.extend(sources::examine(&heard));
     findings
 }
 
@@ -251,6 +252,7 @@ fn versions(heard: &Heard<'_>) -> Option<Finding> {
     ))
 }
 
+/// Compares by `CONFIG GET`, which nodes of all versions answer.
 fn setting(name: &str, heard: &Heard<'_>) -> Option<Finding> {
     let values = differing(heard, |facts| facts.setting(name))?;
     Some(Warning.of(

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Connection;
 use super::info::Info;
+use super::sources::Sourced;
 use super::topology::{field, integer, text};
 
 /// Settings that change what clients get, so that it would matter which node they use or which one leads.
@@ -45,6 +46,9 @@ pub struct Facts {
     pub cluster: Info,
     /// The settings that the checks read; `None` if `CONFIG` is refused.
     pub settings: Option<Info>,
+    /// All settings and users; `None` if `COTERIE.CONFIG` is refused or unknown.
+    #[doc(hidden)]
+    pub sources: Option<Vec<Sourced>>,
     /// Whether the default user needs no password; `None` if `ACL` is refused.
     pub lets_anyone_in: Option<bool>,
     /// Whether it has the mark of a restore that is not finished.
@@ -57,11 +61,13 @@ impl Facts {
     pub fn ask<C: Connection>(client: &mut C) -> Result<Facts, C::Error> {
         let user = unless_refused::<C, _>(client.call(&["ACL", "GETUSER", "default"]))?;
         let backup = unless_refused::<C, _>(client.call(&["COTERIE.BACKUP", "STATE"]))?;
+        let sources = unless_refused::<C, _>(Sourced::ask(client))?;
         let asked = SystemTime::now();
         let mut facts = Facts {
             server: Info::ask_server(client)?,
             cluster: Info::ask(client)?,
             settings: unless_refused::<C, _>(Info::ask_settings(client, &settings()))?,
+            sources,
             lets_anyone_in: user.as_ref().map(is_open),
             is_restoring: backup.and_then(|it| integer(field(&it, "restoring")?)) == Some(1),
             clock_ahead_ms: None,

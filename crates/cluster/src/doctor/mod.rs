@@ -12,6 +12,7 @@ mod layout;
 mod node;
 mod region;
 mod resources;
+pub mod sources;
 mod stretch;
 pub mod text;
 mod tier;

@@ -219,7 +219,7 @@ pub fn text(frame: &Frame) -> Option<String> {
     }
 }
 
-fn is_true(frame: &Frame) -> bool {
+pub(super) fn is_true(frame: &Frame) -> bool {
     matches!(frame, Frame::Boolean { data: true, .. })
 }
 

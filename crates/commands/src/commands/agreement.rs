@@ -29,6 +29,7 @@ const VALUES: &[Registered] = &[
     Registered::of::<IndexCatalog>(),
     Registered::of::<FollowPlan>(),
     Registered::of::<RegionState>(),
+    Registered::of::<config::edits::FileHistory>(),
 ];
 
 /// Loads the agreed values that a starting node has in files. Blocks on the disk.
@@ -78,6 +79,7 @@ impl Proposer {
         let draft = |node: &Node| {
             let (mut entries, result) = draft(node)?;
             acl::agreed::renew_default(node, &node.agreed.in_force(), &mut entries);
+            config::edits::note_command(node, &mut entries);
             Ok((entries, result))
         };
         let result = amend(node, draft, || self.admit_again(was_on)).await;
@@ -162,6 +164,10 @@ pub fn compare_with_own(node: &Node) {
         return;
     };
     acl::agreed::keep_own_password(node, own);
+    // The differences may be edits that are about to take effect. `doctor` reports those that remain.
+    if config::edits::is_edited(node) {
+        return;
+    }
     let users = acl::agreed::changed_since(node, own).into_keys();
     let (users, added): (Vec<_>, Vec<_>) =
         users.partition(|(_, name)| own.users.contains_key(name));
@@ -180,7 +186,7 @@ pub fn compare_with_own(node: &Node) {
         .collect();
     if !names.is_empty() {
         tracing::warn!(
-            "the cluster-wide configuration overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
+            "the cluster-wide configuration overrides this node's own files and flags (coterie-ctl config reset hands it back): {}",
             names.join(", ")
         );
     }

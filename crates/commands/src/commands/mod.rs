@@ -55,7 +55,7 @@ mod value;
 mod wait;
 mod watch;
 
-pub use acl::configured_users;
+pub use acl::{configured_users, reload_users};
 pub use acl::{known_commands, load_at_start as load_users};
 pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
 pub use cluster::cluster_info;

@@ -90,8 +90,8 @@ pub use records::{
     CHANGED_OVER, COORDINATED, EFFECTS, FOLLOWED, FORGET, JOINED, LAYOUT, RECEIVED, SECTIONS,
     START, effects_of,
 };
-pub use recovery::check_databases;
 pub use recovery::{RecoveryError, RecoverySummary};
+pub use recovery::{check_databases, check_layout};
 pub use report::{Basis, Report, Role};
 pub use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction, links};

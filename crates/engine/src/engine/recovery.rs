@@ -240,7 +240,7 @@ fn checkpoint_start(directory: &Path) -> Result<LogOffset, RecoveryError> {
 }
 
 /// Checks the number of partitions and the format that log or checkpoint was created with; see [`layout_payload`].
-fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryError> {
+pub fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryError> {
     let number = |at: usize| {
         let bytes = payload.get(at..).and_then(|bytes| bytes.first_chunk());
         bytes.map_or(1, |bytes| u16::from_le_bytes(*bytes))

@@ -1,5 +1,7 @@
 //! Judges whether a node can serve now, for the health checks of all ports, the console and `coterie-ctl`.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use coterie_protocol::PartitionId;
 
 use crate::executor::admission::region::check_complete;
@@ -71,7 +73,7 @@ fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
 
 /// Returns a sentence about what the node has yet to receive or build, before another one may be stopped.
 pub fn catching_up(node: &Node, view: &ClusterView) -> Option<String> {
-    if !node.has_current_metadata() {
+    if !node.has_current_metadata() || node.file_reports.delays_readiness.load(Relaxed) {
         return Some("The node is catching up on users, functions and indexes.".to_owned());
     }
     let data = node.cluster().and_then(|it| it.awaited_data(view));

@@ -224,6 +224,8 @@ pub struct Node {
     restart_check: OnceLock<NodeCheck>,
     /// What the files said when the node last read or wrote them; `None` if it can't restart.
     pub configured: Mutex<Option<configured::Configured>>,
+    #[doc(hidden)]
+    pub file_reports: configured::FileReports,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,
     failure: OnceLock<String>,
@@ -327,6 +329,7 @@ impl Node {
             phase: watch::Sender::new(Phase::Running),
             restart_check: OnceLock::new(),
             configured: Mutex::new(None),
+            file_reports: Default::default(),
             wants_restart: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),
@@ -452,6 +455,12 @@ impl Node {
     /// As [`allow_restart`](Self::allow_restart), with a check that sees the whole node.
     pub fn allow_restart_unless(&self, check: NodeCheck) {
         self.restart_check.get_or_init(|| check);
+    }
+
+    /// Returns whether the node's settings are those of its process' command line.
+    #[doc(hidden)]
+    pub fn can_restart(&self) -> bool {
+        self.restart_check.get().is_some()
     }
 
     /// Returns why a new start would fail, as far as that can be known. This blocks on the disk.

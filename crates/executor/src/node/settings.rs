@@ -28,13 +28,19 @@ impl Node {
     pub fn rewrite_config(&self) -> Result<(), RewriteError> {
         // Under the lock, the last writer writes the newest settings.
         let _rewriting = self.config_rewrite.lock();
+        self.config_to_write()?.rewrite()
+    }
+
+    /// Returns the current settings, with the users unless those have a file of their own.
+    #[doc(hidden)]
+    pub fn config_to_write(&self) -> Result<Config, RewriteError> {
         let mut config = Config::clone(&self.config.load());
         if config.aclfile.is_none() {
             let password = config.requirepass.expose().as_bytes();
             let lines = self.acl.lines_beside(password);
             config.user = lines.map_err(|_| RewriteError::Structure("user"))?;
         }
-        config.rewrite()
+        Ok(config)
     }
 
     /// Replaces the `change-log-size` of the last run with the present one.

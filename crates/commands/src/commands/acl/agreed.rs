@@ -56,15 +56,17 @@ pub(crate) fn user_of(node: &Node, name: &[u8], rules: &[u8]) -> User {
     })
 }
 
+/// Returns the user in an entry; `None` if it is deleted.
+pub fn decode(node: &Node, name: &[u8], value: &[u8]) -> Option<User> {
+    parts(value).map(|(rules, _)| user_of(node, name, rules))
+}
+
 /// Applies the users that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let mut gone = Vec::new();
     for (name, value) in common.since(earlier, Topic::User) {
-        match parts(value) {
-            Some((rules, _)) => {
-                let user = user_of(node, name, rules);
-                end_listeners(node, &node.acl.set(name, user));
-            }
+        match decode(node, name, value) {
+            Some(user) => end_listeners(node, &node.acl.set(name, user)),
             None if name == DEFAULT_USER => {}
             None => gone.extend(node.acl.remove(name)),
         }

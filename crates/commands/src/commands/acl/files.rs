@@ -6,18 +6,20 @@ use std::sync::Arc;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
+use super::mounted::set_passwords;
 use super::users::{all_channels, end_clients, end_listeners};
 use super::{agreed, known_commands};
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, Dialect, User};
-use crate::aside::try_aside;
+use crate::aside::{aside, try_aside};
 use crate::commands::agreement::Proposer;
-use crate::commands::config::unsaved;
+use crate::commands::config::edits;
 use crate::config::{Config, replace_file};
 use crate::executor::admission::denial::dialect;
 use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
+use crate::regions::control::users::note_configured;
 use crate::text::plain;
 
 const NO_FILE: CommandError = CommandError::line(
@@ -61,13 +63,36 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
         }
     };
     users.entry(DEFAULT_USER.to_vec()).or_insert(default);
+    set_passwords(config, &mut users)?;
     Ok(users)
 }
 
-/// Replaces all users by those of a file, or changes nothing if the file has errors. Blocks on the disk.
-fn load(node: &Node, path: &Path) -> Result<(), String> {
-    replace_users(node, read(&node.config.load(), path)?, dialect(node));
+/// Replaces all users by those of the file, or changes nothing if it has errors. Blocks on the disk.
+fn load(node: &Node, _: &Path) -> Result<(), String> {
+    replace_users(node, configured_users(&node.config.load())?, dialect(node));
+    note_aclfile(node);
     Ok(())
+}
+
+/// Notes the contents of the file, which a command has just saved or loaded, so that they count as no edit. Blocks on the disk.
+fn note_aclfile(node: &Node) {
+    note_configured(node);
+    let mut files = edits::files(node);
+    if let Ok(users) = configured_users(&files.config) {
+        let mut saved = edits::present(node);
+        let before = std::mem::replace(&mut saved.users, users.clone());
+        // The password files are not part of it, and may have been edited a moment ago.
+        if files.config.requirepass_file.is_some()
+            && let Some((user, before)) = saved
+                .users
+                .get_mut(DEFAULT_USER)
+                .zip(before.get(DEFAULT_USER))
+        {
+            user.copy_passwords(before);
+        }
+        files.users = users;
+        edits::note_files(node, files, Some(saved));
+    }
 }
 
 /// Replaces the users of this node, and disconnects the clients that have lost theirs.
@@ -83,7 +108,11 @@ pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
 /// unless the file names it.
 async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
-    let users = try_aside(move || read(&node.config.load(), &path)).await;
+    let users = try_aside(move || {
+        let mut users = read(&node.config.load(), &path)?;
+        set_passwords(&node.config.load(), &mut users).map(|()| users)
+    })
+    .await;
     let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
@@ -100,7 +129,11 @@ async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), Comma
             (),
         ))
     };
-    proposer.agree(draft).await
+    proposer.agree(draft).await?;
+    let node = proposer.node.clone();
+    aside(move || note_aclfile(&node)).await;
+    let _tried_again = edits::report(&proposer.node).await;
+    Ok(())
 }
 
 /// Reads a file of users. Blocks on the disk.
@@ -135,7 +168,9 @@ fn save(node: &Node, path: &Path) -> Result<(), String> {
     replace_file(&path, &node.acl.text()).map_err(|error| {
         tracing::error!(path = %path.display(), %error, "could not save the users to aclfile");
         NOT_SAVED.to_owned()
-    })
+    })?;
+    note_aclfile(node);
+    Ok(())
 }
 
 pub fn load_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -171,8 +206,9 @@ async fn done(
     resp: RespVersion,
     work: fn(&Node, &Path) -> Result<(), String>,
 ) -> Vec<u8> {
-    let work = move || work(&node, &path).map(|()| unsaved::note_aclfile(&node));
-    let worked = try_aside(work).await;
+    let own = node.clone();
+    let worked = try_aside(move || work(&own, &path)).await;
+    let _tried_again = edits::report(&node).await;
     let mut out = Vec::new();
     let mut reply = ReplyWriter::new(&mut out, resp);
     match worked {

@@ -4,6 +4,7 @@ pub(super) mod agreed;
 mod all_keys;
 mod files;
 mod known;
+mod mounted;
 #[cfg(test)]
 mod rule_tests;
 mod table;
@@ -22,7 +23,9 @@ pub(super) use all_keys::{admit_copy, admit_replica, admit_restore, reads_all_ke
 pub(super) use files::replace_users;
 pub use files::{configured_users, load_at_start};
 pub use known::known_commands;
+pub use mounted::reload_users;
 pub use table::COMMANDS;
+pub(super) use users::change_user;
 
 /// Length of a generated password in bits: the default, and the maximum.
 const PASSWORD_BITS: i64 = 256;

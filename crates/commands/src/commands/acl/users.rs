@@ -40,34 +40,45 @@ pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
         let set = set_everywhere(Proposer::of(call), name.to_vec(), rules);
         return Ok(Some(Box::pin(set)));
     }
-    let mut accounts = call.node.acl.accounts();
-    let account = accounts.get(name).cloned();
-    let user = changed(call.node, account.as_deref(), &rules)?;
-    match &account {
-        Some(account) => account.set(user),
-        None => {
-            let account = call.node.acl.account(name, user);
-            accounts.insert(name.to_vec(), Arc::new(account));
-        }
-    }
-    drop(accounts);
-    call.node.note_metadata();
-    if let Some(account) = account {
-        end_listeners(call.node, &account);
-    }
+    change_user(call.node, name, |user| {
+        changed(call.node, user, &rules).map(Some)
+    })?;
     call.reply.ok();
     Ok(None)
 }
 
-/// Returns the user of an account, or a new one, with these rules applied.
-fn changed(
+/// Creates, changes or deletes a user on this node alone, and disconnects the clients that lose their access.
+pub fn change_user<E>(
     node: &Node,
-    account: Option<&Account>,
-    rules: &[Vec<u8>],
-) -> Result<User, CommandError> {
+    name: &[u8],
+    change: impl FnOnce(Option<&User>) -> Result<Option<User>, E>,
+) -> Result<(), E> {
+    let mut accounts = node.acl.accounts();
+    let account = accounts.get(name).cloned();
+    let user = change(account.as_ref().map(|it| it.user()).as_deref())?;
+    let is_deleted = user.is_none();
+    match (&account, user) {
+        (Some(account), Some(user)) => account.set(user),
+        (None, Some(user)) => {
+            accounts.insert(name.to_vec(), Arc::new(node.acl.account(name, user)));
+        }
+        (_, None) => {}
+    }
+    drop(accounts);
+    match account {
+        Some(_) if is_deleted => end_clients(node, node.acl.remove(name).as_slice()),
+        Some(account) => end_listeners(node, &account),
+        None => {}
+    }
+    node.note_metadata();
+    Ok(())
+}
+
+/// Returns a user, or a new one, with these rules applied.
+fn changed(node: &Node, user: Option<&User>, rules: &[Vec<u8>]) -> Result<User, CommandError> {
     let all_channels = all_channels(&node.config.load());
-    let mut user = match account {
-        Some(account) => User::clone(&account.user()),
+    let mut user = match user {
+        Some(user) => user.clone(),
         None => User::new(node.acl.known(), all_channels),
     };
     for rule in rules {
@@ -97,7 +108,11 @@ async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) 
                 None => return Ok((Entries::new(), ())),
             }
         }
-        let user = changed(node, node.acl.get(&name).as_deref(), rules)?;
+        let user = changed(
+            node,
+            node.acl.get(&name).map(|it| it.user()).as_deref(),
+            rules,
+        )?;
         Ok((Entries::from([agreed::entry(&name, &user, &digest)]), ()))
     };
     proposer.reply(proposer.agree(draft).await, |reply, ()| reply.ok())

@@ -1,4 +1,4 @@
-//! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
+//! Cluster-wide settings as entries of the cluster's agreement. `Config::entry` has the encoding.
 
 use coterie_protocol::internal::Capability;
 
@@ -14,13 +14,13 @@ use crate::node::cluster_view::may_pose_as_standalone;
 use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
-const PASSWORD: &str = "requirepass";
+pub(super) const PASSWORD: &str = "requirepass";
 
 /// The setting whose default means more when it is given explicitly.
 const CLUSTER_ENABLED: &str = "cluster-enabled";
 
 /// Returns the proper name of a setting if it has an entry of its own.
-fn entry_name(name: &[u8]) -> Option<&'static str> {
+pub(super) fn entry_name(name: &[u8]) -> Option<&'static str> {
     Config::cluster_wide(name).filter(|name| *name != PASSWORD)
 }
 
@@ -116,7 +116,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     for (name, value) in
         news.filter(|(name, _)| !is_value(name) && !applied_elsewhere.contains(name))
     {
-        if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
+        if let Err(error) = node.change_config(|current| current.with_entry(name, value)) {
             tracing::error!(%error, "this version can't apply a cluster-wide setting");
         }
     }

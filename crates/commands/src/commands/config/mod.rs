@@ -1,29 +1,38 @@
 //! `CONFIG`: settings of the running server.
 
 pub(super) mod agreed;
+pub mod edits;
+mod history;
+mod item;
+pub(super) mod reset;
+pub mod sources;
 mod table;
 pub mod unsaved;
 
+use super::acl::configured_users;
 use super::help;
 use super::report::totals::Totals;
 use crate::aside::try_aside;
-use crate::config::{Config, descriptors};
+use crate::config::{Config, RewriteError, descriptors};
 use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::node::Node;
 use crate::node::statistics::Baseline;
 use crate::redis_replication::inbound::warn_of_swapdb;
+use crate::regions::control::users::note_configured;
+use crate::service;
 use crate::store::events::EventClasses;
 use coterie_protocol::ReplyWriter;
 
 pub use table::COMMANDS;
 
 fn get(call: &mut Control<'_, '_>) -> CommandResult {
-    let mut config = call.node.config.load_full();
+    let mut config = sources::in_force(call.node);
     // The `A` of Redis 7.0 has no arrays.
     if config.redis_version.is_before_7_2()
         && EventClasses::ALL - config.notify_keyspace_events == EventClasses::ARRAY
     {
-        std::sync::Arc::make_mut(&mut config).notify_keyspace_events |= EventClasses::ALL;
+        config.notify_keyspace_events |= EventClasses::ALL;
     }
     let mut found: Vec<(std::borrow::Cow<'static, str>, String)> = Vec::new();
     for pattern in call.request.iter().skip(2) {
@@ -51,8 +60,15 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     let arguments: Vec<&[u8]> = call.request.iter().skip(2).collect();
     let (pairs, _) = arguments.as_chunks::<2>();
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
-    check_tier_off(call, &pairs)?;
-    check_subkey_events(call, &pairs)?;
+    set_pairs(call, &pairs)
+}
+
+fn set_pairs(
+    call: &mut Control<'_, '_>,
+    pairs: &[(&[u8], &[u8])],
+) -> Result<Option<Deferred>, CommandError> {
+    check_tier_off(call, pairs)?;
+    check_subkey_events(call, pairs)?;
     if pairs
         .iter()
         .any(|it| it.0.eq_ignore_ascii_case(b"repl-diskless-load"))
@@ -62,7 +78,7 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
                 .node
                 .config
                 .load()
-                .set(&pairs)
+                .set(pairs)
                 .map_err(CommandError::err)?,
         );
     }
@@ -78,13 +94,13 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
                 "ERR CONFIG SET failed - TLS settings and cluster-wide settings can't be changed in one command",
             ));
         }
-        return agreed::set(call, &pairs).map(Some);
+        return agreed::set(call, pairs).map(Some);
     }
     if renewal.is_some() && call.transaction.is_none() {
         call.session.haste.allow_files()?;
     }
     call.node.change_config(|current| {
-        let config = changed(current, &pairs)?;
+        let config = changed(current, pairs)?;
         // Last, because it takes effect.
         if let Some((certificates, name)) = &renewal {
             certificates.configure(&config).map_err(|error| {
@@ -97,8 +113,24 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
         }
         Ok::<_, CommandError>(config)
     })?;
+    if pairs
+        .iter()
+        .any(|it| Config::cluster_wide(it.0) == Some(agreed::PASSWORD))
+    {
+        restore_password(call.node);
+    }
     call.reply.ok();
     Ok(None)
+}
+
+/// Puts `requirepass` in force if it was set to the value that it had, and the default user has lost that password since.
+fn restore_password(node: &Node) {
+    let password = node.config.load().requirepass.clone();
+    if !password.is_empty() && !sources::has_password(&node.acl.default_account().user(), &password)
+    {
+        node.acl.set_default_password(password.expose().as_bytes());
+        node.note_metadata();
+    }
 }
 
 /// Checks that all nodes can publish the fields of hashes if these settings turn that on.
@@ -176,8 +208,9 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
 fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
-        let write = move || node.rewrite_config().map(|()| unsaved::note_rewrite(&node));
-        let written = try_aside(write).await;
+        let own = node.clone();
+        let written = try_aside(move || write_file(&own)).await;
+        let _tried_again = edits::report(&node).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match written {
@@ -187,6 +220,25 @@ fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         }
         out
     }))
+}
+
+/// Rewrites the configuration file, and notes what the next start will read. Blocks on the disk.
+fn write_file(node: &Node) -> Result<(), RewriteError> {
+    let saved = edits::present(node);
+    node.rewrite_config()?;
+    // Flags and the environment override what was written.
+    let config = match node.can_restart() {
+        true => service::reload_settings(&saved.config).ok(),
+        false => node.config_to_write().ok(),
+    };
+    let mut files = edits::files(node);
+    files.config = config.unwrap_or(files.config);
+    if saved.config.aclfile.is_none() {
+        note_configured(node);
+        files.users = configured_users(&files.config).unwrap_or(files.users);
+    }
+    edits::note_files(node, files, Some(saved));
+    Ok(())
 }
 
 fn help(call: &mut Control<'_, '_>) -> CommandResult {

@@ -1,21 +1,19 @@
 //! The settings, users and scripts that a node has in memory only, and that a restart carries over.
 //!
 //! This is a three-way merge, whose base is what the files said when the node last read or wrote them. A command's change
-//! is kept unless the same setting or user was edited in the files too. What the cluster has agreed is on disk already.
+//! is kept unless the same setting or part of a user was edited in the files too. What the cluster has agreed is on disk already.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::item::{Part, merged};
 use crate::acl::User;
 use crate::acl::file::Users;
-use crate::commands::acl::configured_users;
 use crate::config::Config;
 use crate::lua::digest_of;
 use crate::node::Node;
 use crate::node::configured::Configured;
-use crate::regions::control::users::note_configured;
-use crate::service;
 use crate::topology::Topic;
 
 /// What a new start would lose. The program that reads it may be of another version, so fields keep their names and types.
@@ -54,13 +52,13 @@ impl Unsaved {
 
     fn add_settings(&mut self, node: &Node, base: &Config, next: &Config) {
         let (now, agreed) = (node.config.load(), node.agreed.in_force());
-        let (changed, edited) = (now.changed(base), next.changed(base));
+        let changed = now.changed(base);
         let mut names = now.changed(next);
         names.retain(|name| {
             changed.contains(name) && agreed.get(Topic::Setting, name.as_bytes()).is_none()
         });
         for (name, value) in names.iter().flat_map(|name| now.get(name.as_bytes())) {
-            if edited.contains(&&*name) {
+            if next.stated(&name) != base.stated(&name) {
                 self.overridden.push(format!("setting '{name}'"));
             } else if next.set(&[(name.as_bytes(), value.as_bytes())]).is_ok() {
                 self.settings.push((name.into_owned(), value));
@@ -72,24 +70,29 @@ impl Unsaved {
         let (users, agreed) = (node.acl.users(), node.agreed.in_force());
         for name in BTreeSet::from_iter(users.keys().chain(base.keys())) {
             let (user, in_file) = (users.get(name).map(|user| &**user), next.get(name));
-            let [now, base, next] = [user, base.get(name), in_file].map(|it| it.map(User::rules));
-            if now == base || now == next || agreed.get(Topic::User, name).is_some() {
+            let rules = |user: Option<&User>| user.map(User::rules);
+            if rules(user) == rules(base.get(name)) || agreed.get(Topic::User, name).is_some() {
                 continue;
             }
-            if next == base {
-                self.users.push((name.clone(), now));
-                continue;
-            }
-            self.overridden
-                .push(format!("user '{}'", name.escape_ascii()));
-            // An edit of the permissions must not open an account that a command has locked.
+            let [mut edited, changed] = [in_file, user].map(|it| Part::changed(base.get(name), it));
+            // An edit must not open an account that a command has locked.
             if let Some((user, in_file)) = user.zip(in_file)
                 && in_file.no_password
             {
-                let mut locked = in_file.clone();
-                locked.copy_passwords(user);
-                locked.is_on &= user.is_on;
-                self.users.push((name.clone(), Some(locked.rules())));
+                edited.retain(|part| {
+                    *part == Part::Permissions || *part == Part::State && user.is_on
+                });
+            }
+            let kept = merged(user, in_file, &edited);
+            if Part::changed(user, kept.as_ref())
+                .iter()
+                .any(|it| changed.contains(it))
+            {
+                self.overridden
+                    .push(format!("user '{}'", name.escape_ascii()));
+            }
+            if rules(kept.as_ref()) != rules(in_file) {
+                self.users.push((name.clone(), rules(kept.as_ref())));
             }
         }
     }
@@ -140,37 +143,5 @@ impl Unsaved {
                  crash: {names}"
             );
         }
-    }
-}
-
-/// Moves the base of the merge after `ACL LOAD` or `ACL SAVE`. Blocks on the disk.
-pub(crate) fn note_aclfile(node: &Node) {
-    note_configured(node);
-    let base = node.configured.lock().clone();
-    if let Some(base) = base
-        && let Ok(users) = configured_users(&base.config)
-        && let Some(base) = &mut *node.configured.lock()
-    {
-        base.users = users;
-    }
-}
-
-/// Moves the base of the merge after `CONFIG REWRITE`. All sources are read again, since flags and the environment
-/// override what was written. Blocks on the disk.
-pub(super) fn note_rewrite(node: &Node) {
-    if node.config.load().aclfile.is_none() {
-        note_configured(node);
-    }
-    let can_restart = node.configured.lock().is_some();
-    if can_restart
-        && let Ok(config) = service::reload_settings(&node.config.load())
-        && let Some(base) = &mut *node.configured.lock()
-    {
-        if config.aclfile.is_none()
-            && let Ok(users) = configured_users(&config)
-        {
-            base.users = users;
-        }
-        base.config = config;
     }
 }

@@ -1,6 +1,7 @@
 //! `COTERIE.…`: commands that Redis does not have, for consistency and policies, the members, the topology, and backups.
 
 mod backup;
+mod config;
 mod conflicts;
 mod consistency;
 mod layout;
@@ -25,6 +26,8 @@ pub use topology::write as write_topology;
 const HELP: &[&str] = &[
     "COTERIE.BACKUP HELP",
     "    List the subcommands that coterie-ctl uses for backups.",
+    "COTERIE.CONFIG HELP",
+    "    List the subcommands that show and reset the sources of settings and users.",
     "COTERIE.CONSISTENCY [READ <quorum>] [WRITE <quorum>]",
     "    Set the quorums of this connection: `one`, `majority`, `all` or a number. A write to a",
     "    strict database always needs at least a majority.",

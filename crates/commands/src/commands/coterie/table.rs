@@ -83,6 +83,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         )],
     ),
     container("coterie.backup", "Provides the data for backups.", BACKUP),
+    container(
+        "coterie.config",
+        "Shows and resets the sources of settings and users.",
+        CONFIG,
+    ),
     CommandSpec {
         categories: Categories::CONNECTION,
         ..command(
@@ -373,6 +378,42 @@ const NODE: &[CommandSpec] = &[
         CHANGES,
         "Cancels the draining or the replacement of a node.",
         &[NODE_ID],
+    ),
+];
+
+const CONFIG: &[CommandSpec] = &[
+    command(
+        "coterie.config|help",
+        2,
+        Handler::Control(super::config::help),
+        TELLS,
+        "Lists the subcommands.",
+        &[],
+    ),
+    command(
+        "coterie.config|reset",
+        4,
+        Handler::Agreed(super::config::reset),
+        CHANGES.union(Flags::NO_MULTI),
+        "Hands a setting or a user back to the files.",
+        &[
+            Argument::one_of(
+                "kind",
+                &[
+                    Argument::word("setting", "SETTING"),
+                    Argument::word("user", "USER"),
+                ],
+            ),
+            Argument::new("name", "string"),
+        ],
+    ),
+    command(
+        "coterie.config|sources",
+        2,
+        Handler::Control(super::config::sources),
+        TELLS.union(Flags::ADMIN).union(Flags::NOSCRIPT),
+        "Returns the settings and users with their sources.",
+        &[],
     ),
 ];
 

@@ -83,6 +83,7 @@ fn is_served_when_stale(name: &str) -> bool {
         | "config|get"
         | "acl|getuser"
         | "coterie.backup|state"
+        | "coterie.config|sources"
         | "coterie.layout|get"
         | "coterie.region|status" => true,
         // For repairs.

@@ -47,6 +47,14 @@ pub fn save(node: &Node) -> io::Result<()> {
     replace_file(&node.config.load().dir.join(FILE), &node.acl.text())
 }
 
+/// Updates the file, if the server has it.
+pub fn refresh(node: &Node) -> io::Result<()> {
+    match node.config.load().dir.join(FILE).exists() {
+        true => save(node),
+        false => Ok(()),
+    }
+}
+
 /// Writes or removes the file before a role is recorded.
 pub(super) fn prepare_for(node: &Node, role: Role) -> io::Result<()> {
     match role {

@@ -1,0 +1,224 @@
+//! Puts edits of a node's files, flags and environment in force, on the node and in its cluster, by the rule in `history.rs`.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
+use coterie_cluster::topology::{Common, Entries, Topic};
+use coterie_config::acl::User;
+use coterie_config::config::Config;
+use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::executor::{CommandError, CommandResult};
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed_value::{self, AgreedValue};
+use coterie_executor::node::cluster_view::own_id;
+use coterie_executor::node::configured::Configured;
+use coterie_feeds::regions::control;
+use coterie_protocol::internal::Capability;
+
+use super::history::History;
+use super::item::{Item, Part, all_stated, by_user, merged};
+use crate::commands::acl;
+
+/// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs none.
+pub(crate) struct FileHistory;
+
+impl AgreedValue for FileHistory {
+    type Value = History<Item>;
+
+    const NAME: &str = "file-history";
+    const IF_DAMAGED: &str = "It is ignored";
+    const IS_EXPENDABLE: bool = true;
+
+    fn encode(value: &Self::Value) -> Vec<u8> {
+        postcard::to_stdvec(value).expect("a vector takes everything")
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self::Value> {
+        postcard::from_bytes(bytes).ok()
+    }
+
+    fn current(node: &Node) -> Self::Value {
+        let common = node.agreed.in_force();
+        let entry = common.get(Topic::Setting, Self::NAME.as_bytes());
+        entry.and_then(Self::decode).unwrap_or_default()
+    }
+
+    /// The edits themselves are further entries of the same amendment.
+    fn apply(_: &Node, _: Self::Value) {}
+}
+
+/// Returns the node's present settings and users.
+pub(crate) fn present(node: &Node) -> Configured {
+    let users = node.acl.users().into_iter();
+    Configured {
+        config: Config::clone(&node.config.load()),
+        users: users.map(|(name, it)| (name, User::clone(&it))).collect(),
+    }
+}
+
+/// Returns what the node's files said when it last read or wrote them.
+pub(crate) fn files(node: &Node) -> Configured {
+    let files = node.configured.lock().clone();
+    files.unwrap_or_else(|| present(node))
+}
+
+/// Takes the new contents of a running node's files. `saved` has the values in force if a command has just written or loaded
+/// them. Blocks on the disk.
+pub(crate) fn note_files(node: &Node, next: Configured, saved: Option<Configured>) {
+    let base = files(node);
+    let names = BTreeSet::from_iter(base.users.keys().chain(next.users.keys()));
+    let mut items = Vec::from_iter(names.into_iter().flat_map(|name| Item::of_user(name)));
+    items.retain(|it| it.text(&base) != it.text(&next) && !is_saved(it, &next, saved.as_ref()));
+    if !node.region.is_read_only() {
+        apply_to_own_users(node, &next, &items);
+    }
+    // An earlier save matters only until it is reported.
+    if saved.is_some() || !is_edited(node) {
+        *node.file_reports.saved.lock() = saved;
+    }
+    *node.configured.lock() = Some(next);
+    node.file_reports.due.notify_one();
+}
+
+fn is_saved(item: &Item, files: &Configured, saved: Option<&Configured>) -> bool {
+    saved.is_some_and(|it| item.text(it) == item.text(files))
+}
+
+/// Gives parts of users their values in the files, unless the cluster has an entry for the user. Blocks on the disk.
+pub(super) fn apply_to_own_users(node: &Node, files: &Configured, items: &[Item]) {
+    for (name, parts) in by_user(items) {
+        let Ok(()) = acl::change_user::<Infallible>(node, name, |user| {
+            // The consensus knows of an entry that is being put in force at this moment.
+            let has = |common: &Common| common.get(Topic::User, name).is_some();
+            let is_agreed = has(&node.agreed.in_force())
+                || node
+                    .cluster()
+                    .is_some_and(|it| has(&it.agreed_topology().common));
+            let parts = if is_agreed { &[] } else { &parts[..] };
+            Ok(merged(user, files.users.get(name), parts))
+        });
+    }
+    if !items.is_empty()
+        && let Err(error) = control::users::refresh(node)
+    {
+        tracing::error!(%error, "could not save the users, so the next start has those of the former primary again");
+    }
+}
+
+/// Returns the entries that give items their values in the files.
+pub(super) fn entries(node: &Node, files: &Configured, items: &[Item]) -> Entries {
+    let mut entries = Entries::new();
+    for item in items {
+        if let Item::Setting(name) = item
+            && files.config.text(name).is_some()
+        {
+            entries.insert(
+                (Topic::Setting, name.clone().into()),
+                files.config.entry(name),
+            );
+        }
+    }
+    for (name, parts) in by_user(items) {
+        let user = node.acl.get(name).map(|it| it.user());
+        entries.extend([
+            match merged(user.as_deref(), files.users.get(name), &parts) {
+                Some(user) => acl::agreed::entry(name, &user, b""),
+                None => acl::agreed::deletion(name),
+            },
+        ]);
+    }
+    entries
+}
+
+/// Returns whether a connected node knows neither the history nor settings without a value.
+pub fn has_older_peer(node: &Node) -> bool {
+    node.others()
+        .is_some_and(|it| it.has_peer_before(Capability::ClusterVersion.since()))
+}
+
+pub(super) fn check_peers(node: &Node) -> CommandResult {
+    match has_older_peer(node) {
+        true => Err(CommandError::err(
+            "A node runs a version without COTERIE.CONFIG. Upgrade all nodes first",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Returns whether the node's files differ from those that it has last reported.
+pub fn is_edited(node: &Node) -> bool {
+    FileHistory::current(node).is_edited(own_id(node.engine.log().id()), &all_stated(&files(node)))
+}
+
+/// Reports the node's files to its cluster, if that changes anything.
+pub async fn report(node: &Node) -> CommandResult {
+    if !node.agreed.is_begun() || draft(node).0.is_empty() {
+        return Ok(());
+    }
+    check_peers(node)?;
+    // At the start, the links are open only once the node has caught up.
+    let effective = agree_for_node(node, |node| check_peers(node).map(|()| draft(node))).await?;
+    if !effective.is_empty() {
+        let names = Vec::from_iter(effective.iter().map(Item::to_string)).join(", ");
+        tracing::info!(
+            names,
+            "edits of this node's configuration have taken effect"
+        );
+    }
+    Ok(())
+}
+
+/// Drafts a report. Returns the items that it changes, too.
+fn draft(node: &Node) -> (Entries, Vec<Item>) {
+    let own = own_id(node.engine.log().id());
+    let topology = node.cluster().map(|it| it.agreed_topology());
+    let Some(topology) = topology.filter(|it| it.members.contains_key(&own)) else {
+        return Default::default();
+    };
+    let (files, before) = (files(node), FileHistory::current(node));
+    let saved = node.file_reports.saved.lock().clone();
+    let (mut history, members) = (before.clone(), topology.members.keys().copied().collect());
+    let is_saved = |item: &Item| is_saved(item, &files, saved.as_ref());
+    let mut items = history.report(own, &all_stated(&files), &members, is_saved);
+    // A standby has the users of its primary.
+    items.retain(|it| matches!(it, Item::Setting(_)) || !node.region.is_read_only());
+    let mut entries = entries(node, &files, &items);
+    if !node.may_write(Capability::ClusterVersion) {
+        // After a rollback, a new entry would override the files for good. Without one, each node follows its own.
+        let common = node.agreed.in_force();
+        entries.retain(|(topic, name), _| common.get(*topic, name).is_some());
+    }
+    if history != before {
+        entries.extend(agreed_value::entry::<FileHistory>(&history));
+    }
+    (entries, items)
+}
+
+/// Adds to the draft of a command that it supersedes the edits that still wait for some members.
+pub(crate) fn note_command(node: &Node, entries: &mut Entries) {
+    let before = FileHistory::current(node);
+    let mut history = before.clone();
+    for ((topic, name), value) in &*entries {
+        match topic {
+            Topic::Setting => history.command(&Item::Setting(String::from_utf8_lossy(name).into())),
+            Topic::User => {
+                let user = node.acl.get(name).map(|it| it.user());
+                let parts = Part::changed(
+                    user.as_deref(),
+                    acl::agreed::decode(node, name, value).as_ref(),
+                );
+                // A command that changes nothing confirms the whole user.
+                for part in Part::ALL
+                    .into_iter()
+                    .filter(|it| parts.is_empty() || parts.contains(it))
+                {
+                    history.command(&Item::User(name.clone(), part));
+                }
+            }
+            Topic::Library => {}
+        }
+    }
+    if history != before {
+        entries.extend(agreed_value::entry::<FileHistory>(&history));
+    }
+}

@@ -1,0 +1,236 @@
+//! The rule that orders edits of the members' files and commands, without I/O or clocks.
+//!
+//! Each member reports what its files say. An edit counts once, when the first member reports it. A value that the files
+//! have had before, or a removal, can't be told from an old or missing file, so it waits until all members report it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie_protocol::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// A fingerprint of a value.
+pub type Digest = [u8; 8];
+/// The value that files state for an item, if any.
+type Stated = Option<Digest>;
+
+/// The values that the members' files have had, by item. It is stored, so its fields can't change.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct History<Item: Ord> {
+    /// The members that have reported.
+    members: BTreeSet<NodeId>,
+    records: BTreeMap<Item, Record>,
+}
+
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Record {
+    /// The value of the last edit, or else of the first report.
+    latest: Stated,
+    /// The values that edits have replaced.
+    earlier: BTreeSet<Digest>,
+    /// The members whose files don't have `latest`.
+    differing: BTreeMap<NodeId, Stated>,
+    /// The edits that wait for further members.
+    pending: BTreeMap<Stated, Pending>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+enum Pending {
+    Current,
+    /// A command came after the first member's report.
+    Superseded,
+}
+
+impl<Item: Ord> Default for History<Item> {
+    fn default() -> Self {
+        History {
+            members: BTreeSet::new(),
+            records: BTreeMap::new(),
+        }
+    }
+}
+
+impl<Item: Ord + Clone> History<Item> {
+    /// Notes the files of `node`, which is one of `members`. Returns the items whose value in these files takes effect now.
+    /// `is_saved` tells the values that the server has written itself, which stand for commands that have had their effect.
+    pub fn report(
+        &mut self,
+        node: NodeId,
+        files: &BTreeMap<Item, Digest>,
+        members: &BTreeSet<NodeId>,
+        is_saved: impl Fn(&Item) -> bool,
+    ) -> Vec<Item> {
+        let is_first = self.members.is_empty();
+        let is_known = !self.members.insert(node);
+        self.members.retain(|id| members.contains(id));
+        for (item, value) in files {
+            let latest = is_first.then_some(*value);
+            self.records.entry(item.clone()).or_insert(Record {
+                latest,
+                ..Record::default()
+            });
+        }
+        let mut effective = Vec::new();
+        for (item, record) in &mut self.records {
+            let (before, value) = (record.of(node), files.get(item).copied());
+            let is_edit = is_known && value != before;
+            let is_new = value.is_some_and(|it| !record.earlier.contains(&it));
+            record.earlier.extend(before.filter(|_| is_edit));
+            record.differing.insert(node, value);
+            // The files of a new member may be of any age, so they never take effect by themselves.
+            if is_edit && is_saved(item) {
+                record.pending.insert(value, Pending::Superseded);
+            } else if is_edit || !is_known && is_new {
+                record.pending.entry(value).or_insert(Pending::Current);
+            }
+            record.prune(members);
+            let is_everywhere =
+                self.members == *members && members.iter().all(|id| record.of(*id) == value);
+            if (is_edit && is_new || is_everywhere)
+                && let Some(pending) = record.pending.remove(&value)
+            {
+                record.advance(value, &self.members);
+                effective.extend((pending == Pending::Current).then(|| item.clone()));
+            }
+        }
+        effective
+    }
+
+    /// Notes a command, which is later than all edits that members have reported.
+    pub fn command(&mut self, item: &Item) {
+        if let Some(record) = self.records.get_mut(item) {
+            record
+                .pending
+                .values_mut()
+                .for_each(|it| *it = Pending::Superseded);
+        }
+    }
+
+    /// Returns whether a member has reported other files than these.
+    pub fn is_edited(&self, node: NodeId, files: &BTreeMap<Item, Digest>) -> bool {
+        let reported = self
+            .records
+            .iter()
+            .filter_map(|(item, it)| Some((item, it.of(node)?)));
+        self.members.contains(&node) && reported.ne(files.iter().map(|(item, it)| (item, *it)))
+    }
+
+    /// Returns whether a value is that of the last edit.
+    pub fn is_latest(&self, item: &Item, value: Stated) -> bool {
+        self.records.get(item).is_some_and(|it| it.latest == value)
+    }
+
+    /// Returns whether another member's files have a later value than this one.
+    pub fn is_outdated(&self, item: &Item, value: Stated) -> bool {
+        self.records.get(item).is_some_and(|it| {
+            it.latest != value
+                && !it.pending.contains_key(&value)
+                && it.differing.len() < self.members.len()
+        })
+    }
+}
+
+impl Record {
+    fn of(&self, node: NodeId) -> Stated {
+        self.differing.get(&node).copied().unwrap_or(self.latest)
+    }
+
+    /// Makes a value the latest. Edits that still wait came before it.
+    fn advance(&mut self, value: Stated, members: &BTreeSet<NodeId>) {
+        self.differing = members.iter().map(|id| (*id, self.of(*id))).collect();
+        self.earlier.extend(self.latest);
+        self.latest = value;
+        self.pending.clear();
+        self.prune(members);
+    }
+
+    /// Drops former members, and edits that no member has any more.
+    fn prune(&mut self, members: &BTreeSet<NodeId>) {
+        self.differing
+            .retain(|id, it| members.contains(id) && *it != self.latest);
+        self.pending
+            .retain(|value, _| self.differing.values().any(|it| it == value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs steps on the members 1 to 3. `1a` is a report of the value `a`, `1-` of none, and `1as` of a saved one. It ends in
+    /// `!` if it must take effect. `c` is a command, `+4` adds a member and `-4` removes it.
+    fn run(steps: &str) {
+        let id = |digit: u8| NodeId([digit; 20]);
+        let (mut history, mut members) = (History::default(), BTreeSet::from(b"123".map(id)));
+        for (index, step) in steps.split(' ').enumerate() {
+            match *step.as_bytes() {
+                [b'+', node] => assert!(members.insert(id(node))),
+                [b'-', node] => assert!(members.remove(&id(node))),
+                [node, value, ..] => {
+                    let files = BTreeMap::from_iter((value != b'-').then_some(('x', [value; 8])));
+                    let effective =
+                        history.report(id(node), &files, &members, |_| step.ends_with('s'));
+                    assert_eq!(
+                        effective == ['x'],
+                        step.ends_with('!'),
+                        "step {index} of {steps}"
+                    );
+                    let once = history.clone();
+                    assert!(
+                        history
+                            .report(id(node), &files, &members, |_| false)
+                            .is_empty()
+                    );
+                    assert!(history == once && !history.is_edited(id(node), &files));
+                }
+                _ => history.command(&'x'),
+            }
+        }
+    }
+
+    #[test]
+    fn an_edit_counts_once() {
+        run("1a 2a 3a c 1a 1b! c 2b 3b");
+        run("1- 2- 3- c 2a! 1a 3a");
+    }
+
+    #[test]
+    fn first_reports_keep_the_commands_from_before_an_upgrade() {
+        run("c 1a 2a 3a 3b!");
+        run("c 1a 2b 3-");
+    }
+
+    #[test]
+    fn an_old_file_undoes_nothing() {
+        run("1a 2a 3a 1b! 2b 3a 3b 3a 2a 3- 3b");
+        run("1a 2a 3a 1b! 1d! 3b 2b");
+        run("1a 2a 3a 1b! -1 +4 4a 2a 3a");
+        run("1a 2- 3- -1 2- 3-");
+    }
+
+    #[test]
+    fn a_rollback_or_removal_needs_all_members() {
+        run("1a 2a 3a 1b! 2b 3b c 1a 2a 3a! 1- 2- 3-!");
+        run("1a 2a 3a 1b! 1a!");
+        run("1a 2a 3a 1- 2- -3 1-!");
+        run("1a 2a 1- 2- 3-!");
+        run("-2 -3 1a 1b! 1a! 1-!");
+    }
+
+    #[test]
+    fn a_command_during_a_rollback_stays() {
+        run("1a 2a 3a 1b! 2b 3b 1a c 2a 3a 1b 2b 3b!");
+        run("1a 2a 3a 1- c 1a 1- 2- 3-!");
+    }
+
+    #[test]
+    fn new_members_bring_a_value_once_others_confirm_it() {
+        run("1a 2a 3a -1 +4 4b 2b!");
+        run("1a 2a 3a -1 +4 4b c 2b 3b");
+        run("1a 2a 3a +4 4b +5 5b -1 -2 4b -3 4b!");
+    }
+
+    #[test]
+    fn a_saved_value_is_no_edit() {
+        run("1a 2a 3a c 1bs c 1b 2b 3b 1as 2a 3a");
+    }
+}
