@@ -33,6 +33,11 @@ pub(super) fn heal_data(
         .is_ok()
 }
 
+/// Returns whether a start would try to repair this error of the data directory.
+pub(super) fn may_heal(error: &RecoveryError, config: &Config) -> bool {
+    is_damage(error, &config.dir) && stored_cluster(config).is_some()
+}
+
 /// Handles the error of loading the function libraries, which a cluster also has in its metadata.
 pub(super) fn heal_functions(error: io::Error, config: &Config) -> io::Result<()> {
     let is_agreed =

@@ -109,23 +109,17 @@ impl Prepared {
         coterie_commands::commands::module_values::register_types();
         coterie_base::version::set_commit(coterie_commit::COMMIT);
         let known = commands::known_commands();
-        let mut config = unsaved.settings_over(&configured.config);
+        let (mut config, certificates) = checked_settings(&configured, unsaved)?;
         let is_tier_configured = configured.config.disk_tier;
-        coterie_engine::engine::tiering::remembered::restore(&mut config);
         if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
         for warning in warnings(&configured.config) {
             tracing::warn!("{warning}");
         }
-        // Before the recovery, which may take long.
-        let certificates = config.uses_tls().then(|| Certificates::open(&config));
-        let certificates = certificates.transpose()?.map(Arc::new);
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
             coterie_base::allocator::arena::share_if_small(config.maxmemory);
         }
-        TierOptions::of(&config).settings.check().map_err(refused)?;
-        control::storage::prepare_start(&mut config)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
@@ -372,6 +366,23 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
     }
     let users = commands::configured_users(&config).map_err(NodeError::Users)?;
     Ok(Configured { config, users })
+}
+
+/// Returns the settings and certificates that a node starts with. This first step of a start changes nothing, so
+/// `--check-config` and the check before a restart take it too. Blocks on the disk.
+fn checked_settings(
+    configured: &Configured,
+    unsaved: &Unsaved,
+) -> Result<(Config, Option<Arc<Certificates>>), NodeError> {
+    let mut config = unsaved.settings_over(&configured.config);
+    coterie_engine::engine::tiering::remembered::restore(&mut config);
+    let certificates = config.uses_tls().then(|| Certificates::open(&config));
+    let certificates = certificates.transpose()?.map(Arc::new);
+    TierOptions::of(&config).settings.check().map_err(refused)?;
+    EngineOptions::of(&config).ok_or(NodeError::Partitions)?;
+    cluster::check_join(&config)?;
+    control::storage::prepare_start(&mut config)?;
+    Ok((config, certificates))
 }
 
 /// Recovers the data directory, after a repair if that is needed and safe.

@@ -1,24 +1,29 @@
-//! Finds out, while a node still runs, whether it would come back from a restart. Everything here blocks.
+//! Finds out whether a start would succeed, for `--check-config` and before a restart. Everything here blocks.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileTypeExt as _;
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
+use coterie_cluster::topology;
 use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_commands::import::FirstStart;
 use coterie_config::config::doors::{self, Door};
 use coterie_config::config::logging::{self, LoggingError};
 use coterie_config::config::{Config, ConfigError};
 use coterie_config::service;
-use coterie_config::tls::{CertificateError, Certificates};
-use coterie_engine::engine::tiering::{TierRefusal, TierSettings};
-use coterie_engine::engine::{EngineOptions, RecoveryError, check_databases};
+use coterie_disk::wal::checkpoint::Checkpoint;
+use coterie_disk::wal::{self, LogOffset};
+use coterie_engine::engine::tiering::TierRefusal;
+use coterie_engine::engine::{LAYOUT, RecoveryError, check_databases, check_layout};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, internal_port};
 use coterie_executor::node::configured::Configured;
+use coterie_protocol::Partitions;
+use rustix::fs::{Access, access};
 
 use super::cluster::{self, ClusterError};
-use super::{NodeError, configured};
+use super::{NodeError, checked_settings, configured, damage, engine_options};
 
 /// Why a node would not come back, or not with its data and its cluster.
 #[derive(Debug, thiserror::Error)]
@@ -27,8 +32,6 @@ pub(super) enum Obstacle {
     Settings(#[from] ConfigError),
     #[error(transparent)]
     Node(#[from] NodeError),
-    #[error(transparent)]
-    Certificates(#[from] CertificateError),
     #[error(transparent)]
     Logging(#[from] LoggingError),
     #[error(transparent)]
@@ -45,39 +48,104 @@ pub(super) enum Obstacle {
         "'dir' is {0} now, which is not the data directory in use. Stop the node to move its data"
     )]
     Directory(PathBuf),
+    #[error("can't write to 'dir' {0}: {1}")]
+    Unwritable(PathBuf, io::Error),
     #[error("can't listen on {0}: {1}")]
     Listen(String, io::Error),
     #[error("the other nodes would refuse it, because {0} has changed")]
     CutOff(&'static str),
 }
 
-/// Checks what a start reads and opens, other than the contents of the data directory.
+/// Checks the restart of a running node, which knows its data and its peers.
 pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let now = node.config.load_full();
     let files = reread(&now)?;
-    let next = Unsaved::of(node, Some(&files)).settings_over(&files.config);
+    let (next, _) = checked_settings(&files, &Unsaved::of(node, Some(&files)))?;
     check_data(node, &now, &next)?;
-    check_settings(&next)?;
     node.engine.check_fit(&next, 0)?;
-    logging::check_file(&next)?;
     check_cluster(node, &now, &next)?;
-    check_ports(node, &now, &next)?;
-    if let Some(path) = &next.unixsocket {
-        check_unix_socket(path)
-            .map_err(|error| Obstacle::Listen(path.display().to_string(), error))?;
-    }
+    check_outputs(&next, &addresses(&now)?)?;
     service::check_program().map_err(Obstacle::Program)
 }
 
-/// Checks what needs neither the data nor a port, and creates no file.
-pub(super) fn check_settings(config: &Config) -> Result<(), Obstacle> {
-    EngineOptions::of(config).ok_or(NodeError::Partitions)?;
-    TierSettings::of(config).check()?;
-    cluster::check_size(config)?;
-    if config.uses_tls() {
-        Certificates::open(config)?;
+/// Checks a start from outside. It leaves nothing behind, and a node may be running in the same directory.
+pub(super) fn check_start(files: &Configured) -> Result<(), Obstacle> {
+    let (config, _) = checked_settings(files, &Unsaved::default())?;
+    cluster::read_secrets(&config)?;
+    check_directory(&config.dir)
+        .map_err(|error| Obstacle::Unwritable(config.dir.clone(), error))?;
+    FirstStart::source(&config).map_err(NodeError::from)?;
+    let is_running = match check_stored(&config.dir, engine_options(&config)?.partitions) {
+        Err(error) if damage::may_heal(&error, &config) => false,
+        checked => checked?,
+    };
+    let directory = topology::directory(&config.dir);
+    if topology::TopologyHandle::exists(&directory)
+        && cluster::stored_topology(&directory).is_ok_and(|it| cluster::is_occupied(&config, &it))
+    {
+        return Err(ClusterError::Occupied(config.dir).into());
     }
-    Ok(())
+    let held = if is_running {
+        addresses(&config)?
+    } else {
+        Vec::new()
+    };
+    check_outputs(&config, &held)
+}
+
+/// Checks the format and partitions of a data directory, and its WAL. Returns whether a node is running there.
+fn check_stored(directory: &Path, partitions: Partitions) -> Result<bool, RecoveryError> {
+    if wal::is_unused(directory) {
+        return Ok(false);
+    }
+    let checkpoint = Checkpoint::list(directory)?
+        .last()
+        .map(|it| Checkpoint::open(it))
+        .transpose()?;
+    let log = wal::inspect(
+        directory,
+        checkpoint
+            .as_ref()
+            .map_or(LogOffset::ZERO, Checkpoint::log_start),
+    )?;
+    let first = log.segments.first().and_then(|it| it.records().next());
+    let logged = first.filter(|it| it.kind == LAYOUT).map(|it| it.payload);
+    if let Some(layout) = checkpoint.as_ref().map(Checkpoint::metadata).or(logged) {
+        check_layout(partitions, layout)?;
+    }
+    // The end of a WAL that is being written may look damaged.
+    if !log.in_use {
+        log.end?;
+    }
+    Ok(log.in_use)
+}
+
+/// Checks that files can be created in a directory, which itself may have to be created first.
+fn check_directory(path: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    match path.ancestors().find(|it| it.symlink_metadata().is_ok()) {
+        Some(existing) if existing.is_dir() => {
+            Ok(access(existing, Access::WRITE_OK | Access::EXEC_OK)?)
+        }
+        _ => Err(ErrorKind::NotADirectory.into()),
+    }
+}
+
+/// Checks the log and the listeners. The addresses in `held` are those of the running node.
+fn check_outputs(config: &Config, held: &[Door]) -> Result<(), Obstacle> {
+    logging::filter(config)?;
+    match config.logfile.clone().filter(|it| !it.exists()) {
+        Some(path) => {
+            check_directory(&path).map_err(|source| LoggingError::Open { path, source })?
+        }
+        None => logging::check_file(config)?,
+    }
+    check_ports(&addresses(config)?, held)?;
+    match &config.unixsocket {
+        Some(path) => check_unix_socket(path, &config.dir)
+            .map_err(|error| Obstacle::Listen(path.display().to_string(), error)),
+        None => Ok(()),
+    }
 }
 
 /// Reads the settings and users as the next start will.
@@ -140,7 +208,7 @@ fn check_cluster(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacl
 }
 
 /// Returns the TCP addresses without which the node does not start.
-fn addresses(node: &Node, config: &Config) -> Result<Vec<Door>, Obstacle> {
+fn addresses(config: &Config) -> Result<Vec<Door>, Obstacle> {
     let ports = [
         (&config.bind, config.port),
         (&config.bind, config.tls_port),
@@ -155,7 +223,7 @@ fn addresses(node: &Node, config: &Config) -> Result<Vec<Door>, Obstacle> {
             all.push(door.map_err(|error| Obstacle::Listen(format!("{word}:{port}"), error))?);
         }
     }
-    if config.cluster_port != 0 || node.replication().is_some() && config.client_port() != 0 {
+    if cluster::needs_port(config) {
         let port = internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
         let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
         all.extend(cluster::internal_doors(
@@ -167,14 +235,13 @@ fn addresses(node: &Node, config: &Config) -> Result<Vec<Door>, Obstacle> {
     Ok(all)
 }
 
-fn check_ports(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacle> {
+fn check_ports(wanted: &[Door], held: &[Door]) -> Result<(), Obstacle> {
     let overlap = |one: &Door, other: &Door| {
         let ips = [one.address.ip(), other.address.ip()];
         one.address.port() == other.address.port()
             && ips[0].is_ipv4() == ips[1].is_ipv4()
             && (ips[0] == ips[1] || ips.iter().any(|ip| ip.is_unspecified()))
     };
-    let (held, wanted) = (addresses(node, now)?, addresses(node, next)?);
     for (index, door) in wanted.iter().enumerate() {
         let opened = door.open(|mut address| {
             // The port will be free by then, but the machine must have the address.
@@ -195,7 +262,15 @@ fn check_ports(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacle>
     Ok(())
 }
 
-fn check_unix_socket(path: &Path) -> io::Result<()> {
+fn check_unix_socket(path: &Path, data: &Path) -> io::Result<()> {
+    // A first start creates the data directory before the socket.
+    let (socket, data) = (std::path::absolute(path)?, std::path::absolute(data)?);
+    if socket
+        .parent()
+        .is_some_and(|it| !it.exists() && data.starts_with(it))
+    {
+        return SocketAddr::from_pathname(path).map(drop);
+    }
     // A start replaces a socket that is there.
     if path
         .symlink_metadata()

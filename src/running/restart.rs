@@ -26,14 +26,14 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
     Ok(prepared)
 }
 
-/// Checks settings and the files that they name, as a restart does beforehand. Returns their warnings.
+/// Checks settings, and the files, addresses and data directory that they name. Returns their warnings.
 ///
 /// # Errors
 /// A node would not start with them.
 pub fn check_config(config: Config) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    preflight::check_settings(&config)?;
-    super::cluster::read_secrets(&config)?;
-    Ok(super::warnings(&configured(config)?.config))
+    let configured = configured(config)?;
+    preflight::check_start(&configured)?;
+    Ok(super::warnings(&configured.config))
 }
 
 fn handed_over(config: &Config) -> io::Result<Unsaved> {

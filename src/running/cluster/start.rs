@@ -145,7 +145,6 @@ pub fn start(
     report: watch::Sender<String>,
 ) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
-    check_size(&config)?;
     let directory = topology::directory(&config.dir);
     if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
         wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
@@ -162,12 +161,9 @@ pub fn start(
         return Ok(None);
     }
     let is_member = TopologyHandle::exists(&directory);
-    let must = is_member || config.joins() || config.cluster_port != 0;
+    let must = needs_port(&config);
     let client_port = config.client_port();
     if client_port == 0 && config.cluster_port == 0 {
-        if config.joins() {
-            return Err(ClusterError::Port);
-        }
         if is_member {
             start_detached(node, &directory).map_err(topology::StartError::from)?;
         }
@@ -189,12 +185,21 @@ pub fn start(
     }
 }
 
-/// Refuses settings with which each node would create a cluster of its own.
-pub fn check_size(config: &Config) -> Result<(), ClusterError> {
-    match config.cluster_size > 1 && config.join.is_empty() {
-        true => Err(ClusterError::NoJoinList),
-        false => Ok(()),
+/// Refuses settings with which a node could not join the others.
+pub fn check_join(config: &Config) -> Result<(), ClusterError> {
+    if config.cluster_size > 1 && config.join.is_empty() {
+        Err(ClusterError::NoJoinList)
+    } else if config.joins() && !needs_port(config) {
+        Err(ClusterError::Port)
+    } else {
+        Ok(())
     }
+}
+
+/// Returns whether a start fails if it can't open the port for other nodes.
+pub fn needs_port(config: &Config) -> bool {
+    let is_member = TopologyHandle::exists(&topology::directory(&config.dir));
+    config.cluster_port != 0 || config.client_port() != 0 && (is_member || config.joins())
 }
 
 /// Returns whether a server that has always been alone is told to join others, which it can't do with its directory.

@@ -2,6 +2,8 @@
 
 use coterie_harness::process::{Process, failure};
 
+const SMALL: &str = "--port {port} --partitions 4 --threads 1 --log-segment-size 1mb";
+
 #[test]
 fn a_fatal_error_is_said_once() {
     let said = failure(
@@ -62,7 +64,11 @@ fn check_config_finds_what_would_stop_a_start_and_creates_nothing() {
         ("redis.conf", "hz 20\nlogfile log"),
         ("users", "user a wrong"),
     ];
-    let mut valid = Process::spawn("--check-config redis.conf", &files, "");
+    let mut valid = Process::spawn(
+        "--check-config redis.conf --port {port} --unixsocket data/socket",
+        &files,
+        "",
+    );
     assert!(valid.wait().success(), "{}", valid.log());
     assert!(valid.log().ends_with("the configuration is valid\n"));
     let entries = valid.directory.path().read_dir().expect("a directory");
@@ -73,8 +79,43 @@ fn check_config_finds_what_would_stop_a_start_and_creates_nothing() {
         ("--cluster-secret-file missing", "cluster-secret-file"),
         ("--tls-port {port}", "tls-cert-file"),
         ("--cluster-size 3", "needs 'join'"),
+        ("--dir users", "users"),
+        ("--logfile users/log", "log file"),
+        ("--http-port {port}", "can't listen"),
+        ("--unixsocket missing/socket", "can't listen"),
+        ("--port 0 --join 127.0.0.1:{port}", "no cluster port"),
+        ("--requirepass-file missing", "requirepass-file"),
+        (
+            "--requirepass-second-file users",
+            "needs 'requirepass-file'",
+        ),
     ] {
-        let said = failure(&format!("{words} --check-config"), &files);
-        assert!(said.contains(expected), "{said}");
+        for check in ["", "--check-config"] {
+            let said = failure(&format!("{SMALL} {words} {check}"), &files);
+            assert!(said.contains(expected), "{words} {check}: {said}");
+        }
     }
+}
+
+#[test]
+fn check_config_reads_the_data_directory_even_of_a_running_node() {
+    let running = Process::start(SMALL, &[], "");
+    let (data, port) = (running.directory.path().join("data"), running.port);
+    let same = format!(
+        "--check-config {SMALL} --port {port} --dir {}",
+        data.display()
+    );
+    let refuses = |words: &str, expected: &str| {
+        let said = failure(&format!("{same} {words}"), &[]);
+        assert!(said.contains(expected), "{words}: {said}");
+    };
+    let mut valid = Process::spawn(&same, &[], "");
+    assert!(valid.wait().success(), "{}", valid.log());
+    refuses("--dir other", "in use");
+    refuses("--join 127.0.0.1:{port}", "must join with an empty one");
+    refuses("--partitions 8", "created with 4");
+    running.connect().expect("it answers").expect_ok("SAVE");
+    refuses("--partitions 8", "created with 4");
+    std::fs::write(data.join("FORMAT"), "coterie log\nversion 999\n").expect("a file");
+    refuses("", "999");
 }

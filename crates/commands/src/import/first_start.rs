@@ -84,18 +84,12 @@ impl FirstStart {
     /// Decides whether anything has to be loaded, and marks the directory if so. Call before that is opened.
     pub fn prepare(config: &Config) -> Result<Option<FirstStart>, NotStarted> {
         let (path, mark) = (&config.dir, config.dir.join(MARK));
-        let is_due = || mark.exists() || wal::is_unused(path);
-        if !is_due() {
-            return Ok(None);
-        }
-        let is_wanted = config.import_at_start && !config.joins() && !has_served(path);
-        let found = is_wanted.then(|| redis_files::find(config)).flatten();
-        let source = found.map(|it| choose(it, config)).transpose()?.flatten();
+        let source = FirstStart::source(config)?;
         if source.is_none() && !mark.exists() {
             return Ok(None);
         }
         let directory = lock(path).map_err(ImportError::at(path))?;
-        if !is_due() {
+        if !is_due(path) {
             return Ok(None);
         }
         let is_repeated = mark.exists();
@@ -108,6 +102,16 @@ impl FirstStart {
             is_repeated,
             directory,
         }))
+    }
+
+    /// Returns the files of Redis that a start would import.
+    #[doc(hidden)]
+    pub fn source(config: &Config) -> Result<Option<Source>, NotStarted> {
+        let path = &config.dir;
+        let is_wanted =
+            is_due(path) && config.import_at_start && !config.joins() && !has_served(path);
+        let found = is_wanted.then(|| redis_files::find(config)).flatten();
+        found.map_or(Ok(None), |it| choose(it, config))
     }
 
     /// Loads the files, and removes the mark.
@@ -130,6 +134,10 @@ impl FirstStart {
         let removed = fs::remove_file(&mark).and_then(|()| self.directory.sync_all());
         Ok(removed.map_err(ImportError::at(&mark))?)
     }
+}
+
+fn is_due(directory: &Path) -> bool {
+    directory.join(MARK).exists() || wal::is_unused(directory)
 }
 
 /// Takes the append-only file before the RDB file, as redis-server does with `appendonly yes`. Without that setting

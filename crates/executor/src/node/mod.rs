@@ -222,7 +222,7 @@ pub struct Node {
     phase: watch::Sender<Phase>,
     /// Set if the program around this node can start it again.
     restart_check: OnceLock<NodeCheck>,
-    /// What the files said when the node last read or wrote them; `None` if it can't restart.
+    /// What the files said when the node last read or wrote them; `None` until it has started.
     pub configured: Mutex<Option<configured::Configured>>,
     #[doc(hidden)]
     pub file_reports: configured::FileReports,
