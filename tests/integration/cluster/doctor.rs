@@ -72,10 +72,13 @@ fn settings_are_compared_and_judged() {
     cluster.terminate(1);
     cluster.restart(1);
     set(&cluster, 1, "protected-mode no");
-    diagnosis(&cluster, 3, &["one-zone", "settings", "no-password"]);
-    // `CONFIG SET` would give the password to both nodes.
-    let password = ("requirepass".to_owned(), "hidden".to_owned());
-    cluster.setup_mut().node_flags.insert(1, vec![password]);
+    diagnosis(
+        &cluster,
+        3,
+        &["one-zone", "settings", "node-settings", "no-password"],
+    );
+    let disabled = ("rename-command".to_owned(), "INFO \"\"".to_owned());
+    cluster.setup_mut().node_flags.insert(1, vec![disabled]);
     cluster.kill(1);
     cluster.spawn_prepared(1);
     diagnosis(&cluster, 3, &["one-zone", "node-silent"]);

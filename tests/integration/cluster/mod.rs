@@ -6,6 +6,7 @@ mod clocks;
 mod costs;
 mod directories;
 mod doctor;
+mod edits;
 mod fields;
 mod followers;
 mod group;

@@ -275,19 +275,22 @@ fn a_password_in_the_flags_of_a_node_is_not_lost_to_an_open_default_user() {
     change(&cluster, 0, "ACL SETUSER default -flushall");
     let shown = |cluster: &Cluster| cluster.client(1).run("ACL GETUSER default").to_string();
     wait_until("the rule", || shown(&cluster).contains("-flushall"));
-    cluster.terminate(1);
-    *cluster.setup_mut() = setup(2).node_flag(1, "requirepass", "word");
+    *cluster.setup_mut() = setup(2).node_flag(2, "requirepass", "word");
     // The usual wait for a node needs one without a password.
-    cluster.spawn_prepared(1);
-    let ping = || cluster.try_client(1).and_then(|mut it| it.try_run("PING"));
+    let new = cluster.spawn_new();
+    let ping = || {
+        cluster
+            .try_client(new)
+            .and_then(|mut it| it.try_run("PING"))
+    };
     wait_until("the node answers", || ping().is_ok());
     assert!(ping().unwrap().is_error("NOAUTH"));
-    let mut client = cluster.client(1);
+    let mut client = cluster.client(new);
     assert!(client.run("AUTH word").is_ok());
     assert!(client.run("FLUSHALL").is_error("NOPERM"));
 
     change_after_fault(&cluster, 0, "ACL LOAD");
-    wait_until("the loaded user", || admits(&cluster, 1, "kept word"));
+    wait_until("the loaded user", || admits(&cluster, new, "kept word"));
     assert!(ping().unwrap().is_error("NOAUTH"));
     let words = ["CONFIG", "SET", "requirepass", ""];
     assert!(client.call(&words).is_ok());
