@@ -39,9 +39,16 @@ class Chart(unittest.TestCase):
     def test_a_default_setting_can_be_taken_away(self) -> None:
         self.assertEqual(set(server()["args"]) - set(server("config.cluster-enabled=null")["args"]), {"--cluster-enabled=no"})
 
+    def test_passwords_and_users_come_from_the_mounted_secret(self) -> None:
+        container = server('auth={"existingSecret": "auth", "users": true}', "serviceMonitor.enabled=true")
+        for flag in ("--requirepass-file=/run/auth/password", "--aclfile=/run/auth/users.acl", "--aclfile-reload=yes"):
+            self.assertIn(flag, container["args"])
+        self.assertFalse({"COTERIE_REQUIREPASS", "COTERIE_USER"} & {it["name"] for it in container["env"]})
+
     def test_mistakes_are_refused(self) -> None:
         for values, message in {
             "replicas=5": "replicas",
+            "auth.users=true": "needs auth.existingSecret",
             "replicaCount=0": "replicaCount",
             "replicaCount=65": "replicaCount",
             'config.requirepass="secret"': "the chart manages it",

@@ -18,6 +18,8 @@ auth:
   # A Secret with the keys password and cluster-secret, and metrics-password for the ServiceMonitor. If this is empty, the
   # chart generates one and keeps it. That needs access to the cluster, so name one if you use helm template or Argo CD.
   existingSecret: ""
+  # Takes users from the key users.acl of that Secret. For the ServiceMonitor, it needs: user metrics on >PASSWORD +info
+  users: false
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt. With it, clients, the API port and the nodes use only TLS.

@@ -20,6 +20,13 @@
 {{- /* From files, these can be rotated while the nodes run. */ -}}
 {{- $_ = set $flags "cluster-secret-file" "/run/auth/cluster-secret" -}}
 {{- $_ = set $flags "cluster-second-secret-file" "/run/auth/cluster-second-secret" -}}
+{{- $_ = set $flags "requirepass-file" "/run/auth/password" -}}
+{{- $_ = set $flags "requirepass-second-file" "/run/auth/second-password" -}}
+{{- if .Values.auth.users -}}
+{{- $_ = required "auth.users needs auth.existingSecret." .Values.auth.existingSecret -}}
+{{- $_ = set $flags "aclfile" "/run/auth/users.acl" -}}
+{{- $_ = set $flags "aclfile-reload" true -}}
+{{- end -}}
 {{- if .Values.api.enabled -}}
 {{- $_ = set $flags "api-port" 8080 -}}
 {{- end -}}
@@ -32,7 +39,7 @@
 
 {{- $reserved := concat (keys $flags) (list "port" "tls-port" "tls-http" "api-port" "requirepass" "aclfile" "cluster-secret"
     "cluster-size" "cluster-announce-ip" "cluster-announce-hostname") -}}
-{{- if .Values.serviceMonitor.enabled -}}
+{{- if or .Values.serviceMonitor.enabled .Values.auth.users -}}
 {{- $reserved = append $reserved "user" -}}
 {{- end -}}
 {{- range $name, $value := .Values.config -}}

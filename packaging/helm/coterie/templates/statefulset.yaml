@@ -1,6 +1,10 @@
 {{- /* The nodes. */ -}}
 {{- $name := include "coterie.name" . -}}
 {{- $secret := include "coterie.secret" . -}}
+{{- $password := dig "data" "password" "" (lookup "v1" "Secret" .Release.Namespace $secret) | b64dec -}}
+{{- if ne $password (trim $password) -}}
+{{- fail "The password in the Secret begins or ends with white space, which the nodes ignore but clients would send. Remove it." -}}
+{{- end -}}
 {{- $callsKubernetes := or .Values.leaderService.enabled .Values.zones.readFromNode -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -67,15 +71,13 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: COTERIE_CLUSTER_SIZE
               valueFrom: {configMapKeyRef: {name: {{ $name }}, key: cluster-size}}
-            - name: COTERIE_REQUIREPASS
-              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: password}}
             {{- if .Values.zones.readFromNode }}
             - {name: COTERIE_CONFIG, value: /run/zone/coterie.toml}
             {{- else }}
             - name: COTERIE_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- end }}
-            {{- if .Values.serviceMonitor.enabled }}
+            {{- if and .Values.serviceMonitor.enabled (not .Values.auth.users) }}
             - name: METRICS_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: metrics-password}}
             - {name: COTERIE_USER, value: "metrics on >$(METRICS_PASSWORD) +info"}
