@@ -178,11 +178,12 @@ fn config_get_shows_the_layout_and_policy_of_the_cluster() {
             .flag("layout", "single")
             .node_flag(1, "layout", "sharded"),
     );
-    cluster.set_policy("DEFAULT", "replicas 2");
+    cluster.set_policy("DEFAULT", "replicas 2 durability always");
     assert_eq!(get(&mut cluster.client(1), "layout"), "single");
     wait_until("the policy", || {
         get(&mut cluster.client(1), "replicas") == "2"
     });
+    assert_eq!(get(&mut cluster.client(1), "durability"), "always");
     assert!(finding(&cluster, "overridden", "layout").is_some());
 }
 

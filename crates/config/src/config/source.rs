@@ -10,6 +10,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
 
 /// The source that has set a value last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum Source {
     Default,
     File,
@@ -21,6 +22,7 @@ pub enum Source {
     Program,
 }
 
+#[doc(hidden)]
 impl Source {
     pub(super) fn of(place: &Place) -> Source {
         match place {

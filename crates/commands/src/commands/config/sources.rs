@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_cluster::doctor::sources::{OTHER_NODE, PRIMARY, Sourced};
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
-use coterie_config::config::{Config, Secret, Source};
+use coterie_config::config::{Config, Durability, Secret, Source, log_durability};
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::AgreedValue as _;
 use coterie_executor::node::cluster_view::{is_cluster, own_id};
@@ -24,6 +24,9 @@ pub fn in_force(node: &Node) -> Config {
     config.cluster_enabled = is_cluster(node);
     if let Some(topology) = node.cluster().map(|it| it.agreed_topology()) {
         let policy = topology.default_policy;
+        let mut levels = [Durability::Always, Durability::Everysec, Durability::Os].into_iter();
+        let level = levels.find(|it| Some(log_durability(*it)) == policy.durability);
+        config.durability = level.unwrap_or(config.durability);
         config.replicas = policy.replicas;
         (config.write_quorum, config.read_quorum) = (policy.write_quorum, policy.read_quorum);
         (config.hinted_handoff, config.sloppy_quorum) =
