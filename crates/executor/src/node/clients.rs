@@ -55,7 +55,10 @@ pub struct Client {
     pub details: Mutex<ClientDetails>,
     /// Whether it is disconnected because of `client-output-buffer-limit`.
     pub is_too_slow: AtomicBool,
-    /// The watcher of its last `COTERIE.WATCH`, whose type belongs to a higher layer.
+    /// The state that features keep for this client.
+    #[doc(hidden)]
+    pub extensions: super::extensions::Extensions,
+    /// Unused; released programs may name it.
     pub watcher: Mutex<Option<Box<dyn Any + Send>>>,
     silent: AtomicBool,
     killed: AtomicBool,
@@ -303,6 +306,7 @@ impl Client {
                 listens_to: [0; 3],
             }),
             is_too_slow: AtomicBool::new(false),
+            extensions: Default::default(),
             watcher: Mutex::new(None),
             silent: AtomicBool::new(false),
             killed: AtomicBool::new(false),

@@ -1,10 +1,15 @@
 //! Notices client libraries that refuse multi-key commands once a server calls itself a cluster.
 
+use std::sync::OnceLock;
+
 use super::Node;
 use super::cluster_view::{is_cluster, may_pose_as_standalone};
 
 /// Parts of what they send in `CLIENT SETINFO LIB-NAME`, and their usual names. LangChain calls itself redis-py.
 const LIBRARIES: [(&str, &str); 2] = [("se.redis", "StackExchange.Redis"), ("rueidis", "rueidis")];
+
+#[derive(Default)]
+struct FirstSeen(OnceLock<&'static str>);
 
 impl Node {
     /// Notes the library of a client, and gives the hint the first time that it is one of these.
@@ -12,7 +17,7 @@ impl Node {
         let name = String::from_utf8_lossy(name).to_lowercase();
         if let Some((_, library)) = LIBRARIES.iter().find(|(part, _)| name.contains(part))
             && self.could_hide_cluster()
-            && self.cluster_library.set(library).is_ok()
+            && self.extensions.get::<FirstSeen>().0.set(library).is_ok()
         {
             tracing::warn!(
                 "a client uses {library}, which restricts multi-key commands in a cluster although this one needs no such \
@@ -23,7 +28,7 @@ impl Node {
 
     /// Returns the first such library that has connected, as long as the hint applies.
     pub fn restricted_library(&self) -> Option<&'static str> {
-        (self.cluster_library.get().copied()).filter(|_| self.could_hide_cluster())
+        (self.extensions.get::<FirstSeen>().0.get().copied()).filter(|_| self.could_hide_cluster())
     }
 
     fn could_hide_cluster(&self) -> bool {

@@ -1,18 +1,40 @@
 //! Keeps a node's data within its share of `maxmemory`.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Node;
 use crate::config::{Config, MaxmemoryPolicy};
 use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
+/// The figures that turn `maxmemory` into the limit of the data.
+pub(super) struct Limits {
+    /// Memory that is not data; updated while `maxmemory` is set.
+    overhead_bytes: AtomicU64,
+    /// Memory beyond `maxmemory` that a restore may use, and the time until which it may.
+    headroom_bytes: AtomicU64,
+    headroom_until_ms: AtomicU64,
+    /// Memory of the data from which on this node evicts for the sake of other replicas.
+    shared_bytes: AtomicU64,
+}
+
+impl Limits {
+    pub(super) fn new() -> Self {
+        Limits {
+            overhead_bytes: 0.into(),
+            headroom_bytes: 0.into(),
+            headroom_until_ms: 0.into(),
+            shared_bytes: u64::MAX.into(),
+        }
+    }
+}
+
 impl Node {
     /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
     /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
-        let overhead = self.overhead_bytes.load(Ordering::Relaxed);
+        let overhead = self.limits.overhead_bytes.load(Relaxed);
         (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
-            limit_bytes: (config.maxmemory + self.headroom_bytes.load(Ordering::Relaxed))
+            limit_bytes: (config.maxmemory + self.limits.headroom_bytes.load(Relaxed))
                 .saturating_sub(overhead),
             // The source decides which keys there are.
             policy: EvictionPolicy::of(
@@ -29,7 +51,7 @@ impl Node {
     /// one, beside the buffers of its restore.
     #[doc(hidden)]
     pub fn grant_headroom(&self, until_ms: u64) {
-        self.headroom_until_ms.store(until_ms, Ordering::Relaxed);
+        self.limits.headroom_until_ms.store(until_ms, Relaxed);
         self.update_headroom(&self.config.load());
     }
 
@@ -37,17 +59,17 @@ impl Node {
     #[doc(hidden)]
     pub fn update_headroom(&self, config: &Config) {
         const BUFFER_BYTES: u64 = 8 << 20;
-        let bytes = match self.now_ms() < self.headroom_until_ms.load(Ordering::Relaxed) {
+        let bytes = match self.now_ms() < self.limits.headroom_until_ms.load(Relaxed) {
             true => (config.maxmemory / 10).max(BUFFER_BYTES.min(config.maxmemory)),
             false => 0,
         };
-        self.headroom_bytes.store(bytes, Ordering::Relaxed);
+        self.limits.headroom_bytes.store(bytes, Relaxed);
     }
 
     /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.
     #[inline]
     pub(crate) fn eviction_limit(&self, settings: &EvictionSettings) -> u64 {
-        (settings.limit_bytes).min(self.shared_limit_bytes.load(Ordering::Relaxed))
+        (settings.limit_bytes).min(self.limits.shared_bytes.load(Relaxed))
     }
 
     /// Returns how many bytes of data and indexes fit without headroom or evictions; `None` without a limit.
@@ -84,7 +106,7 @@ impl Node {
             evicted => evicted?,
         };
         if evicted > 0 {
-            (self.statistics.evicted_keys).fetch_add(evicted as u64, Ordering::Relaxed);
+            (self.statistics.evicted_keys).fetch_add(evicted as u64, Relaxed);
         }
         Ok(evicted)
     }
@@ -96,7 +118,7 @@ impl Node {
                 .eviction(config)
                 .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
             let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
-            self.shared_limit_bytes.store(limit, Ordering::Relaxed);
+            self.limits.shared_bytes.store(limit, Relaxed);
         }
     }
 
@@ -120,13 +142,13 @@ impl Node {
 
     /// Returns how many bytes of `maxmemory` are not available for data.
     pub fn lasting_overhead(&self) -> u64 {
-        self.overhead_bytes.load(Ordering::Relaxed)
+        self.limits.overhead_bytes.load(Relaxed)
     }
 
     /// Returns the memory of the indexes, without what compaction will free.
     #[doc(hidden)]
     pub fn index_bytes(&self) -> u64 {
-        self.indexes.live_bytes.load(Ordering::Relaxed) as u64
+        self.indexes.live_bytes.load(Relaxed) as u64
     }
 
     /// Returns the part of `maxmemory` that is kept for the indexes, given the rest of the overhead. An evicted key takes
@@ -143,7 +165,7 @@ impl Node {
 
     /// Sets how many bytes of `maxmemory` are not available for data.
     pub fn set_overhead(&self, bytes: u64) {
-        self.overhead_bytes.store(bytes, Ordering::Relaxed);
+        self.limits.overhead_bytes.store(bytes, Relaxed);
     }
 
     /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage. Eviction
@@ -153,7 +175,7 @@ impl Node {
         let links = peers.iter().flat_map(|peers| peers.iter());
         let links = links.filter_map(|peer| peer.link());
         let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
-        let uncompacted = self.indexes.garbage_bytes.load(Ordering::Relaxed);
+        let uncompacted = self.indexes.garbage_bytes.load(Relaxed);
         self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize + uncompacted
     }
 }

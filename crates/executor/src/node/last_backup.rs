@@ -1,6 +1,6 @@
 //! The time of the last good backup, which is an agreed value.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Node;
 use super::agreed_value::AgreedValue;
@@ -8,15 +8,26 @@ use super::agreed_value::AgreedValue;
 /// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
 pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;
 
+/// The times at which a backup was last good, and last running.
+#[derive(Default)]
+pub struct LastBackup {
+    good_ms: AtomicU64,
+    running_ms: AtomicU64,
+}
+
+fn times(node: &Node) -> &LastBackup {
+    node.extensions.get()
+}
+
 /// Notes that a backup is running. The first one may take long to be recorded as good.
 pub fn note_running(node: &Node) {
-    node.running_backup_ms.store(node.now_ms(), Relaxed);
+    times(node).running_ms.store(node.now_ms(), Relaxed);
     retain_log(node);
 }
 
 /// Returns whether the node keeps its WAL and the history of its metadata for a next backup.
 pub(super) fn is_next_expected(node: &Node) -> bool {
-    let last_ms = time_ms(node).max(node.running_backup_ms.load(Relaxed));
+    let last_ms = time_ms(node).max(times(node).running_ms.load(Relaxed));
     last_ms > 0 && node.now_ms().saturating_sub(last_ms) < NEXT_WITHIN_MS
 }
 
@@ -31,10 +42,8 @@ pub fn retain_log(node: &Node) {
 
 /// Returns the time in Unix milliseconds, or 0 if no backup was recorded.
 pub fn time_ms(node: &Node) -> u64 {
-    node.last_backup_ms.load(Relaxed)
+    times(node).good_ms.load(Relaxed)
 }
-
-pub struct LastBackup;
 
 impl AgreedValue for LastBackup {
     type Value = u64;
@@ -57,6 +66,6 @@ impl AgreedValue for LastBackup {
     }
 
     fn apply(node: &Node, time_ms: u64) {
-        node.last_backup_ms.store(time_ms, Relaxed);
+        times(node).good_ms.store(time_ms, Relaxed);
     }
 }

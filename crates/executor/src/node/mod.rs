@@ -13,6 +13,7 @@ pub mod distributed;
 pub mod endpoints;
 pub mod error_codes;
 mod eviction;
+pub mod extensions;
 pub mod feed;
 pub mod following;
 pub(crate) mod forward_batch;
@@ -52,14 +53,13 @@ mod version;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::lock::{Mutex, place};
+use crate::lock::Mutex;
 use arc_swap::ArcSwap;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::sync::watch;
 
 use crate::acl::{Acl, KnownCommands};
 use crate::clock::Clock;
-use crate::config::logging::LogControl;
 use crate::config::{Config, Durability};
 pub use crate::engine::long_commands;
 use crate::engine::{Engine, EvictionPolicy, Moment};
@@ -123,11 +123,6 @@ pub struct Node {
     pub acl: Acl,
     /// The users, libraries and settings of the cluster, as far as they are in force here.
     pub agreed: agreed::Agreed,
-    /// See [`last_backup::time_ms`].
-    last_backup_ms: AtomicU64,
-    /// See [`last_backup::note_running`].
-    running_backup_ms: AtomicU64,
-    metadata_history: metadata_history::Recorder,
     /// `REPLICAOF`.
     pub following: following::Following,
     /// The link that carries changes between regions.
@@ -142,7 +137,10 @@ pub struct Node {
     pub clients: Registry,
     /// Replicas that are Redis servers.
     pub feeds: feed::Feeds,
-    /// State of the change feed. Its type belongs to a higher layer.
+    /// The state that features keep for themselves.
+    #[doc(hidden)]
+    pub extensions: extensions::Extensions,
+    /// Unused; released programs may name it.
     pub change_feed: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     /// `MONITOR`.
     pub monitors: Monitors,
@@ -194,8 +192,6 @@ pub struct Node {
     pub resources: Mutex<resources::Resources>,
     /// Recent requests that a sharded cluster would treat differently.
     pub sharding: sharding::Sharding,
-    /// The first client library that has connected although it restricts itself in a cluster.
-    cluster_library: std::sync::OnceLock<&'static str>,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -204,21 +200,8 @@ pub struct Node {
     pub checkpoint_scheduled: AtomicBool,
     /// Shutdowns that can still be cancelled.
     pub shutdowns: Shutdowns,
-    /// Serializes changes of settings, so that none is lost.
-    config_change: Mutex<(), { place::SETTINGS }>,
-    /// Serializes updates of the notification filter.
-    pub(crate) watching: Mutex<(), { place::TURN }>,
-    /// Serializes writes of the configuration file.
-    config_rewrite: Mutex<(), { place::SETTINGS }>,
-    /// Memory that is not data, in bytes; updated while `maxmemory` is set.
-    overhead_bytes: AtomicU64,
-    /// Memory beyond `maxmemory` that a restore may use, in bytes, and the time until which it may.
-    headroom_bytes: AtomicU64,
-    headroom_until_ms: AtomicU64,
-    /// Memory of the data from which on this node evicts for the sake of other replicas.
-    shared_limit_bytes: AtomicU64,
+    limits: eviction::Limits,
     place: OnceLock<ClusterPlace>,
-    log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
     /// Set if the program around this node can start it again.
     restart_check: OnceLock<NodeCheck>,
@@ -275,9 +258,6 @@ impl Node {
                 config.requirepass.expose().as_bytes(),
             ),
             agreed: agreed::Agreed::default(),
-            last_backup_ms: AtomicU64::new(0),
-            running_backup_ms: AtomicU64::new(0),
-            metadata_history: Default::default(),
             following: following::Following::default(),
             region_link: region_link::RegionLink::new(clock.clone()),
             region: region::Regional::new(config.region_max_lag_ms.into()),
@@ -287,6 +267,7 @@ impl Node {
             peer_ports: ArcSwap::default(),
             clients: Registry::default(),
             feeds: feed::Feeds::default(),
+            extensions: Default::default(),
             change_feed: OnceLock::new(),
             monitors: Monitors::default(),
             pause: Pause::default(),
@@ -297,7 +278,6 @@ impl Node {
             remote: Remote::default(),
             messages: messages::Messages::default(),
             tracking: Tracking::default(),
-            watching: Mutex::new(()),
             slow_log: SlowLog::default(),
             large_requests: SlowLog::default(),
             large_replies: SlowLog::default(),
@@ -307,25 +287,18 @@ impl Node {
             ticks: quanta::Clock::new(),
             run_id,
             started_ms: clock.now_ms(),
-            shared_limit_bytes: AtomicU64::new(u64::MAX),
             port: AtomicU64::new(0),
             threads: AtomicUsize::new(0),
             peak_bytes: AtomicUsize::new(0),
             peak_ms: AtomicU64::new(0),
             resources: Mutex::default(),
             sharding: Default::default(),
-            cluster_library: Default::default(),
             idle_bytes: AtomicUsize::new(usize::MAX),
             active_expire: AtomicBool::new(true),
             checkpoint_scheduled: AtomicBool::new(false),
             shutdowns: Shutdowns::default(),
-            config_change: Mutex::new(()),
-            config_rewrite: Mutex::new(()),
-            overhead_bytes: AtomicU64::new(0),
-            headroom_bytes: AtomicU64::new(0),
-            headroom_until_ms: AtomicU64::new(0),
+            limits: eviction::Limits::new(),
             place: OnceLock::new(),
-            log_control: OnceLock::new(),
             phase: watch::Sender::new(Phase::Running),
             restart_check: OnceLock::new(),
             configured: Mutex::new(None),

@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, NodeId};
 
 use crate::config::OutputBufferLimit;
 use crate::engine::{Notice, Report, Role, Wanted};
+use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::pubsub::Topic;
 use crate::node::tracking::Writer;
@@ -19,6 +20,10 @@ use crate::store::events::EventClasses;
 
 /// Maximum number of invalidated keys that another node handles at once.
 const KEYS_PER_FRAME: usize = 1024;
+
+/// Serializes updates of the notification filter.
+#[derive(Default)]
+struct Refreshing(Mutex<(), { place::TURN }>);
 
 /// Subscribes a node to its engine's notices.
 pub fn attach(node: &Arc<Node>) {
@@ -35,7 +40,7 @@ impl Node {
     /// Recomputes which notices transactions produce, for clients of this node and of others: none if nobody would
     /// receive them. Tells the other nodes what this node's clients need.
     pub fn refresh_watch(&self) {
-        let _watching = self.watching.lock();
+        let _watching = self.extensions.get::<Refreshing>().0.lock();
         let enabled = self.config.load().notify_keyspace_events.noted();
         self.remote.set_enabled_events(enabled.to_wire());
         let events = if self.pubsub.is_listened_to() {

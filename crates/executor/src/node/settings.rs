@@ -1,17 +1,27 @@
 //! Changes the settings of a running node, and writes them to its file.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::{Node, uses_counted};
 use crate::config::logging::LogControl;
 use crate::config::{Config, RewriteError};
 use crate::engine::tiering::TierSettings;
+use crate::lock::{Mutex, place};
+
+#[derive(Default)]
+struct State {
+    /// Serializes changes of settings, so that none is lost.
+    change: Mutex<(), { place::SETTINGS }>,
+    /// Serializes writes of the configuration file.
+    rewrite: Mutex<(), { place::SETTINGS }>,
+    log_control: OnceLock<LogControl>,
+}
 
 impl Node {
     /// Sets the control by which `CONFIG SET loglevel` changes the log level.
     pub fn set_log_control(&self, control: LogControl) {
         // A second call could only pass the same control.
-        let _ = self.log_control.set(control);
+        let _ = self.extensions.get::<State>().log_control.set(control);
     }
 
     /// Changes settings. Concurrent changes are applied one after the other, so that none is lost.
@@ -19,7 +29,7 @@ impl Node {
         &self,
         change: impl FnOnce(&Config) -> Result<Config, E>,
     ) -> Result<(), E> {
-        let _changing = self.config_change.lock();
+        let _changing = self.extensions.get::<State>().change.lock();
         self.set_config(change(&self.config.load())?);
         Ok(())
     }
@@ -27,7 +37,7 @@ impl Node {
     /// Writes the current settings to the file that they were loaded from. Blocks on the disk.
     pub fn rewrite_config(&self) -> Result<(), RewriteError> {
         // Under the lock, the last writer writes the newest settings.
-        let _rewriting = self.config_rewrite.lock();
+        let _rewriting = self.extensions.get::<State>().rewrite.lock();
         self.config_to_write()?.rewrite()
     }
 
@@ -45,14 +55,14 @@ impl Node {
 
     /// Replaces the `change-log-size` of the last run with the present one.
     pub fn settle_change_log(&self) {
-        let _changing = self.config_change.lock();
+        let _changing = self.extensions.get::<State>().change.lock();
         self.engine
             .set_change_log_size(self.config.load().change_log_size);
     }
 
     /// Applies new settings.
     fn set_config(&self, config: Config) {
-        if let Some(control) = self.log_control.get() {
+        if let Some(control) = self.extensions.get::<State>().log_control.get() {
             control.set_level(config.loglevel);
         }
         match self.replication() {

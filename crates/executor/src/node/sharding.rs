@@ -125,7 +125,7 @@ impl Node {
                     limit => (data, limit, "its container's memory"),
                 },
                 limit => {
-                    let overhead = self.overhead_bytes.load(Relaxed);
+                    let overhead = self.lasting_overhead();
                     (data, limit.saturating_sub(overhead), "its maxmemory")
                 }
             }

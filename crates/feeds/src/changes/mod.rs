@@ -47,8 +47,7 @@ struct Feed {
 
 impl Feed {
     fn of(node: &Node) -> &Feed {
-        let state = node.change_feed.get_or_init(|| Box::new(Feed::default()));
-        state.downcast_ref().expect("only this function sets it")
+        node.extensions.get()
     }
 }
 

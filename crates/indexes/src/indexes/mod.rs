@@ -72,21 +72,25 @@ pub fn attach(node: &Node) {
     Search::of(node);
 }
 
+impl Default for Search {
+    fn default() -> Self {
+        Search {
+            indexes: ArcSwap::default(),
+            labels: Mutex::default(),
+            work: Arc::default(),
+            saving: Mutex::default(),
+            saving_due: Notify::new(),
+            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            cursor_bytes: Arc::default(),
+        }
+    }
+}
+
 impl Search {
     fn of(node: &Node) -> &Search {
-        let indexer = node.indexes.indexer.get_or_init(|| {
-            Arc::new(Search {
-                indexes: ArcSwap::default(),
-                labels: Mutex::default(),
-                work: Arc::default(),
-                saving: Mutex::default(),
-                saving_due: Notify::new(),
-                threads: Arc::new(Semaphore::new(THREADS_MAX)),
-                cursor_bytes: Arc::default(),
-            })
-        });
-        let indexer: &dyn std::any::Any = &**indexer;
-        indexer.downcast_ref().expect("only this file sets it")
+        let search: &Arc<Search> = node.extensions.get();
+        node.indexes.indexer.get_or_init(|| search.clone());
+        search
     }
 
     /// Waits for the right to use one of the threads.

@@ -31,7 +31,7 @@ const QUEUED_MAX: usize = 256;
 const REST: u32 = 4;
 
 #[derive(Default)]
-pub(super) struct Recorder {
+struct Recorder {
     history: Mutex<History, { place::TURN }>,
     queue: Mutex<Queue, { place::TABLE }>,
     queued: Notify,
@@ -47,11 +47,15 @@ struct Queue {
     missed_ms: Option<u64>,
 }
 
+fn recorder(node: &Node) -> &Recorder {
+    node.extensions.get()
+}
+
 impl Node {
     /// Must follow each change of metadata.
     #[doc(hidden)]
     pub fn note_metadata(&self) {
-        let mut queue = self.metadata_history.queue.lock();
+        let mut queue = recorder(self).queue.lock();
         if !queue.is_open {
             return;
         }
@@ -65,13 +69,13 @@ impl Node {
         let snapshot = Snapshot::of(self);
         let lasted_ms = queue.missed_ms.take().unwrap_or(snapshot.time_ms);
         queue.snapshots.push((lasted_ms, snapshot));
-        self.metadata_history.queued.notify_one();
+        recorder(self).queued.notify_one();
     }
 }
 
 /// Goes on with the history in the file, once the node has its metadata. A damaged file only leaves a gap. Blocks.
 pub fn open(node: &Node) {
-    let (path, recorder) = (node.config.load().dir.join(FILE), &node.metadata_history);
+    let (path, recorder) = (node.config.load().dir.join(FILE), recorder(node));
     let bytes = fs::read(&path).unwrap_or_default();
     match verified(&bytes).and_then(|body| postcard::from_bytes::<History>(body).ok()) {
         Some(history) if last_backup::is_next_expected(node) => {
@@ -91,10 +95,10 @@ pub fn open(node: &Node) {
 /// Records queued snapshots for as long as the node runs.
 pub async fn keep_recording(node: Arc<Node>) {
     loop {
-        node.metadata_history.queued.notified().await;
+        recorder(&node).queued.notified().await;
         let (node, began) = (node.clone(), Instant::now());
         aside(move || {
-            let mut history = node.metadata_history.history.lock();
+            let mut history = recorder(&node).history.lock();
             if add_queued(&node, &mut history) {
                 save(&node, &history);
             }
@@ -107,7 +111,7 @@ pub async fn keep_recording(node: Arc<Node>) {
 /// Brings the history and its file up to the present, and returns it. Blocks.
 pub fn flush(node: &Node) -> History {
     node.note_metadata();
-    let mut history = node.metadata_history.history.lock();
+    let mut history = recorder(node).history.lock();
     add_queued(node, &mut history);
     if !history.periods.is_empty() {
         save(node, &history);
@@ -117,7 +121,7 @@ pub fn flush(node: &Node) -> History {
 
 /// Returns whether there are new periods.
 fn add_queued(node: &Node, history: &mut History) -> bool {
-    let snapshots = std::mem::take(&mut node.metadata_history.queue.lock().snapshots);
+    let snapshots = std::mem::take(&mut recorder(node).queue.lock().snapshots);
     let mut has_grown = false;
     for (lasted_ms, snapshot) in snapshots {
         let topology = &snapshot.topology;

@@ -31,6 +31,9 @@ struct Kept {
     _owner: AbortOnDropHandle<()>,
 }
 
+/// The watcher of a client's last request.
+type Last = Mutex<Option<Kept>>;
+
 /// A node's watchers that have come further than their cursors can say, oldest first.
 #[derive(Default)]
 pub(in crate::changes) struct Unfinished(Mutex<VecDeque<(String, Kept)>>);
@@ -76,8 +79,7 @@ pub(super) fn take(
     selection: &Selection,
     cursor: &[u8],
 ) -> Option<(Watcher, Page)> {
-    let own = client.watcher.lock().take();
-    let own = own.and_then(|it| it.downcast::<Kept>().ok()).map(|it| *it);
+    let own = client.extensions.get::<Last>().lock().take();
     let kept = Feed::of(node).unfinished.remove(cursor).or(own)?;
     let (watcher, cursor) = kept.take(selection, cursor)?;
     Some((watcher, Page::new(cursor, Vec::new())))
@@ -99,7 +101,7 @@ pub(super) fn keep(node: &Node, client: &Arc<Client>, watcher: Watcher, mut page
         let kept = Kept::new(slot.clone(), async move { client.killed().await });
         Feed::of(node).unfinished.add(page.cursor.clone(), kept);
     }
-    let kept = Box::new(Kept::new(slot, std::future::pending()));
-    let _earlier = client.watcher.lock().replace(kept);
+    let kept = Kept::new(slot, std::future::pending());
+    let _earlier = client.extensions.get::<Last>().lock().replace(kept);
     page
 }
