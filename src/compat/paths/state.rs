@@ -57,12 +57,14 @@ pub mod node {
 
     pub mod feed {
         pub use coterie_executor::node::feed::{
-            Audience, Begun, Chunk, Deferred, Feed, Feeds, Module, Replica, Wish, Writer,
+            Audience, Begun, Chunk, Feed, Feeds, Module, Replica, Wish, Writer,
         };
+        pub use coterie_feeds::redis_replication::outbound::deferred::Deferred;
 
         pub mod source {
-            pub use coterie_executor::node::feed::source::{
-                Answer, Ask, CopyPlan, SourceError, Sources, answer, limit_bytes,
+            pub use coterie_executor::node::feed::Sources;
+            pub use coterie_feeds::redis_replication::outbound::source::{
+                Answer, Ask, CopyPlan, SourceError, answer, limit_bytes,
             };
         }
     }
@@ -156,9 +158,9 @@ pub mod node {
 
     pub mod region {
         pub use coterie_executor::node::region::{
-            Contact, Fork, LINK_USER, Link, Region, Regional, Rewind, Role, Summary, Waits,
-            standby_status,
+            Contact, Fork, LINK_USER, Link, Region, Regional, Rewind, Role, Waits,
         };
+        pub use coterie_feeds::regions::summary::{Summary, standby_status};
 
         pub mod transitions {
             pub use coterie_executor::node::region::transitions::{Refusal, Report, Step};

@@ -1,7 +1,7 @@
 //! Metrics of the change log, and of the link to another region.
 
 use coterie_executor::node::Node;
-use coterie_executor::node::region::Summary;
+use coterie_feeds::regions::summary::Summary;
 
 use super::exposition::{Exposition, Kind};
 

@@ -10,7 +10,7 @@ use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, log_failure};
 use coterie_executor::node::key_count::{count_cold, count_keys};
 use coterie_executor::node::memory::total_system_bytes;
-use coterie_executor::node::region::Summary;
+use coterie_feeds::regions::summary::Summary;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -4,3 +4,4 @@ pub mod apply;
 pub mod control;
 pub mod link;
 pub(crate) mod rewind;
+pub mod summary;

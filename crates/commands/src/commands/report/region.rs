@@ -2,7 +2,7 @@
 
 use super::{Field, Value};
 use crate::node::Node;
-use crate::node::region::Summary;
+use crate::regions::summary::Summary;
 
 pub(super) fn fields(node: &Node) -> Vec<Field> {
     let (summary, stream) = (Summary::of(node), node.region_link.status());

@@ -138,7 +138,8 @@ impl Writer {
         Some(())
     }
 
-    pub(super) fn transaction(&mut self, commands: &[Told<'_>]) {
+    #[doc(hidden)]
+    pub fn transaction(&mut self, commands: &[Told<'_>]) {
         let Some(first) = commands.first() else {
             return;
         };
@@ -198,7 +199,7 @@ impl Writer {
 }
 
 /// Takes the first of some bulk strings.
-pub(super) fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
     let end = arguments.iter().position(|byte| *byte == b'\r')?;
     let length = usize::try_from(parse_u64(arguments.get(1..end)?)?).ok()?;
     let (argument, rest) = arguments.get(end + 2..)?.split_at_checked(length)?;

@@ -1,11 +1,7 @@
 //! State of a node as the master of Redis replicas: the stream of commands that they share, and how far each has come.
 
-mod arrays;
 mod backlog;
-mod deferred;
 mod modules;
-pub mod source;
-mod walk;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Node;
@@ -20,12 +17,11 @@ use super::clients::Client;
 use super::cluster_view::ClusterView;
 use crate::lock::{Mutex, place};
 use crate::rdb::export::Format;
+use crate::rdb::tap::AmbiguousStreams;
 use backlog::Backlog;
-pub use backlog::{Audience, Chunk, Writer};
-pub use deferred::Deferred;
+pub use backlog::{Audience, Chunk, Writer, take_argument};
 pub use modules::Module;
 use modules::Probe;
-use source::{CopyPlan, Sources};
 
 /// Number of requests that may wait for the task of a feed.
 const WISHES_MAX: usize = 64;
@@ -104,6 +100,19 @@ pub enum Wish {
     Copy(Arc<Replica>, CopyPlan, oneshot::Sender<Begun>),
     /// Asks the replicas how far they are. The answer is the end of the stream.
     Acknowledgements(oneshot::Sender<u64>),
+}
+
+/// Describes a copy of the keys.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct CopyPlan {
+    /// Random.
+    pub number: u64,
+    pub format: Format,
+    /// Whether the stream follows, which tells what expires.
+    pub is_followed: bool,
+    /// It is sent behind the request, where earlier versions ignore it.
+    #[serde(skip)]
+    pub streams: AmbiguousStreams,
 }
 
 /// A copy that has begun.
@@ -272,7 +281,11 @@ impl Feed {
     }
 }
 
-/// The feed of a node, and its part in those of all nodes.
+/// Unused; released programs may name it.
+#[derive(Default)]
+pub struct Sources(());
+
+/// The feed of a node.
 pub struct Feeds {
     current: Mutex<Option<Arc<Feed>>, { place::TABLE }>,
     /// Random; the end of the present feed's id, or of the next one's.

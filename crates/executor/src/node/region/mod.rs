@@ -3,14 +3,12 @@
 #[cfg(test)]
 mod model;
 mod state;
-mod summary;
 pub mod transitions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub use state::{Fork, LINK_USER, Link, Region, Rewind, Role};
-pub use summary::{Summary, standby_status};
 
 use crate::acl::{Account, Acl, PasswordHash, User};
 use crate::config::Address;

@@ -7,8 +7,8 @@ use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, encode, rele
 use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
 
 use super::FeedError;
+use super::source::{self, Answer, Ask, SourceError};
 use crate::node::Node;
-use crate::node::feed::source::{self, Answer, Ask, SourceError};
 use crate::rdb::export::Tally;
 use crate::rdb::requirement::Requirement;
 use crate::replication::Peer;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
+use super::source::{Ask, CopyPlan};
 use super::{FeedError, leaders, pump};
 use crate::executor::session::replica::Wanted;
 use crate::node::Node;
-use crate::node::feed::source::{Ask, CopyPlan};
 use crate::node::feed::{Begun, Feed, Replica, Wish};
 use crate::rdb::export::Format;
 use crate::rdb::tap::AmbiguousStreams;

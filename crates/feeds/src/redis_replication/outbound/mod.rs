@@ -2,11 +2,13 @@
 
 mod barrier;
 mod copy;
+pub mod deferred;
 pub mod indexes;
 pub mod leaders;
 pub mod link;
 mod pump;
 mod requirements;
+pub mod source;
 
 pub use barrier::wait;
 pub use barrier::wait_before_stop;

@@ -7,12 +7,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::deferred::Deferred;
 use super::leaders::{self, Leader};
+use super::source::{Ask, CopyPlan, limit_bytes};
 use super::{FeedError, indexes};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
-use crate::node::feed::source::{Ask, CopyPlan, limit_bytes};
-use crate::node::feed::{Audience, Begun, Chunk, Deferred, Feed, Module, Replica, Wish, Writer};
+use crate::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
 use crate::node::indexes::Catalog;
 use crate::rdb::export::Format;
 

@@ -12,7 +12,8 @@ use crate::node::cluster_view::ClusterView;
 use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
 use crate::node::region::transitions::Report;
-use crate::node::region::{Link, Region, Summary, standby_status};
+use crate::node::region::{Link, Region};
+use crate::regions::summary::{Summary, standby_status};
 
 /// The version of the encoding, which is an argument of the command.
 pub(super) const VERSION: &[u8] = b"1";

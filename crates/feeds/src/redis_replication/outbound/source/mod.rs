@@ -1,5 +1,8 @@
 //! A node's part in a feed, its own or another node's: the committed changes and the keys of the partitions that it leads.
 
+mod arrays;
+mod walk;
+
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,41 +15,29 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
-use super::arrays::{Encoder, HeldArrays};
-use super::walk::Walk;
 use crate::aside::try_aside;
 use crate::lock::{Mutex, place};
 use crate::node::cluster_view::ClusterView;
+pub use crate::node::feed::CopyPlan;
 use crate::node::{Node, usable_memory};
 use crate::order::Term;
-use crate::rdb::export::{Format, Style, Tally};
+use crate::rdb::export::{Style, Tally};
 use crate::rdb::requirement::Requirement;
-use crate::rdb::tap::{AmbiguousStreams, FileEncoder, payload};
+use crate::rdb::tap::{FileEncoder, payload};
 use crate::replication::Replication;
 use crate::replication::ordered::Leader;
 use crate::store::PartitionGuard;
 use crate::store::cold::UnreadableKey;
 use crate::store::tap::{Broken, Cut, LoadError, Outlet, Snapshot};
+use arrays::{Encoder, HeldArrays};
+use walk::Walk;
 
 /// Size of the pieces in which changes and keys are fetched.
-pub(super) const PIECE_BYTES: usize = 512 << 10;
+const PIECE_BYTES: usize = 512 << 10;
 /// Time that changes have to be committed in.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(10);
 /// A source ends when its feed has not asked for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
-
-/// Describes a copy of the keys.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct CopyPlan {
-    /// Random.
-    pub number: u64,
-    pub format: Format,
-    /// Whether the stream follows, which tells what expires.
-    pub is_followed: bool,
-    /// It is sent behind the request, where earlier versions ignore it.
-    #[serde(skip)]
-    pub streams: AmbiguousStreams,
-}
 
 /// A request of a feed.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -80,7 +71,7 @@ pub struct Answer {
     pub is_copy_refused: bool,
     /// Whether a piece may end inside a key, so that the next one must come from the same node.
     pub is_split: bool,
-    /// Whether the copy has [`AmbiguousStreams`] so far.
+    /// Whether the copy has `AmbiguousStreams` so far.
     pub has_ambiguous_streams: bool,
     /// Whether the copy has arrays so far.
     pub has_arrays: bool,
@@ -118,13 +109,16 @@ impl Drop for Source {
 }
 
 /// The sources of a node, by the numbers of their feeds.
-#[derive(Default)]
-pub struct Sources(Mutex<HashMap<u64, Arc<Source>>, { place::TABLE }>);
+type Sources = Mutex<HashMap<u64, Arc<Source>>, { place::TABLE }>;
+
+fn sources(node: &Node) -> &Sources {
+    node.extensions.get()
+}
 
 /// Answers a request of the feed with a number.
 pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, SourceError> {
     let source = || {
-        let found = node.feeds.sources.0.lock().get(&feed).cloned();
+        let found = sources(&node).lock().get(&feed).cloned();
         let source = found.ok_or(Broken::Closed)?;
         source.was_asked.store(true, Relaxed);
         Ok::<_, Broken>(source)
@@ -139,7 +133,7 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
             return try_aside(move || walk.next_piece(&node, may_split)).await?;
         }
         Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
-        Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
+        Ask::Close => drop(sources(&node).lock().remove(&feed)),
     }
     Ok(Answer::default())
 }
@@ -147,12 +141,8 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
 /// Returns the requirements of a copy's keys so far, which go with the [`Answer`] to an [`Ask::Piece`].
 #[doc(hidden)]
 pub fn requirements(node: &Node, feed: u64, copy: u64) -> Result<Vec<Requirement>, SourceError> {
-    let source = node.feeds.sources.0.lock().get(&feed).cloned();
+    let source = sources(node).lock().get(&feed).cloned();
     Ok(source.ok_or(Broken::Closed)?.walk(copy)?.requirements())
-}
-
-fn clustered(node: &Node) -> Option<&Arc<Replication>> {
-    node.replication().filter(|it| it.is_clustered())
 }
 
 fn own_term(replication: &Replication, id: PartitionId) -> Option<Term> {
@@ -171,7 +161,7 @@ pub fn limit_bytes(node: &Node) -> u64 {
 }
 
 /// Returns the size up to which a list or stream on disk is sent in one piece, of which there are several copies on the way.
-pub(super) fn whole_bytes_max(node: &Node) -> usize {
+fn whole_bytes_max(node: &Node) -> usize {
     match node.config.load().maxmemory {
         0 => limit_bytes(node) as usize,
         bytes => (bytes / 8) as usize,
@@ -180,7 +170,7 @@ pub(super) fn whole_bytes_max(node: &Node) -> usize {
 
 async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
     let ids = node.engine.store().ids();
-    let led: Vec<_> = match clustered(&node) {
+    let led: Vec<_> = match node.others() {
         Some(replication) => {
             let terms = ids.map(|id| (id, own_term(replication, id)));
             terms.filter(|(_, term)| term.is_some()).collect()
@@ -204,7 +194,7 @@ async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
         walks: Mutex::default(),
         was_asked: AtomicBool::new(false),
     });
-    node.feeds.sources.0.lock().insert(feed, source.clone());
+    sources(&node).lock().insert(feed, source.clone());
     tokio::spawn(watch(Arc::downgrade(&node), feed));
     try_aside(move || {
         let mut guards = source.lock_all(&node);
@@ -219,7 +209,7 @@ async fn watch(node: Weak<Node>, feed: u64) {
     loop {
         tokio::time::sleep(ABANDONED_AFTER).await;
         let Some(node) = node.upgrade() else { return };
-        let mut sources = node.feeds.sources.0.lock();
+        let mut sources = sources(&node).lock();
         if !(sources.get(&feed)).is_some_and(|it| it.was_asked.swap(false, Relaxed)) {
             sources.remove(&feed);
             return;
@@ -240,7 +230,7 @@ impl Source {
             led: ids.iter().map(|id| id.0).collect(),
             ..Answer::default()
         };
-        if let Some(replication) = clustered(node) {
+        if let Some(replication) = node.others() {
             let mut vouched = replication.vouch(&ids).await;
             if vouched.sure != ids {
                 return Err(SourceError::Uncommitted);
@@ -269,7 +259,7 @@ impl Source {
             }
             None => self.outlet.cut()?,
         };
-        let (replication, deadline) = (clustered(node), Instant::now() + COMMITTED_WITHIN);
+        let (replication, deadline) = (node.others(), Instant::now() + COMMITTED_WITHIN);
         for &(id, term) in &self.led {
             if replication.map(|it| own_term(it, id)) != term.map(Some) {
                 return Err(SourceError::NotLed);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
 
-use super::backlog::{Writer, take_argument};
+use crate::node::feed::{Writer, take_argument};
 use crate::rdb::module_type;
 use crate::store::tap::Told;
 

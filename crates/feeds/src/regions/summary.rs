@@ -1,7 +1,7 @@
 //! The state of the link to the other region as operators see it, on either side.
 
-use super::{Region, Role};
 use crate::node::Node;
+use crate::node::region::{Region, Role};
 use crate::node::region_link::LinkStatus;
 
 /// Time without an answer from the standby after which a primary takes the link for down.

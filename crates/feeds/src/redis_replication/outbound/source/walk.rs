@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coterie_protocol::PartitionId;
 
 use super::arrays::{Encoder, HeldArrays};
-use super::source::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
+use super::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
 use crate::lock::Mutex;
 use crate::node::{Node, usable_memory};
 use crate::rdb::cold::{ColdKeys, Output};
