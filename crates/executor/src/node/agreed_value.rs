@@ -10,6 +10,7 @@ use std::path::Path;
 use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_disk::wal::{Files, SystemFiles};
+use coterie_protocol::internal::Capability;
 
 use super::Node;
 
@@ -85,7 +86,16 @@ pub fn read<A: AgreedValue>(directory: &Path) -> io::Result<Option<A::Value>> {
 /// Puts the file's value in force at the start. The cluster's entry overrides it later.
 pub fn load<A: AgreedValue>(node: &Node) -> io::Result<()> {
     match read::<A>(&node.config.load_full().dir) {
-        Ok(Some(value)) => A::apply(node, value),
+        Ok(Some(value)) => {
+            // The value may never change again. A full disk must not stop the start.
+            if A::PREDATES_CHECKSUM
+                && has_checksum::<A>(node)
+                && let Err(error) = write::<A>(node, &value)
+            {
+                tracing::warn!(%error, "could not rewrite the file '{}' with a checksum", A::NAME);
+            }
+            A::apply(node, value);
+        }
         Ok(None) => {}
         Err(error) if A::IS_EXPENDABLE => tracing::warn!("{error}"),
         Err(error) => return Err(error),
@@ -96,19 +106,23 @@ pub fn load<A: AgreedValue>(node: &Node) -> io::Result<()> {
 /// Writes a value to the file, and puts it in force. Once the node serves, only `consensus::change` may call this.
 pub fn save<A: AgreedValue>(node: &Node, value: A::Value) -> io::Result<()> {
     A::save_side_files(node, &value)?;
-    if value == A::Value::default() {
-        remove_file(node, A::NAME)?;
-    } else {
-        let mut bytes = A::encode(&value);
-        if !A::PREDATES_CHECKSUM {
-            append_checksum(&mut bytes);
-        }
-        // A value may contain a secret.
-        let path = node.config.load().dir.join(A::NAME);
-        durable::replace(&path, &bytes, Readers::Owner)?;
+    write::<A>(node, &value).map(|()| A::apply(node, value))
+}
+
+fn write<A: AgreedValue>(node: &Node, value: &A::Value) -> io::Result<()> {
+    if *value == A::Value::default() {
+        return remove_file(node, A::NAME);
     }
-    A::apply(node, value);
-    Ok(())
+    let (path, mut bytes) = (node.config.load().dir.join(A::NAME), A::encode(value));
+    if has_checksum::<A>(node) {
+        append_checksum(&mut bytes);
+    }
+    // A value may contain a secret.
+    durable::replace(&path, &bytes, Readers::Owner).map(drop)
+}
+
+fn has_checksum<A: AgreedValue>(node: &Node) -> bool {
+    !A::PREDATES_CHECKSUM || node.may_write(Capability::ClusterVersion)
 }
 
 /// Applies the cluster's entry if it has changed since `earlier`, and removes the files that it overrides.
