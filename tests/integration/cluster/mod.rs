@@ -1,5 +1,6 @@
 //! Clusters on loopback: commands through any node, failovers, and administration.
 
+mod agreed_values;
 mod blocking;
 mod calls;
 mod clocks;
