@@ -221,3 +221,32 @@ fn changes_during_the_handover_are_neither_refused_nor_lost() {
         joined.unwrap();
     });
 }
+
+#[test]
+fn a_transaction_sees_its_own_changes_in_all_shapes() {
+    let check = |cluster: &Cluster, name: &str| {
+        let mut client = cluster.client(0);
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return 7 end)"
+        );
+        client.expect_ok("WATCH key");
+        client.expect_ok("MULTI");
+        client.call(&["FUNCTION", "LOAD", &code]);
+        client.run(&format!("FCALL {name} 1 key"));
+        client.run(&format!("ACL SETUSER {name}"));
+        client.run("ACL USERS");
+        let reply = client.run("EXEC");
+        let [_, called, _, users] = &reply.items()[..] else {
+            panic!("{name}: {reply}");
+        };
+        assert_eq!(called.integer(), Some(7), "{name}: {reply}");
+        assert!(users.items().iter().any(|it| it.text() == name), "{reply}");
+    };
+    let mut cluster = side(1);
+    check(&cluster, "lone");
+    cluster.add();
+    cluster.wait_until_settled(2);
+    check(&cluster, "larger");
+    remove_second(&mut cluster);
+    check(&cluster, "last");
+}

@@ -52,6 +52,12 @@ fn is_about_agreed(spec: &CommandSpec) -> bool {
     )
 }
 
+/// Returns whether a command may have to see an earlier one's change of those. A unit can't wait for the agreement.
+pub fn may_need_change(queue: &Queue) -> bool {
+    let mut specs = queue.commands.iter().map(Queued::spec);
+    specs.any(is_about_agreed) && specs.any(|it| is_about_agreed(it) || indexes::may_use(it))
+}
+
 fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {
     (node.others()).is_none_or(|it| it.routes().is_one_keyspace(database))
 }

@@ -34,14 +34,11 @@ pub fn exec(
     }
     let early_change = indexes::last_early_change(&queue, !opening.session.watched.is_empty());
     let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
-    if opening.batch.routes.is_some() || early_change.is_some() {
+    if opening.batch.routes.is_some()
+        || early_change.is_some()
+        || opening.node.agreed.is_begun() && cluster::may_need_change(&queue)
+    {
         return cluster::exec(opening, &queue, early_change).map(Some);
-    }
-    if opening.node.agreed.is_begun() && calls_after_change(&queue) {
-        opening.session.end_transaction();
-        return Err(CommandError::line(
-            "EXECABORT The last node of a cluster can't change libraries and then call a function in one transaction",
-        ));
     }
     let start = out.len();
     let mut payload = std::mem::take(&mut opening.session.payload);
@@ -60,14 +57,6 @@ pub fn exec(
     Ok(Some(Box::pin(async move {
         complete(&node, &written, start, later).await
     })))
-}
-
-/// Returns whether a function is called after a change of libraries. A unit can't wait for the agreement on that change.
-fn calls_after_change(queue: &Queue) -> bool {
-    let mut specs = queue.commands.iter().map(|queued| queued.spec());
-    specs.any(|spec| {
-        spec.categories.contains(Categories::SCRIPTING) && spec.flags.contains(Flags::WRITE)
-    }) && specs.any(|spec| spec.flags.contains(Flags::CALLS_FUNCTION))
 }
 
 /// Returns a function that restores the client's settings.
