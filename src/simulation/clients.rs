@@ -9,16 +9,12 @@ use std::sync::Arc;
 use coterie_base::lock::Mutex;
 use coterie_base::seams::random_range;
 use coterie_executor::executor::batch::Batch;
-use coterie_executor::executor::commit::settle;
-use coterie_executor::executor::local::pipelined::execute_series;
-use coterie_executor::executor::offload::Haste;
-use coterie_executor::executor::prefetch::locate;
 use coterie_executor::executor::reply::Reply;
 use coterie_executor::executor::session::{Origin, Session};
 use coterie_executor::executor::{Pipeline, attempt, execute, execute_one};
 use coterie_executor::node::Node;
 use coterie_lua::lua::digest_of;
-use coterie_protocol::{Frame, OwnedRequest, RespVersion, frame};
+use coterie_protocol::{Frame, OwnedRequest, RespVersion};
 
 use super::judge::{Call, Outcome, Value};
 use super::{Ms, one_in, one_of};
@@ -52,8 +48,6 @@ pub struct History {
     pub pipelines: Vec<Vec<usize>>,
     /// Keys that were told to stay before they expired.
     pub persisted: Vec<String>,
-    /// Whether pipelines begin with a series, as those of RESP clients do.
-    pub has_series: bool,
 }
 
 /// A client of one node.
@@ -101,35 +95,10 @@ impl Visitor {
             });
         }
         self.history.lock().pipelines.push(numbers.clone());
-        if self.history.lock().has_series {
-            let replies = self.series(&requests).await;
-            for reply in replies {
-                requests.remove(0);
-                self.end(numbers.remove(0), reply);
-            }
-        }
         let replies = execute(&self.node, &mut self.session(), Pipeline::new(requests)).await;
         for (number, reply) in numbers.into_iter().zip(replies.iter()) {
             self.end(number, reply.value());
         }
-    }
-
-    /// Executes requests as far as they are a series, and returns the replies of those.
-    pub async fn series(&self, requests: &[OwnedRequest]) -> Vec<Frame> {
-        let (node, mut session, mut out) = (&self.node, self.session(), Vec::new());
-        session.haste = Haste::Shared;
-        Batch::with(node, |batch| {
-            let requests = requests.iter().map(OwnedRequest::request);
-            let requests = requests.map(|it| (it, locate(node.engine.store(), it)));
-            execute_series(node, &mut session, requests, (&mut out, usize::MAX), batch)
-        });
-        settle(node, &mut session, &mut out).await;
-        let (mut replies, mut rest) = (Vec::new(), &out[..]);
-        while let Ok(Some((reply, bytes))) = frame::decode(rest) {
-            replies.push(reply);
-            rest = &rest[bytes..];
-        }
-        replies
     }
 
     /// Increments a counter twice in one pipeline, first by a script that only this node has. The leader refuses that one.

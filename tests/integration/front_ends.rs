@@ -5,9 +5,10 @@ use std::thread;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use coterie::config::{Config, Loaded};
+use coterie::wal::{self, LogOffset};
 use coterie_client::{Batch, Client, Commands};
 use coterie_harness::{
-    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, free_port, site,
+    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, api, free_port, site,
     wait_until,
 };
 use coterie_protocol::{Frame, frame};
@@ -97,8 +98,7 @@ fn conforms(send: FrontEnd<'_>, port: u16) {
     assert_eq!(send(&requests), replies);
     assert_data(port);
 
-    let counted = Vec::from_iter((1..=300).map(|count| count.to_string()));
-    assert_eq!(send(&["INCR many"; 300]), counted);
+    shares_records(send, port);
 
     let mut admin = connect(port);
     admin.expect_ok("CONFIG SET maxmemory 1");
@@ -115,6 +115,39 @@ fn conforms(send: FrontEnd<'_>, port: u16) {
 
     let short = || assert_eq!(send(&["GET n"]), ["4"]);
     assert_eq!(offloaded(port, || send(&["BITCOUNT big"]), short), ["9"]);
+}
+
+/// Returns the number of records that name a key, in the WAL of the node at a port.
+fn records_with(key: &str, port: u16) -> usize {
+    let directory = Connection::open(port, Protocol::Resp2)
+        .unwrap()
+        .run("CONFIG GET dir")
+        .items()[1]
+        .text();
+    let log = wal::inspect(Path::new(&directory), LogOffset::ZERO).unwrap();
+    let records = log.segments.iter().flat_map(|it| it.records());
+    records
+        .filter(|it| it.payload.windows(key.len()).any(|it| it == key.as_bytes()))
+        .count()
+}
+
+/// Checks that writes to one key share records, and that an error among them undoes and repeats nothing.
+fn shares_records(send: FrontEnd<'_>, port: u16) {
+    let mut requests = vec!["INCR app:many"; 300];
+    let mut replies = Vec::from_iter((1..=300).map(|count| count.to_string()));
+    requests.insert(100, "LPOP app:many");
+    replies.insert(100, "WRONGTYPE".into());
+    assert_eq!(send(&requests), replies);
+    let records = records_with("app:many", port);
+    assert!((1..=30).contains(&records), "{records} records");
+    let statistics = connect(port).run("INFO commandstats").text();
+    let failure = statistics
+        .lines()
+        .find(|it| it.starts_with("cmdstat_lpop:calls=1,"));
+    assert!(
+        failure.is_some_and(|it| it.contains("failed_calls=1")),
+        "{statistics}"
+    );
 }
 
 fn assert_data(port: u16) {
@@ -156,6 +189,47 @@ fn cluster(nodes: usize) -> Cluster {
 fn resp() {
     let server = Server::subject();
     conforms(&|lines| over_resp(server.port(), lines), server.port());
+}
+
+#[test]
+fn a_restricted_user_shares_records_and_each_denial_is_logged_once() {
+    let server = Server::subject();
+    let (port, mut admin) = (server.port(), server.connect_as(Protocol::Resp2));
+    admin.expect_ok("ACL SETUSER alice on >secret ~app:* +@all -@dangerous -decr");
+    let send =
+        |lines: &[&str]| over_resp(port, &[&["AUTH alice secret"], lines].concat()).split_off(1);
+    shares_records(&send, port);
+
+    // All keys are in one partition, so each denied request follows one that holds its lock.
+    let allowed = "INCR app:{a}";
+    let replies = send(&[allowed, "INCR other:{a}", allowed, "DECR app:{a}", allowed]);
+    assert_eq!(replies, ["1", "NOPERM", "2", "NOPERM", "3"]);
+    assert_eq!(admin.run("EXISTS other:{a}").integer(), Some(0));
+    let log = admin.run("ACL LOG").items();
+    let entries = log
+        .iter()
+        .map(|it| [1, 7].map(|field| it.items()[field].text()));
+    assert_eq!(Vec::from_iter(entries), [["1", "decr"], ["1", "other:{a}"]]);
+    let errors = admin.run("INFO errorstats").text();
+    assert!(errors.contains("NOPERM:count=2\r"), "{errors}");
+}
+
+#[test]
+fn an_http_pipeline_shares_records() {
+    let (server, api) = api::server(&[]);
+    let send = |lines: &[&str]| {
+        let commands = Vec::from_iter(lines.iter().map(|it| Vec::from_iter(it.split(' '))));
+        let replies = api
+            .post("/pipeline", serde_json::json!(commands).to_string())
+            .ok();
+        let text = |it: &serde_json::Value| {
+            it["error"]
+                .as_str()
+                .map_or_else(|| it["result"].to_string(), code)
+        };
+        Vec::from_iter(replies.as_array().unwrap().iter().map(text))
+    };
+    shares_records(&send, server.port());
 }
 
 #[test]

@@ -31,8 +31,8 @@ fn a_write_waits_for_a_lock() {
 }
 
 #[test]
-fn a_series_ends_before_a_lock() {
-    expect(None, Schedule::batch_on_a_locked_key, "[] [2 2]");
+fn a_neighbour_waits_for_a_lock() {
+    expect(None, Schedule::batch_on_a_locked_key, "1 2 2");
 }
 
 #[test]

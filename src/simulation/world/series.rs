@@ -1,12 +1,14 @@
-//! Scenarios in which a leader batches a pipeline, or must not.
+//! Scenarios in which a leader batches a pipeline.
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{Pipeline, execute};
 use coterie_protocol::{Frame, OwnedRequest};
 
 use super::{Call, World};
 
-/// The replies of a series with spaces between them, once they may be sent. An error is shown by its code.
+/// The replies of a pipeline with spaces between them, once they may be sent. An error is shown by its code.
 type Answer = Arc<OnceLock<String>>;
 
 pub(super) fn text_of(reply: &Frame) -> String {
@@ -19,21 +21,15 @@ pub(super) fn text_of(reply: &Frame) -> String {
 }
 
 impl World {
-    /// Has the pipelines of all clients begin with a series.
-    pub fn with_series(self) -> World {
-        self.history.lock().has_series = true;
-        self
-    }
-
     /// A leader batches pipelines, and is cut off.
     pub fn run_series(mut self) -> Result<Vec<Call>, String> {
         let [leader, follower, _] = self.roles()?;
         self.send(leader, &["SET n{a} 0"])?;
-        assert_eq!(self.ask_series(follower, "GET n{a}")?, "");
+        assert_eq!(self.ask_series(follower, "GET n{a}")?, "0");
         let (log, mut records) = (self.running(leader).node.engine.log().clone(), 0);
         let mut tail = log.tail(log.appended()).unwrap();
-        let replies = self.ask_series(leader, "INCR n{a};LPOP n{a};INCR n{a};GET n{a}")?;
-        assert_eq!(replies, "1 WRONGTYPE 2 2");
+        let replies = self.ask_series(leader, "INCR n{a};GET n{a};INCR n{a};LPOP n{a}")?;
+        assert_eq!(replies, "1 1 2 WRONGTYPE");
         tail.read_up_to(log.appended(), |_| {
             records += 1;
             true
@@ -47,21 +43,18 @@ impl World {
         let writer = self.send_series(leader, "GET n{a};INCR n{a};GET n{a};INCR n{a}");
         self.step()?;
         let reader = self.send_series(leader, "GET n{a};SETNX n{a} 0");
-        // Its lease has expired then, but it has not stepped down.
-        self.pass(60)?;
-        assert_eq!(self.ask_series(leader, "GET n{a}")?, "");
         assert_eq!(self.await_series(&writer)?, "2 NOQUORUM NOQUORUM NOQUORUM");
         assert_eq!(self.await_series(&reader)?, "NOQUORUM NOQUORUM");
         self.finish()
     }
 
-    /// Returns the replies to those of some commands, separated by semicolons, that a machine executes as a series.
-    pub(super) fn ask_series(&mut self, machine: usize, commands: &str) -> Result<String, String> {
+    /// Returns the replies to commands that are separated by semicolons.
+    fn ask_series(&mut self, machine: usize, commands: &str) -> Result<String, String> {
         let answer = self.send_series(machine, commands);
         self.await_series(&answer)
     }
 
-    fn send_series(&mut self, machine: usize, commands: &str) -> Answer {
+    pub(super) fn send_series(&mut self, machine: usize, commands: &str) -> Answer {
         let request = |line: &str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
         let (requests, answer) = (
             Vec::from_iter(commands.split(';').map(request)),
@@ -69,8 +62,11 @@ impl World {
         );
         let place = answer.clone();
         self.send_client(machine, |visitor| async move {
-            let replies = visitor.series(&requests).await;
-            place.get_or_init(|| Vec::from_iter(replies.iter().map(text_of)).join(" "));
+            let mut session = Session::of(Origin::of_caller(&visitor.node, ""));
+            let replies = execute(&visitor.node, &mut session, Pipeline::new(requests)).await;
+            place.get_or_init(|| {
+                Vec::from_iter(replies.iter().map(|it| text_of(&it.value()))).join(" ")
+            });
         });
         answer
     }

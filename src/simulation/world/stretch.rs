@@ -56,8 +56,7 @@ impl World {
                 .last()
                 .map_or(0, |(_, it)| it.end - it.start);
         }
-        for has_series in [false, true] {
-            self.history.lock().has_series = has_series;
+        for _ in 0..2 {
             self.send_client(leader, |it| async move {
                 it.pipeline(vec![(KEYS[1], true)]).await
             });
@@ -194,7 +193,6 @@ impl World {
     /// Like [`World::run`], while each node changes its `cluster-round-trip-ms` at random, and the leader zone changes.
     pub fn run_with_changing_settings(mut self) -> Verdict {
         self.heal()?;
-        self.history.lock().has_series = one_in(2);
         let (end, count) = (self.now + 3000, self.machines.len());
         while self.now < end {
             if one_in(400) {

@@ -67,16 +67,17 @@ impl Schedule {
         self.ask(HOME, READ)
     }
 
-    /// Returns the replies of a series while its key is locked, and afterwards.
+    /// Returns the replies of a pipeline whose second key is locked.
     pub fn batch_on_a_locked_key(mut self) -> Seen {
         let paused = self.pause(Breakpoint::Executed, WRITE)?;
         // A read leaves its node with a lease.
         self.ask(PARTICIPANT, "EXISTS other{d}")?;
-        let locked = self.0.ask_series(PARTICIPANT, "INCR {d};GET {d}")?;
+        let replies = self
+            .0
+            .send_series(PARTICIPANT, "INCR other{d};INCR {d};GET {d}");
+        self.pass(50)?;
         self.resume(paused)?;
-        self.ask(PARTICIPANT, "GET {d}")?;
-        let unlocked = self.0.ask_series(PARTICIPANT, "INCR {d};GET {d}")?;
-        Ok(format!("[{locked}] [{unlocked}]"))
+        self.wait(&replies)
     }
 
     pub fn change_a_key_whose_read_lock_is_lost(mut self) -> Seen {

@@ -5,28 +5,29 @@ use std::sync::Arc;
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};
-use crate::executor::Haste;
+use crate::executor::attempt::Context;
 use crate::executor::batch::Batch;
-use crate::executor::local::pipelined::execute_series;
-use crate::executor::prefetch::prepare;
+use crate::executor::pipeline::FrontEnd;
 use crate::executor::session::Session;
 use crate::node::Node;
-use crate::store::Prefetch;
 
-/// Returns the number of executed requests, and their session.
+struct Successes(usize);
+
+impl FrontEnd for Successes {
+    fn end(&mut self, _: &mut Session, out: &mut Vec<u8>) {
+        self.0 += usize::from(!String::from_utf8_lossy(out).contains("OOM"));
+    }
+}
+
+/// Returns the number of replies before memory ran out, and their session.
 fn run(node: &Arc<Node>, lines: &[&str]) -> (usize, Session) {
     let owned = |line: &&str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
     let owned = Vec::from_iter(lines.iter().map(owned));
-    let (mut session, mut keys) = (session(1), Prefetch::new(node.engine.store()));
-    session.haste = Haste::Shared;
-    let database = session.origin.database;
-    let requests =
-        (owned.iter()).map(|it| (it.request(), prepare(&mut keys, database, it.request())));
-    let (out, batch) = ((&mut Vec::new(), usize::MAX), &mut Batch::begin(node));
-    (
-        execute_series(node, &mut session, requests, out, batch),
-        session,
-    )
+    let (mut session, mut successes) = (session(1), Successes(0));
+    let mut requests = owned.iter().map(OwnedRequest::request);
+    let (out, batch) = (&mut Vec::new(), &mut Batch::begin(node));
+    Context::new(node, &mut session, out, batch).prefetch_and_run(&mut requests, &mut successes);
+    (successes.0, session)
 }
 
 #[test]

@@ -6,15 +6,18 @@ use std::sync::Arc;
 
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
-use super::attempt::{Outcome, attempt, is_http};
+use super::attempt::{Context, Outcome, is_http};
 use super::batch::Batch;
 use super::cold::ahead;
 use super::delay::Delay;
 use super::forward::batching;
 use super::local::idempotency::records_id;
 use super::offload::{Haste, attempt_offloaded};
+use super::pipeline::{FrontEnd, Next};
+use super::prefetch::Prepared;
 use super::reply::{Refusal, Replies, Reply, Status};
 use super::reply_limit::{self, Budget, Held};
 use super::retry::{Retry, Thread, retry};
@@ -215,21 +218,10 @@ impl Retry for Execution<'_, '_> {
     }
 
     async fn wait(&mut self, node: &Arc<Node>, mut delay: Delay) -> ControlFlow<Self::Done> {
-        for later in self
-            .requests
+        let later = self.requests[self.next() + 1..]
             .iter()
-            .skip(self.next() + 1)
-            .take(ahead::REQUESTS_MAX)
-        {
-            if !ahead::add_request(
-                node,
-                &mut delay,
-                self.session.origin.database,
-                later.request(),
-            ) {
-                break;
-            }
-        }
+            .map(OwnedRequest::request);
+        ahead::add_requests(node, &mut delay, self.session.origin.database, later);
         if !delay.is_for_long_command() {
             self.turn = None;
         }
@@ -249,17 +241,19 @@ impl Execution<'_, '_> {
         self.next() == self.requests.len()
     }
 
-    fn next_id(&self) -> Option<RequestId> {
-        match self.caller {
-            Caller::Stateless(ids) => *ids.get(self.next())?,
-            _ => None,
-        }
+    /// Lends out the front end of the loop, the session and the output.
+    fn split(&mut self) -> (Cursor<'_>, &mut Session, &mut Vec<u8>) {
+        let cursor = Cursor {
+            requests: &self.requests,
+            caller: &self.caller,
+            reply_bytes_max: self.reply_bytes_max,
+            ends: &mut self.replies.ends,
+        };
+        (cursor, self.session, &mut self.replies.bytes)
     }
 
-    /// Returns what is left for further replies, since all are in memory together.
     fn budget(&self, config: &Config) -> Budget {
-        let limit = reply_limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
-        Budget::new(limit.saturating_sub(self.replies.bytes.len()))
+        budget(config, self.reply_bytes_max, &self.replies.bytes)
     }
 
     /// Goes on after the first attempt until all replies are final.
@@ -290,41 +284,10 @@ impl Execution<'_, '_> {
 
     /// Executes requests until one has to wait.
     fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
-        let end = self.requests.len().min(self.next() + BATCH_REQUESTS);
-        while self.next() < end {
-            batch.reply_limit = batch.reply_limit.min(self.budget(&batch.config).room());
-            match self.prepare_next(node, batch) {
-                Err(error) => self.refuse(&error),
-                Ok(()) => {
-                    let request = self.requests[self.next()].request();
-                    match attempt(node, self.session, request, &mut self.replies.bytes, batch) {
-                        Outcome::Replied => {}
-                        unanswered => return unanswered,
-                    }
-                }
-            }
-            self.end_reply();
-        }
-        Outcome::Replied
-    }
-
-    /// Checks the next request of a caller without a connection, and gives the session its id.
-    fn prepare_next(&mut self, node: &Node, batch: &Batch) -> CommandResult {
-        let Caller::Stateless(_) = self.caller else {
-            return Ok(());
-        };
-        let (request, id) = (self.requests[self.next()].request(), self.next_id());
-        if u32::from(self.session.origin.database.0) >= node.engine.store().databases() {
-            return Err(CommandError::DatabaseOutOfRange);
-        }
-        if is_about_connection(request) {
-            return Err(ON_CONNECTION);
-        }
-        if id.is_some() && (batch.routes.is_none() || !records_id(request)) {
-            return Err(CommandError::line(NO_ID));
-        }
-        self.session.request.operation = id.map(Operation::of_client);
-        Ok(())
+        let (mut cursor, session, out) = self.split();
+        let rest = cursor.requests[cursor.ends.len()..].iter();
+        let mut requests = rest.take(BATCH_REQUESTS).map(OwnedRequest::request);
+        Context::new(node, session, out, batch).prefetch_and_run(&mut requests, &mut cursor)
     }
 
     async fn offload_next(&mut self, node: &Arc<Node>, needs: Option<Needs>) -> Outcome {
@@ -346,22 +309,10 @@ impl Execution<'_, '_> {
         outcome
     }
 
-    fn refuse(&mut self, error: &CommandError) {
-        ReplyWriter::new(&mut self.replies.bytes, self.session.origin.resp).error(error.to_line());
-    }
-
-    /// Ends the reply to the next request.
+    /// Ends a reply that has come from outside the loop.
     fn end_reply(&mut self) {
-        let reply = &self.replies.bytes[self.replies.start(self.next())..];
-        let is_resent = self.next_id().is_some()
-            && Reply::to(self.requests[self.next()].request(), reply).status
-                == Status::Refused(Refusal::BadId);
-        self.replies.ends.push(self.replies.bytes.len());
-        // The client sends it again, and the later ones must not overtake it.
-        while is_resent && !self.is_done() {
-            self.refuse(&NOT_REACHED);
-            self.replies.ends.push(self.replies.bytes.len());
-        }
+        let (mut cursor, session, out) = self.split();
+        cursor.end(session, out);
     }
 
     fn count_replies(&mut self) {
@@ -393,6 +344,76 @@ impl Execution<'_, '_> {
         }
         self.end_reply();
         self.committed = self.next();
+    }
+}
+
+/// Returns what is left for further replies, since all are in memory together.
+fn budget(config: &Config, reply_bytes_max: Option<usize>, out: &[u8]) -> Budget {
+    let limit = reply_limit::of_server(config).min(reply_bytes_max.unwrap_or(usize::MAX));
+    Budget::new(limit.saturating_sub(out.len()))
+}
+
+/// The position of the loop in a pipeline.
+struct Cursor<'e> {
+    requests: &'e [OwnedRequest],
+    caller: &'e Caller<'e>,
+    reply_bytes_max: Option<usize>,
+    ends: &'e mut SmallVec<[usize; 2]>,
+}
+
+impl Cursor<'_> {
+    fn next_id(&self) -> Option<RequestId> {
+        match self.caller {
+            Caller::Stateless(ids) => *ids.get(self.ends.len())?,
+            _ => None,
+        }
+    }
+
+    /// Checks the next request of a caller without a connection, and gives the session its id.
+    fn prepare(&self, request: Request<'_>, cx: &mut Context<'_>) -> CommandResult {
+        let (Caller::Stateless(_), id) = (self.caller, self.next_id()) else {
+            return Ok(());
+        };
+        if u32::from(cx.session.origin.database.0) >= cx.node.engine.store().databases() {
+            return Err(CommandError::DatabaseOutOfRange);
+        }
+        if is_about_connection(request) {
+            return Err(ON_CONNECTION);
+        }
+        if id.is_some() && (cx.batch.routes.is_none() || !records_id(request)) {
+            return Err(CommandError::line(NO_ID));
+        }
+        cx.session.request.operation = id.map(Operation::of_client);
+        Ok(())
+    }
+}
+
+impl FrontEnd for Cursor<'_> {
+    fn begin(&mut self, mut cx: Context<'_>, request: Request<'_>, _: Prepared) -> Next {
+        if self.ends.len() == self.requests.len() {
+            return Next::Stop;
+        }
+        let room = budget(&cx.batch.config, self.reply_bytes_max, cx.out).room();
+        cx.batch.reply_limit = cx.batch.reply_limit.min(room);
+        let Err(error) = self.prepare(request, &mut cx) else {
+            return Next::Execute;
+        };
+        ReplyWriter::new(cx.out, cx.session.origin.resp).error(error.to_line());
+        self.end(cx.session, cx.out);
+        Next::Skip
+    }
+
+    fn end(&mut self, session: &mut Session, out: &mut Vec<u8>) {
+        let reply = &out[self.ends.last().copied().unwrap_or(0)..];
+        let is_resent = self.next_id().is_some()
+            && Reply::to(self.requests[self.ends.len()].request(), reply).status
+                == Status::Refused(Refusal::BadId);
+        self.ends.push(out.len());
+        // The client sends it again, and the later ones must not overtake it.
+        while is_resent && self.ends.len() < self.requests.len() {
+            ReplyWriter::new(out, session.origin.resp).error(NOT_REACHED.to_line());
+            self.ends.push(out.len());
+        }
     }
 }
 

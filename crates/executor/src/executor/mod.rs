@@ -1,8 +1,8 @@
 //! Executes requests, whichever front end they come from. `docs/internals/requests.md` explains the stages.
 //!
-//! [`execute`] is the entry point. It makes [attempts](attempt) until one succeeds ([`retry`]), and then waits for the
-//! [`commit`]. Front ends that stream requests call these steps themselves, so that they can go on reading and sending in
-//! between: a RESP request begins at [`attempt::attempt_prepared`].
+//! One loop ([`pipeline`]) makes an [attempt] at each request, until one has to wait. [`execute`] repeats that after each
+//! wait ([`retry`]), and then waits for the [`commit`]. Front ends that stream requests call the loop and wait themselves, so
+//! that they can go on reading and sending in between.
 //!
 //! An attempt never waits, and has these stages:
 //!
@@ -32,6 +32,7 @@ pub mod forward;
 pub mod interruption;
 pub mod local;
 pub mod offload;
+pub mod pipeline;
 pub mod prefetch;
 pub mod readiness;
 pub mod refusals;

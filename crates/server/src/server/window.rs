@@ -53,7 +53,7 @@ impl Window {
         self.0[0].bytes = end;
         if end == input.len() && request.len() <= 3 {
             // There is nothing for a wait to overlap with.
-            self.0[0].prepared = Prepared::default();
+            self.0[0].prepared = locate(store, request);
             return Ok(1);
         }
         let (mut keys, mut count) = (Prefetch::new(store), 1);
@@ -107,11 +107,6 @@ impl Window {
         prepare(&mut keys, database, scanner.request(input));
         keys.postpone();
         true
-    }
-
-    #[inline]
-    pub fn prepared(&self, index: usize) -> Prepared {
-        self.0[index].prepared
     }
 
     /// Returns the size of some requests in bytes.

@@ -38,6 +38,20 @@ impl<'a> Denial<'a> {
         CommandError::Line(format!("NOPERM {}", self.reason()).into())
     }
 
+    /// Returns the error for a queued command, whose user has lost the permission since.
+    pub fn in_exec(&self) -> CommandError {
+        let reason = match self.denied {
+            Denied::Command => "no permission to execute the command or subcommand",
+            Denied::Key(_) => "no permission to touch the specified keys",
+            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
+        };
+        let line = format!(
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
+             This command is no longer allowed for the following reason: {reason}"
+        );
+        CommandError::Line(line.into())
+    }
+
     /// Returns the error for a script.
     pub fn in_script(&self) -> String {
         if self.dialect == Dialect::Redis8 {

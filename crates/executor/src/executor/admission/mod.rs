@@ -14,24 +14,25 @@ use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{OwnedRequest, Request};
 
 use super::CommandError;
+use super::attempt::{Context, Found};
 use super::batch::Batch;
 use super::delay::Delay;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
+use crate::acl::Denied;
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::node::metadata_lease::MetadataState;
 use crate::wal::NoRoom;
-use resources::{check_resources, surely_fits};
+use permissions::refuse;
+use resources::{check_resources, is_log_full, surely_fits};
 
 /// How a command comes to be executed.
 #[derive(Clone, Copy)]
 pub enum Source {
     /// A client or another node has just sent it.
     Request,
-    /// The same, but it joins a log record of this many bytes. Its partition may be locked, so nothing can be evicted.
-    Pipelined(usize),
     /// It was blocked, and there may be data for it now.
     Unblocked,
     /// `EXEC` executes it, and was admitted with the flags of all queued commands.
@@ -43,11 +44,26 @@ pub enum Source {
 impl Source {
     #[inline(always)]
     fn is_new(self) -> bool {
-        matches!(self, Source::Request | Source::Pipelined(_))
+        matches!(self, Source::Request)
     }
 }
 
-/// Checks a command. Returns what it must wait for, which is never anything within a transaction or script.
+/// The reason why a command is not executed now.
+enum Verdict {
+    Delayed(Delay),
+    /// Its user lacks a permission, which belongs in `ACL LOG`.
+    Denied(Denied),
+    Refused(CommandError),
+}
+
+impl From<CommandError> for Verdict {
+    fn from(error: CommandError) -> Self {
+        Verdict::Refused(error)
+    }
+}
+
+/// Checks a command, logs a denial, and evicts keys if necessary. Returns what the command must wait for, which is never
+/// anything within a transaction or script.
 ///
 /// # Errors
 /// The command is refused.
@@ -59,24 +75,61 @@ pub fn admit(
     batch: &Batch,
     source: Source,
 ) -> Result<Option<Delay>, CommandError> {
+    match check(node, session, (command, request), batch, source) {
+        Ok(()) if matches!(source, Source::Queued | Source::Script) => Ok(None),
+        Ok(()) => match check_resources(node, session, command.spec, request, batch) {
+            Ok(()) => Ok(None),
+            Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => Ok(Some(Delay::Room(bytes))),
+            Err(error) => Err(error),
+        },
+        Err(Verdict::Delayed(delay)) => Ok(Some(delay)),
+        Err(Verdict::Refused(error)) => Err(error),
+        Err(Verdict::Denied(why)) => Err(refuse(node, session, (command, request), why, source)),
+    }
+}
+
+/// Returns whether a request may add to a record of this many bytes, under its lock. Nothing is logged or evicted. If it repeats
+/// the command of the previous request, only its arguments need a check.
+#[inline(always)]
+pub(super) fn admits_neighbour(
+    cx: &Context<'_>,
+    call @ (command, request): Found<'_>,
+    repeats: bool,
+    bytes: usize,
+) -> bool {
+    let passes = if repeats && !cx.node.indexes.is_any_lagging() {
+        permissions::check_from(cx.node, cx.session, call, Source::Request).is_ok()
+    } else {
+        check(cx.node, cx.session, call, cx.batch, Source::Request).is_ok()
+            && !(cx.session.origin.forwarded && is_log_full(cx.node))
+    };
+    passes && (!command.spec.flags.may_write() || surely_fits(cx.node, request, bytes))
+}
+
+/// Makes the checks that have no effect, and lock no partition.
+#[inline(always)]
+fn check(
+    node: &Node,
+    session: &Session,
+    (command, request): (&Command, Request<'_>),
+    batch: &Batch,
+    source: Source,
+) -> Result<(), Verdict> {
     let spec = command.spec;
     if batch.metadata != MetadataState::Current
         && !matches!(source, Source::Queued | Source::Script)
-        && let delay @ Some(_) = metadata::check(node, session, spec, batch)?
+        && let Some(delay) = metadata::check(node, session, spec, batch)?
     {
-        return Ok(delay);
+        return Err(Verdict::Delayed(delay));
     }
+    if source.is_new() {
+        state::check_client(node, session, spec)?;
+    }
+    permissions::check_from(node, session, (command, request), source).map_err(Verdict::Denied)?;
     match source {
-        Source::Request | Source::Pipelined(_) => {
-            state::check_client(node, session, spec)?;
-            permissions::admit(node, session, command, request)?;
-            state::check_role(node, session, spec)?;
-        }
-        Source::Unblocked => permissions::admit_unblocked(node, session, request)?,
-        Source::Script => permissions::admit_in_script(node, session, command, request)?,
-        Source::Queued => {
-            return permissions::admit_queued(node, session, command, request).map(|()| None);
-        }
+        Source::Request => state::check_role(node, session, spec)?,
+        Source::Queued => return Ok(()),
+        Source::Unblocked | Source::Script => {}
     }
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;
@@ -84,7 +137,7 @@ pub fn admit(
         region::check_write(node, &session.origin, flags, source).map_err(seal::stopping)?;
     }
     if let Source::Script = source {
-        return Ok(None);
+        return Ok(());
     }
     // Waiting with key locks would hold up reads, so participants check for a pause of writes themselves.
     let writes = || {
@@ -97,26 +150,20 @@ pub fn admit(
         // A transaction that this node has admitted holds locks on others.
         && (session.origin.forwarded || !flags.contains(Flags::TWO_PHASE))
     {
-        return Ok(Some(Delay::Pause(until_ms)));
+        return Err(Verdict::Delayed(Delay::Pause(until_ms)));
     }
     if node.engine.store().may_have_stubs()
-        && let delay @ Some(_) = resources::delay_for_tier(node, session, spec, flags)
+        && let Some(delay) = resources::delay_for_tier(node, session, spec, flags)
     {
-        return Ok(delay);
+        return Err(Verdict::Delayed(delay));
     }
     if node.indexes.is_any_lagging()
         && source.is_new()
         && resources::outruns_indexer(node, session, spec, request)
     {
-        return Ok(Some(Delay::Append));
+        return Err(Verdict::Delayed(Delay::Append));
     }
-    if let Source::Pipelined(bytes) = source {
-        return Ok((!surely_fits(node, request, bytes)).then(|| Delay::Room(bytes)));
-    }
-    match check_resources(node, session, spec, request, batch) {
-        Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => Ok(Some(Delay::Room(bytes))),
-        checked => checked.map(|()| None),
-    }
+    Ok(())
 }
 
 /// Returns whether a script has declared that it only reads, or a unit consists of reads. Their flags say that they may write.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::Request;
 
+use super::Source;
 use super::access::{Checked, asks_for_notices};
 use super::denial::{Denial, dialect};
 use crate::acl::log::{Context, LogEntry, Reason};
@@ -22,25 +23,33 @@ const WRONG_PASSWORD: CommandError =
 
 /// Returns whether a request is allowed. Does not log a refusal.
 pub fn is_allowed(session: &Session, command: &Command, request: Request<'_>) -> bool {
-    check(session, command, request).is_ok()
+    restricted(session).is_none_or(|it| it.check(&Checked { command, request }).is_ok())
 }
 
-/// Checks the request of a client. Requests of other nodes pass, because those nodes have checked their clients'
-/// requests.
-#[inline]
-fn check_client(session: &Session, command: &Command, request: Request<'_>) -> Result<(), Denied> {
-    if session.origin.internal {
+/// Returns the user, if that has restrictions. This costs a single load.
+#[inline(always)]
+fn restricted(session: &Session) -> Option<&Account> {
+    (session.origin.user.as_deref()).filter(|it| !it.is_unrestricted())
+}
+
+/// Checks a command by the present rules of its user. Does not log a refusal.
+#[inline(always)]
+pub(super) fn check_from(
+    node: &Node,
+    session: &Session,
+    (command, request): (&Command, Request<'_>),
+    source: Source,
+) -> Result<(), Denied> {
+    let Some(account) = restricted(session) else {
         return Ok(());
-    }
-    check(session, command, request)
-}
-
-/// Checks a request. For users without restrictions, this costs a single load.
-#[inline]
-fn check(session: &Session, command: &Command, request: Request<'_>) -> Result<(), Denied> {
-    match &session.origin.user {
-        Some(account) if !account.is_unrestricted() => account.check(&Checked { command, request }),
-        _ => Ok(()),
+    };
+    match source {
+        // Other nodes have checked their clients' requests.
+        Source::Request | Source::Queued | Source::Unblocked if session.origin.internal => Ok(()),
+        // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
+        Source::Unblocked if session.request.operation.is_some() => Ok(()),
+        Source::Unblocked if dialect(node) == Dialect::Redis7 => Ok(()),
+        _ => account.check(&Checked { command, request }),
     }
 }
 
@@ -60,37 +69,45 @@ pub fn wrong(session: &Session, request: Request<'_>, error: CommandError) -> Co
 }
 
 /// Admits a client's request, or returns why it is refused.
-#[inline(always)]
 pub fn admit(
     node: &Node,
     session: &Session,
     command: &Command,
     request: Request<'_>,
 ) -> CommandResult {
-    match &session.origin.user {
-        Some(account) if !account.is_unrestricted() => check_client(session, command, request)
-            .map_err(|denied| refuse(node, session, command, request, denied)),
-        // Before the request is copied anywhere.
-        _ => Ok(()),
-    }
+    let (call, source) = ((command, request), Source::Request);
+    check_from(node, session, call, source).map_err(|it| refuse(node, session, call, it, source))
 }
 
+/// Admits a blocked request when it is executed again.
+pub fn admit_unblocked(node: &Node, session: &Session, request: Request<'_>) -> CommandResult {
+    let (call, source) = ((table::find(request)?, request), Source::Unblocked);
+    check_from(node, session, call, source).map_err(|it| refuse(node, session, call, it, source))
+}
+
+/// Logs a denial, and returns its error.
 #[cold]
-fn refuse(
+pub(super) fn refuse(
     node: &Node,
     session: &Session,
-    command: &Command,
-    request: Request<'_>,
+    (command, request): (&Command, Request<'_>),
     denied: Denied,
+    source: Source,
 ) -> CommandError {
-    if is_withheld(session, command) {
-        return table::unknown(request);
-    }
-    // Redis lacks this command and logs nothing. The permission is of no use until notices are on.
-    if !asks_for_notices(command.spec) || node.config.load().maintenance_notice > 0 {
-        note(node, session, command, request, denied, context(session));
-    }
-    Denial::new(node, user_name(session), command, denied).error()
+    let denial = Denial::new(node, user_name(session), command, denied);
+    let (context, error) = match (source, is_withheld(session, command)) {
+        (Source::Queued, _) => (Context::Multi, denial.in_exec()),
+        (Source::Script, true) => return CommandError::line(UNKNOWN_IN_SCRIPT),
+        (Source::Script, false) => (Context::Lua, CommandError::Line(denial.in_script().into())),
+        (_, true) => return table::unknown(request),
+        // Redis lacks this command and logs nothing. The permission is of no use until notices are on.
+        _ if asks_for_notices(command.spec) && node.config.load().maintenance_notice == 0 => {
+            return denial.error();
+        }
+        _ => (context(session), denial.error()),
+    };
+    note(node, session, command, request, denied, context);
+    error
 }
 
 fn user_name(session: &Session) -> &[u8] {
@@ -102,59 +119,6 @@ pub fn admit_again(node: &Node, account: &Account, request: Request<'_>) -> Comm
     let command = table::find(request)?;
     let checked = account.check(&Checked { command, request });
     checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
-}
-
-/// Admits a blocked request when it is executed again, by the present rules of its user. Redis 7.0 does not check them.
-pub fn admit_unblocked(node: &Node, session: &Session, request: Request<'_>) -> CommandResult {
-    let is_restricted = session
-        .origin
-        .user
-        .as_ref()
-        .is_some_and(|it| !it.is_unrestricted());
-    // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
-    if !is_restricted || session.request.operation.is_some() || dialect(node) == Dialect::Redis7 {
-        return Ok(());
-    }
-    admit(node, session, table::find(request)?, request)
-}
-
-/// Admits a queued command, whose user may have lost a permission since it was queued.
-pub(super) fn admit_queued(
-    node: &Node,
-    session: &Session,
-    command: &Command,
-    request: Request<'_>,
-) -> CommandResult {
-    check_client(session, command, request).map_err(|denied| {
-        note(node, session, command, request, denied, Context::Multi);
-        let reason = match denied {
-            Denied::Command => "no permission to execute the command or subcommand",
-            Denied::Key(_) => "no permission to touch the specified keys",
-            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
-        };
-        let line = format!(
-            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
-             This command is no longer allowed for the following reason: {reason}"
-        );
-        CommandError::Line(line.into())
-    })
-}
-
-/// Admits a command that a script calls, or returns why it is refused.
-pub(super) fn admit_in_script(
-    node: &Node,
-    session: &Session,
-    command: &Command,
-    request: Request<'_>,
-) -> CommandResult {
-    check(session, command, request).map_err(|denied| {
-        if is_withheld(session, command) {
-            return CommandError::line(UNKNOWN_IN_SCRIPT);
-        }
-        note(node, session, command, request, denied, Context::Lua);
-        let denial = Denial::new(node, user_name(session), command, denied);
-        CommandError::Line(denial.in_script().into())
-    })
 }
 
 /// Returns the permissions that another node must apply to commands of scripts. Empty unless the user is restricted,

@@ -32,8 +32,10 @@ pub(crate) fn check_resources(
     batch: &Batch,
 ) -> CommandResult {
     // A pause of writes keeps the data as it is, evictions included.
-    let is_frozen = node.pause.holds(true, batch.moment.now_ms).is_some();
-    if !is_frozen && let Some(settings) = node.eviction(&batch.config) {
+    if batch.config.maxmemory > 0
+        && node.pause.holds(true, batch.moment.now_ms).is_none()
+        && let Some(settings) = node.eviction(&batch.config)
+    {
         let evicted = node.evict(&settings, batch.moment);
         let needs_memory = || {
             multi::flags(session, spec).contains(Flags::DENYOOM)
@@ -157,6 +159,11 @@ pub(crate) fn surely_fits(node: &Node, request: Request<'_>, earlier_bytes: usiz
     node.engine.log().has_room(earlier_bytes + bytes)
 }
 
+pub(super) fn is_log_full(node: &Node) -> bool {
+    let log = node.engine.log();
+    !log.can_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)))
+}
+
 /// Returns whether another node can soon execute a request for which the log has no room here.
 #[inline(never)]
 fn is_for_next_leader(
@@ -165,9 +172,7 @@ fn is_for_next_leader(
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> bool {
-    let log = node.engine.log();
-    let is_full = !log.can_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)));
-    if !is_full || session.request.operation.is_none() {
+    if !is_log_full(node) || session.request.operation.is_none() {
         return false;
     }
     let place = node

@@ -8,6 +8,7 @@ use coterie_protocol::{Epoch, Request};
 
 use super::Patience;
 use crate::executor::admission::{Source, admit};
+use crate::executor::attempt::Context;
 use crate::executor::batch::Batch;
 use crate::executor::cold::delay::check_failure;
 use crate::executor::commit::conditions::hold_reply;
@@ -63,7 +64,7 @@ impl Resumed<'_> {
     }
 
     /// Makes one attempt. It is never offloaded, so that no other request comes in between.
-    pub fn attempt_now(&mut self, node: &Node) -> Result<Attempt, Delay> {
+    pub fn attempt_now(&mut self, node: &Arc<Node>) -> Result<Attempt, Delay> {
         let start = self.out.len();
         match Batch::with(node, |batch| self.run(node, batch)) {
             Ok(Ok(Attempt::Done)) => Ok(Attempt::Done),
@@ -82,7 +83,7 @@ impl Resumed<'_> {
 
     fn run(
         &mut self,
-        node: &Node,
+        node: &Arc<Node>,
         batch: &mut Batch,
     ) -> Result<Result<Attempt, Delay>, CommandError> {
         let (session, request, start) = (&mut *self.session, self.request, self.out.len());
@@ -113,15 +114,11 @@ impl Resumed<'_> {
         if node.long_commands.is_any() {
             batch.held = Held::of(node, &needs(node, session, spec, request)).map(Box::new);
         }
-        Ok(match run_data(node, session, &data, self.out, batch) {
+        let context = Context::new(node, session, self.out, batch);
+        Ok(match run_data(context, data) {
             Ok(Ran::Replied) => {
-                hold_reply(
-                    session,
-                    batch,
-                    data.here,
-                    (spec, request),
-                    start..self.out.len(),
-                );
+                let reply = start..self.out.len();
+                hold_reply(session, batch, here.as_ref(), (spec, request), reply);
                 Ok(Attempt::Done)
             }
             Ok(Ran::Nothing) => Ok(Attempt::Nothing),

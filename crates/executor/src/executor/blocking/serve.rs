@@ -7,7 +7,6 @@ use coterie_protocol::DatabaseId;
 use super::Patience;
 use super::attempt::{Attempt, Resumed};
 use crate::engine::PlaceId;
-use crate::executor::batch::Batch;
 use crate::executor::distributed::awaited;
 use crate::executor::session::Session;
 use crate::executor::spec::Flags;
@@ -47,15 +46,6 @@ pub fn serve(node: &Arc<Node>) {
             serving.put_back(database, &key);
             return;
         }
-    }
-}
-
-/// The same after a command. On a single node, its client then waits for those that need cold values.
-pub fn serve_after(node: &Arc<Node>, session: &mut Session, batch: &Batch) {
-    let last_turn = node.blocked.turns.last();
-    serve(node);
-    if batch.routes.is_none() {
-        await_woken(node, session, last_turn);
     }
 }
 

@@ -110,6 +110,16 @@ pub fn add_request(
     has_room
 }
 
+/// The same for the rest of a pipeline.
+pub fn add_requests<'r>(
+    node: &Node,
+    delay: &mut Delay,
+    database: DatabaseId,
+    rest: impl Iterator<Item = Request<'r>>,
+) {
+    _ = (rest.take(REQUESTS_MAX)).all(|it| add_request(node, delay, database, it));
+}
+
 /// Pins the values of a transaction's next commands, as many as one load takes. Returns the number of these commands.
 ///
 /// # Errors

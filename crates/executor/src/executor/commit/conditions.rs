@@ -1,6 +1,5 @@
 //! Notes what a reply has to wait for: a sync of the write-ahead log, a quorum of replicas, or the leader's lease.
 
-use std::borrow::Cow;
 use std::ops::Range;
 
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
@@ -68,7 +67,7 @@ pub(crate) fn await_record(
     }
 }
 
-#[inline(never)]
+#[inline(always)]
 fn await_replicas(
     node: &Node,
     outstanding: &mut Outstanding,
@@ -87,12 +86,16 @@ fn await_replicas(
             || synced
             || seen.is_some_and(|end| !leaders.was_committed(*partition, end))
         {
-            let routes = batch.routes.as_ref().map_or_else(
-                || Cow::Owned(replication.routes()),
-                |(routes, _)| Cow::Borrowed(routes),
-            );
+            let current;
+            let routes = match &batch.routes {
+                Some((routes, _)) => routes,
+                None => {
+                    current = replication.routes();
+                    &current
+                }
+            };
             await_commit(
-                (replication, &routes),
+                (replication, routes),
                 outstanding,
                 (*partition, levels),
                 synced,
@@ -109,6 +112,18 @@ fn await_replicas(
     if levels.follower.is_some() {
         return await_own_log(node, outstanding, synced);
     }
+    await_quorums(node, outstanding, levels, synced, record);
+}
+
+/// Makes a reply wait for the write quorums of an eventually consistent database.
+#[inline(never)]
+fn await_quorums(
+    node: &Node,
+    outstanding: &mut Outstanding,
+    levels: &Levels,
+    synced: bool,
+    record: Option<LogOffset>,
+) {
     let barrier = &mut outstanding.barrier;
     let offset = || record.unwrap_or_else(|| node.engine.log().appended());
     for quorum in &levels.write {
@@ -171,14 +186,33 @@ pub(crate) fn hold_reply(
     (spec, request): (&CommandSpec, Request<'_>),
     reply: Range<usize>,
 ) {
-    if let Some((partition, _)) = here
-        && (batch.unsure.is_some()
-            || !batch.seen.is_empty()
-            || !session.outstanding.barrier.is_empty())
-    {
-        let subject = subject_of(spec, request, *partition);
-        note_outstanding(session, batch, subject, request, reply);
+    let Some((partition, levels)) = here else {
+        return;
+    };
+    let is_final = batch.unsure.is_none() && batch.seen.is_empty();
+    if is_final && session.outstanding.barrier.conditions().is_empty() {
+        return;
     }
+    if is_final && levels.term.is_some() {
+        return hold_write(&mut session.outstanding, *partition, reply);
+    }
+    let subject = subject_of(spec, request, *partition);
+    note_outstanding(session, batch, subject, request, reply);
+}
+
+/// Holds back a leader's reply until the changes that it may depend on are committed.
+#[inline(always)]
+pub(crate) fn hold_write(
+    outstanding: &mut Outstanding,
+    partition: PartitionId,
+    reply: Range<usize>,
+) {
+    outstanding.writes.push(reply);
+    // The key would only matter once the partition has another leader, and is not worth its hash.
+    outstanding.changed.push(Subject {
+        partition,
+        key: None,
+    });
 }
 
 fn note_outstanding(
@@ -202,7 +236,7 @@ fn note_outstanding(
             term,
             operation: session.request.operation.clone(),
         });
-    } else if !session.outstanding.barrier.conditions().is_empty() {
+    } else {
         session.outstanding.writes.push(reply);
         session.outstanding.changed.push(subject);
     }

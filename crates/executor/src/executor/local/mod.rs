@@ -2,7 +2,7 @@
 
 pub(super) mod handler;
 pub(crate) mod idempotency;
-pub mod pipelined;
+pub(crate) mod step;
 pub mod transaction;
 
 use std::cell::OnceCell;
@@ -11,23 +11,21 @@ use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 
+use super::attempt::Context;
 use super::batch::Batch;
 use super::blocking::{self, Patience, Wait};
-use super::commit::conditions::{await_record, seen_by};
 use super::offload::narrowing::{self, Named};
-use super::routing::follower;
-use super::routing::router::{Levels, NO_KEY, may_execute, may_lock_any, not_led};
+use super::routing::router::{Levels, NO_KEY, may_lock_any};
 use super::session::{Origin, Session, track_read};
 use super::spec::{CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
 use super::statistics::show_script;
-use super::{Call, CommandError, CommandResult, Deferred, distributed, reply};
+use super::{Call, CommandError, CommandResult, Deferred};
 use crate::engine::{Moment, Scope, Transaction};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
 use crate::replication::{Quorum, ReadKey};
-use crate::wal::LogOffset;
-use handler::{call_control, call_data};
-use idempotency::Once;
+use handler::call_control;
+use step::{Step, is_reply};
 use transaction::{Opening, Reach, Unit};
 
 /// Executes a command with its handler. Returns its reply if that is deferred.
@@ -49,7 +47,8 @@ pub fn run(
         patience: Patience::Allowed,
     };
     let (node, start) = (opening.node, out.len());
-    match run_data(node, opening.session, &data, out, opening.batch) {
+    let context = Context::new(node, opening.session, out, opening.batch);
+    match run_data(context, data) {
         Ok(Ran::Parked(waiting, timeout)) => {
             cold_path();
             Ok(Some(blocking::park_here(node.clone(), waiting, timeout)))
@@ -65,7 +64,7 @@ pub fn run(
 
 /// Executes a data command that has turned out to need linked keys. It locks them as a script locks undeclared keys.
 #[cold]
-fn run_with_links(
+pub(super) fn run_with_links(
     opening: Opening<'_>,
     spec: &'static CommandSpec,
     request: Request<'_>,
@@ -188,6 +187,7 @@ fn run_script(
 }
 
 /// A data command to execute on this node.
+#[derive(Clone, Copy)]
 pub(crate) struct Data<'r> {
     /// The command.
     pub spec: &'static CommandSpec,
@@ -213,21 +213,16 @@ pub(crate) enum Ran {
 
 /// Executes a data command, and notes what its reply has to wait for.
 #[inline(always)]
-pub(crate) fn run_data(
-    node: &Node,
-    session: &mut Session,
-    data: &Data<'_>,
-    out: &mut Vec<u8>,
-    batch: &mut Batch,
-) -> Result<Ran, CommandError> {
-    match run_locked(node, session, data, out, batch)? {
-        Unlocked::Done(ran) => Ok(ran),
-        Unlocked::Logged { end, synced } => {
-            let (outstanding, record) = (&mut session.outstanding, (Some(end), None));
-            await_record(node, outstanding, data.here, synced, record, batch);
-            Ok(Ran::Replied)
-        }
-    }
+pub(crate) fn run_data(cx: Context<'_>, data: Data<'_>) -> Result<Ran, CommandError> {
+    let (node, config) = (cx.node, &cx.batch.config);
+    let synced = is_logged_phase(data.spec)
+        || node.is_synced(config, cx.session.origin.database)
+        || data.spec.locks.is_all() && node.has_synced(config);
+    let mut payload = std::mem::take(&mut cx.session.payload);
+    let mut step = Step { cx, data, synced };
+    let ran = lock_and_run(&mut step, &mut payload);
+    step.cx.session.payload = payload;
+    ran
 }
 
 /// Returns the batch's moment, as the commands of a session see it.
@@ -240,31 +235,14 @@ pub(crate) fn moment_of(session: &Session, batch: &Batch) -> Moment {
     moment
 }
 
-/// State of a data command once its locks are released.
-enum Unlocked {
-    Done(Ran),
-    /// The reply is written, and has yet to be held back until the log has reached `end`.
-    Logged {
-        end: LogOffset,
-        synced: bool,
-    },
-}
-
-/// Executes a data command under its locks. The transaction is never moved: that would cost as much as a lookup.
+/// Executes a data command under locks of its own. The transaction is never moved: that would cost as much as a lookup.
 #[inline(always)]
-fn run_locked(
-    node: &Node,
-    session: &mut Session,
-    data: &Data<'_>,
-    out: &mut Vec<u8>,
-    batch: &mut Batch,
-) -> Result<Unlocked, CommandError> {
-    let Data { spec, request, .. } = *data;
+fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, CommandError> {
+    let (data @ Data { spec, request, .. }, moment) = (step.data, step.moment());
+    let (node, session, batch) = (step.cx.node, &*step.cx.session, &mut *step.cx.batch);
+    let has_id =
+        session.request.operation.is_some() && data.here.is_some_and(|it| it.1.term.is_some());
     let mut keys;
-    let levels = data.here.map(|(_, levels)| levels);
-    let once = levels
-        .filter(|_| session.request.operation.is_some())
-        .and_then(|levels| Once::of(session, levels, spec.keys.of(request).chain([NO_KEY])));
     let scope = match (spec.locks, batch.partition.take()) {
         (Locks::Keys, Some(partition)) => Scope::Partition(partition),
         // Without a group, keys whose names depend on data are in the partition of the others.
@@ -285,87 +263,51 @@ fn run_locked(
             }
         }
     };
-    let database = session.origin.database;
-    let start = out.len();
-    let mut moment = moment_of(session, batch);
-    let freshness = levels.and_then(|it| it.follower);
-    if let Some(freshness) = freshness {
-        moment.now_ms = follower::time_of(freshness, batch);
-    }
     let named = || Named {
         keys: (!spec.locks.covers_everything(request) && !spec.flags.contains(Flags::TWO_PHASE))
             .then(|| spec.keys.of(request).collect()),
         writes: !spec.flags.contains(Flags::READONLY)
             || spec.flags.contains(Flags::MAY_REPLICATE)
-            || once.is_some(),
+            || has_id,
         narrows: true,
-        lets_others_write: once.is_none(),
+        lets_others_write: !has_id,
     };
-    let reads_under_locks = session.reads_under_locks();
-    let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
-    let mut transaction = match narrowing::is_usual(way.0, way.1) {
-        true => node.engine.begin_inline(scope, moment, payload),
-        false => narrowing::begin(node, way, (scope, named), moment, payload)?,
+    let record = {
+        let way = (batch, &session.haste);
+        let mut transaction = match narrowing::is_usual(way.0, way.1) {
+            true => node.engine.begin_inline(scope, moment, payload),
+            false => narrowing::begin(node, way, (scope, named), moment, payload)?,
+        };
+        step.check_leader(&mut transaction)?;
+        match run_locked(step, &mut transaction)? {
+            Ran::Replied => {}
+            blocked => return Ok(blocked),
+        }
+        // A change of several databases is as durable as the strictest of them requires.
+        step.synced |=
+            !transaction.changes_only(moment.database) && node.has_synced(&step.cx.batch.config);
+        step.commit(&mut transaction)
     };
-    if !may_execute(
-        &transaction,
-        data.here,
-        !spec.flags.contains(Flags::READONLY),
-    ) && !may_execute_as_leader(&mut transaction, data)
-    {
-        return Err(not_led(&session.origin));
-    }
-    if let Some(freshness) = freshness
-        && let Some(replication) = node.replication()
-    {
-        let (read, keys) = (
-            (freshness, batch.read_index.as_ref()),
-            spec.keys.of(request),
-        );
-        if !follower::may_read(replication, read, &transaction, keys) {
-            return Err(CommandError::NotLed);
+    step.await_record(record);
+    Ok(Ran::Replied)
+}
+
+#[inline(always)]
+fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<Ran, CommandError> {
+    let (node, data @ Data { spec, request, .. }) = (step.cx.node, step.data);
+    let handled = step.run(transaction, |cx, transaction| {
+        // A sharded cluster executes `DBSIZE` and its like in parts, without a distributed transaction.
+        if transaction.has_sections() && (!spec.locks.is_all() || spec.parts == Parts::Refused) {
+            cx.batch.tally.spanning += 1;
+            if spec.locks.covers_everything(request) && spec.parts == Parts::Refused {
+                node.sharding.note_refusable(spec.name);
+            }
         }
-        batch.tally.follower_reads += 1;
-    }
-    if let Some(once) = &once
-        && let Some(reply) = once.reply(&transaction)?
-    {
-        cold_path();
-        out.extend_from_slice(&reply);
-        return Ok(Unlocked::Logged {
-            end: node.engine.log().appended(),
-            synced: is_logged_phase(spec) || node.is_synced(&batch.config, database),
-        });
-    }
-    if levels.is_some_and(|it| it.term.is_some()) && transaction.has_key_locks() {
-        distributed::check_locks(&mut transaction, spec, request)?;
-    }
-    // A sharded cluster executes `DBSIZE` and its like in parts, without a distributed transaction.
-    if transaction.has_sections() && (!spec.locks.is_all() || spec.parts == Parts::Refused) {
-        batch.tally.spanning += 1;
-        if spec.locks.covers_everything(request) && spec.parts == Parts::Refused {
-            node.sharding.note_refusable(spec.name);
+        if cx.session.reads_under_locks() {
+            transaction.read_under_locks();
         }
-    }
-    if reads_under_locks {
-        transaction.read_under_locks();
-    }
-    let (caller, output) = (
-        (&session.origin, &session.haste),
-        (&mut *out, batch.reply_limit),
-    );
-    let handled = call_data(
-        node,
-        caller,
-        data,
-        &mut transaction,
-        output,
-        &mut batch.tally,
-    )
-    .map(|written| written.enforce(node, &session.origin));
-    if let Err(again @ (CommandError::TakesLong | CommandError::NotLocked)) = handled {
-        return Err(again);
-    }
+    });
+    let (origin, tracking) = (&step.cx.session.origin, &step.cx.session.tracking);
     if let Err(CommandError::Blocked(wait)) = &handled
         && spec.flags.contains(Flags::BLOCKING)
         && wait.missing.is_none()
@@ -375,84 +317,20 @@ fn run_locked(
             // With the value on disk, nobody could tell whether this client has anything to read.
             spec.keys
                 .of(request)
-                .for_each(|key| _ = transaction.promote(database, key));
+                .for_each(|key| _ = transaction.promote(origin.database, key));
         }
         // A consumer of a stream is registered before it waits.
         transaction.commit_in_place();
-        return Ok(Unlocked::Done(block(node, &session.origin, data, wait)));
+        return Ok(block(node, origin, &data, wait));
     }
-    if let Err(locked @ CommandError::Blocked(_)) = handled {
-        return Err(locked);
-    }
-    if let Some((partition, quorum)) = data.here.and_then(|(id, levels)| Some((id, levels.read?))) {
-        batch.seen = digests(
-            &mut transaction,
-            (spec, request),
-            (*partition, database),
-            quorum,
-        );
-    }
-    let outstanding = &mut session.outstanding;
-    // A change of several databases is as durable as the strictest of them requires.
-    let is_wide = spec.locks.is_all() || !transaction.changes_only(database);
-    let synced = if is_logged_phase(spec) {
-        true
-    } else if is_wide {
-        node.has_synced(&batch.config)
-    } else {
-        node.is_synced(&batch.config, database)
-    };
-    if !transaction.has_changes() {
-        let seen = seen_by(node, &transaction, spec, request);
-        await_record(node, outstanding, data.here, synced, (None, seen), batch);
-    }
-    if session.tracking.is_some() && spec.flags.contains(Flags::READONLY) {
+    if tracking.is_some()
+        && spec.flags.contains(Flags::READONLY)
+        && handled.as_ref().err().is_none_or(is_reply)
+    {
         transaction.tell_now();
-        track_read(session.tracking.as_deref(), spec, request);
+        track_read(tracking.as_deref(), spec, request);
     }
-    if let Some(once) = &once {
-        match &handled {
-            Ok(()) => once.note(&mut transaction, database, &out[start..]),
-            // It is executed again soon.
-            Err(CommandError::NoRoom(..)) => {}
-            // The next attempt of its transaction may have the same id.
-            Err(_) if spec.flags.contains(Flags::TWO_PHASE) => {}
-            // Its changes are rolled back, which a note can't be.
-            Err(_) if transaction.is_of_several() && transaction.has_changes() => {}
-            Err(failure) => {
-                let reply = reply::error(session.origin.resp, &failure.to_line());
-                once.note(&mut transaction, database, &reply);
-                if let record @ Some(_) = transaction.commit_in_place() {
-                    session.last_write = record;
-                    await_record(node, outstanding, data.here, synced, (record, None), batch);
-                }
-            }
-        }
-    }
-    handled?;
-    if levels.is_some() {
-        outstanding.record_bytes += transaction.changed_bytes();
-        outstanding
-            .messages
-            .note(node, &session.origin, &transaction);
-    }
-    // The command's own record comes after everything that it has read.
-    let Some(end) = transaction.commit_in_place() else {
-        return Ok(Unlocked::Done(Ran::Replied));
-    };
-    batch.tally.changes += 1;
-    session.last_write = Some(end);
-    Ok(Unlocked::Logged { end, synced })
-}
-
-/// Returns whether a command can go on in the linearizable half of its partition, although its database is in the other.
-#[cold]
-fn may_execute_as_leader(transaction: &mut Transaction<'_>, data: &Data<'_>) -> bool {
-    if !data.spec.flags.is_for_leader() {
-        return false;
-    }
-    transaction.show_ordered();
-    may_execute(transaction, data.here, true)
+    handled.map(|()| Ran::Replied)
 }
 
 /// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use coterie_protocol::{PartitionId, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::attempt::{Context, Found};
 use super::batch::Batch;
 use super::delay::{Delay, LEADER_WAITS_MAX};
 use super::forward::batching;
@@ -26,6 +27,7 @@ use crate::order::Term;
 use crate::replication::peers::OWN;
 use crate::replication::{EpochGuard, Peer, Replication, Routes};
 use crate::topology;
+use follower::{FollowerReads, Freshness};
 use router::{Levels, Router, Way, not_led};
 
 /// Maximum number of times that a request waits for the replica that its partition moves to.
@@ -98,6 +100,34 @@ pub(crate) fn route(
         session.request.routed();
     }
     routed
+}
+
+/// The part of [`Levels`] in which a request can differ from the previous one.
+#[derive(Clone, Copy)]
+pub(super) struct Rerouted {
+    pub term: Option<Term>,
+}
+
+/// Routes a request on one key like the one that this node has just executed, without any lock. `None` if it needs [`route`].
+#[inline(always)]
+pub(super) fn reroute(
+    cx: &mut Context<'_>,
+    (command, request): Found<'_>,
+    partition: PartitionId,
+    previous: &Levels,
+) -> Option<Rerouted> {
+    let (spec, session, request) = (command.spec, &mut *cx.session, (request, Some(partition)));
+    if previous.term.is_some() && previous.write.is_empty() {
+        let ((routes, _), replication) = (cx.batch.routes.as_ref()?, cx.node.replication()?);
+        let (_, term) = as_leader(replication, routes, session, spec, request)?;
+        session.writes_elsewhere |= spec.flags.may_write();
+        return Some(Rerouted { term: Some(term) });
+    }
+    let has_index = |ticket| follower::has_index(cx.batch, ticket, partition);
+    let follows = previous.follower == Some(Freshness::Linearizable)
+        && follower::is_plain_read(spec)
+        && matches!(session.follower_reads, FollowerReads::Asked(ticket) if has_index(ticket));
+    follows.then_some(Rerouted { term: None })
 }
 
 #[inline(never)]
@@ -219,7 +249,7 @@ fn may_affect_requests(spec: &CommandSpec) -> bool {
 
 /// Fast path for the most common requests: those on one key at the default level, in a partition that this node leads.
 #[inline(always)]
-pub(super) fn as_leader(
+fn as_leader(
     replication: &Replication,
     routes: &Routes,
     session: &Session,

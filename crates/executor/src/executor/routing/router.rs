@@ -56,14 +56,13 @@ pub struct Levels {
     pub follower: Option<Freshness>,
 }
 
+/// The partition and the quorums of a request that this node executes; `None` if it needs no other node.
+pub(crate) type Here<'h> = Option<&'h (PartitionId, Levels)>;
+
 /// Returns whether a request may be executed in a transaction that has begun: the partition may have got another leader since
 /// the request was routed, or the database may be kept in another way.
 #[inline(always)]
-pub(crate) fn may_execute(
-    transaction: &Transaction<'_>,
-    here: Option<&(PartitionId, Levels)>,
-    writes: bool,
-) -> bool {
+pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes: bool) -> bool {
     let merges = match here {
         None => false,
         // A later group may not have committed its start yet, and can still fall apart.

@@ -4,16 +4,17 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Buf;
-use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
+use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Request, Scanner};
 
 use super::{Connection, FLUSH_BYTES, Stream};
-use crate::executor::attempt::{Outcome, attempt_prepared};
+use crate::executor::attempt::{Context, Outcome};
 use crate::executor::batch::Batch;
 use crate::executor::cold::ahead;
 use crate::executor::delay::Delay;
 use crate::executor::forward::batching;
-use crate::executor::local::pipelined::{execute_series, may_begin_series};
-use crate::executor::session::ReplyMode;
+use crate::executor::pipeline::{FrontEnd, Next, Requests};
+use crate::executor::prefetch::Prepared;
+use crate::executor::session::{ReplyMode, Session};
 use crate::node::long_commands::Needs;
 use crate::server::buffers;
 use crate::server::window::{AHEAD_BYTES, Window};
@@ -67,7 +68,7 @@ impl<S: Stream> Connection<S> {
     fn execute_windows(&mut self, batch: &mut Batch) -> Progress {
         let (mut window, mut executed) = (Window::new(), 0);
         while executed < BATCH_REQUESTS {
-            let limits = self.limits(batch);
+            let limits = limits_of(&self.session, batch);
             let data = (self.node.engine.store(), self.session.origin.database);
             let are_forwarded = || batching::forwards_all(&self.node, &self.session, batch);
             let count =
@@ -81,24 +82,19 @@ impl<S: Stream> Connection<S> {
                 };
             let mut index = 0;
             // After a login or a new setting, the rest is scanned again.
-            while index < count && (index == 0 || self.limits(batch) == limits) {
-                let in_series = self.try_series(&window, index..count, batch);
-                let progress = match in_series {
-                    0 if self.is_listening() => self.execute_listening(&window, index, batch),
-                    0 => {
-                        let progress = self.execute_one(&window, index, batch);
-                        if self.is_listening() {
-                            // The other nodes must know of that before the client does.
-                            self.pin_segment();
-                        }
-                        progress
-                    }
-                    _ => self.needs_flush().then_some(Progress::Flush),
+            while index < count && (index == 0 || limits_of(&self.session, batch) == limits) {
+                let (done, progress) = if self.is_listening() {
+                    (1, self.execute_listening(&window, index, batch))
+                } else {
+                    let executed = self.execute(&window, index..count, batch);
+                    // If it has begun to listen, the other nodes must know of that before the client does.
+                    self.pin_segment();
+                    executed
                 };
                 if let Some(progress) = progress {
                     return progress;
                 }
-                index += in_series.max(1);
+                index += done;
             }
             if self.input.is_empty() {
                 return Progress::NeedInput;
@@ -108,77 +104,51 @@ impl<S: Stream> Connection<S> {
         Progress::Yield
     }
 
-    /// Executes the requests at the start of the input as far as they are a series. Returns their number.
-    #[inline]
-    fn try_series(&mut self, window: &Window, indices: Range<usize>, batch: &mut Batch) -> usize {
-        let first = indices.start;
-        if indices.len() < 2
-            || self.is_listening()
-            || !may_begin_series(&self.session, batch, window.prepared(first))
-        {
-            return 0;
-        }
-        let requests = window.requests(indices, &self.scanner, &self.input);
-        let out_bytes_max = self.output.bytes.len() - self.output.unsent() + self.flush_at;
-        let out = (&mut self.output.bytes, out_bytes_max);
-        let count = execute_series(&self.node, &mut self.session, requests, out, batch);
-        if count > 0 {
-            self.input.advance(window.bytes(first..first + count));
-            self.session.origin.client.traffic.commands.add(count);
-            self.take_messages(usize::MAX);
-        }
-        count
-    }
-
-    /// Executes the request at the start of the input. Returns why the batch ends, if it does.
-    #[inline(always)]
-    pub(super) fn execute_one(
+    /// Executes some of the requests at the start of the input. Returns their number, and why the batch ends, if it does.
+    pub(super) fn execute(
         &mut self,
         window: &Window,
-        index: usize,
+        indices: Range<usize>,
         batch: &mut Batch,
-    ) -> Option<Progress> {
+    ) -> (usize, Option<Progress>) {
         if self.session.origin.client.is_killed() {
-            return Some(Progress::Close);
+            return (0, Some(Progress::Close));
         }
-        let (request, prepared, bytes) = window.request(index, &self.scanner, &self.input);
-        if request.is_empty() {
-            // An empty request counts for `CLIENT REPLY SKIP`, too.
-            self.session.end_command();
-        } else {
-            let outcome = attempt_prepared(
-                &self.node,
-                &mut self.session,
-                (request, prepared),
-                &mut self.output.bytes,
-                batch,
-            );
-            self.take_messages(usize::MAX);
-            let commands = &self.session.origin.client.traffic.commands;
-            match outcome {
-                Outcome::Replied => commands.add(1),
-                Outcome::Later(Delay::Aside(needs)) => {
-                    commands.add(1);
-                    return Some(Progress::Aside(needs, bytes));
-                }
-                // The request stays in the buffer and is scanned again.
-                Outcome::Later(delay) => {
-                    return Some(Progress::Suspended(Outcome::Later(
-                        self.read_ahead_of(delay, bytes),
-                    )));
-                }
-                Outcome::Deferred(_) => {
-                    commands.add(1);
-                    self.input.advance(bytes);
-                    return Some(Progress::Suspended(outcome));
-                }
+        let mut resp = Resp {
+            limits: limits_of(&self.session, batch),
+            out_bytes_max: self.output.bytes.len() - self.output.unsent() + self.flush_at,
+            has_replied: false,
+        };
+        let (done, outcome) = {
+            let (mut requests, out) = (Requests::new(), &mut self.output.bytes);
+            requests.extend(window.requests(indices.clone(), &self.scanner, &self.input));
+            Context::new(&self.node, &mut self.session, out, batch).run(&requests, &mut resp)
+        };
+        let next = indices.start + done;
+        self.input.advance(window.bytes(indices.start..next));
+        self.take_messages(usize::MAX);
+        let commands = &self.session.origin.client.traffic.commands;
+        let bytes = || window.bytes(next..next + 1);
+        let is_full = self.output.unsent() > self.flush_at;
+        let progress = match outcome {
+            Outcome::Replied if self.session.close_after_reply => Progress::Close,
+            Outcome::Replied if self.session.monitor || is_full => Progress::Flush,
+            Outcome::Replied => return (done, None),
+            Outcome::Later(Delay::Aside(needs)) => {
+                commands.add(1);
+                Progress::Aside(needs, bytes())
             }
-        }
-        self.input.advance(bytes);
-        if self.session.close_after_reply {
-            return Some(Progress::Close);
-        }
-        self.needs_flush().then_some(Progress::Flush)
+            // The request stays in the buffer and is scanned again.
+            Outcome::Later(delay) => {
+                Progress::Suspended(Outcome::Later(self.read_ahead_of(delay, bytes())))
+            }
+            Outcome::Deferred(_) => {
+                commands.add(1);
+                self.input.advance(bytes());
+                Progress::Suspended(outcome)
+            }
+        };
+        (done, Some(progress))
     }
 
     /// Adds the cold values of the requests from this offset on to a load.
@@ -200,18 +170,6 @@ impl<S: Stream> Connection<S> {
         delay
     }
 
-    fn needs_flush(&self) -> bool {
-        self.session.monitor || self.output.unsent() > self.flush_at
-    }
-
-    fn limits(&self, batch: &Batch) -> Limits {
-        Limits {
-            bulk_bytes: batch.config.proto_max_bulk_len as usize,
-            authenticated: !self.session.needs_password(),
-            ..Limits::default()
-        }
-    }
-
     fn refuse(&mut self, error: &ProtocolError) {
         self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
         tracing::debug!(client = self.session.origin.client.id, %error, "protocol error");
@@ -219,5 +177,50 @@ impl<S: Stream> Connection<S> {
             ReplyWriter::new(&mut self.output.bytes, self.session.origin.resp)
                 .protocol_error(error);
         }
+    }
+}
+
+fn limits_of(session: &Session, batch: &Batch) -> Limits {
+    Limits {
+        bulk_bytes: batch.config.proto_max_bulk_len as usize,
+        authenticated: !session.needs_password(),
+        ..Limits::default()
+    }
+}
+
+/// Stops the executor's loop when the connection has something to do.
+struct Resp {
+    /// The limits with which the requests were scanned.
+    limits: Limits,
+    /// Length of the output above which it is flushed.
+    out_bytes_max: usize,
+    has_replied: bool,
+}
+
+impl FrontEnd for Resp {
+    #[inline(always)]
+    fn begin(&mut self, cx: Context<'_>, request: Request<'_>, _: Prepared) -> Next {
+        let (client, is_full) = (&cx.session.origin.client, cx.out.len() > self.out_bytes_max);
+        if (is_full || client.outbox.is_busy() || client.is_killed()) && self.has_replied {
+            return Next::Stop;
+        }
+        if request.is_empty() {
+            // An empty request counts for `CLIENT REPLY SKIP`, too.
+            cx.session.end_command();
+            return Next::Skip;
+        }
+        Next::Execute
+    }
+
+    #[inline(always)]
+    fn end(&mut self, session: &mut Session, _: &mut Vec<u8>) {
+        self.has_replied = true;
+        session.origin.client.traffic.commands.add(1);
+    }
+
+    #[inline]
+    fn goes_on(&self, Context { session, batch, .. }: Context<'_>) -> bool {
+        let listens = session.tracking.is_some() || session.is_subscriber() || session.monitor;
+        !listens && !session.close_after_reply && limits_of(session, batch) == self.limits
     }
 }

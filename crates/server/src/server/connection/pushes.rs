@@ -135,7 +135,7 @@ impl<S: Stream> Connection<S> {
         })
     }
 
-    /// Like [`Self::execute_one`], for a client that is listening.
+    /// Like [`Self::execute`], for one request of a client that is listening.
     #[inline(never)]
     pub(super) fn execute_listening(
         &mut self,
@@ -165,7 +165,7 @@ impl<S: Stream> Connection<S> {
         let was_pinned = std::mem::take(&mut self.segment().is_pinned);
         let mode = |it: &Session| (it.origin.resp, it.tracking.is_some(), it.is_subscriber());
         let (mode_before, pushed) = (mode(&self.session), pushed_by_thread());
-        let progress = self.execute_one(window, index, batch);
+        let (_, progress) = self.execute(window, index..index + 1, batch);
         self.segment().is_pinned = was_pinned;
         if let Some(Progress::Aside(..) | Progress::Suspended(Outcome::Later(_))) = progress {
             return progress;

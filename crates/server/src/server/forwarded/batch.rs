@@ -8,30 +8,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::batch::Call;
-use smallvec::SmallVec;
+use coterie_protocol::{PartitionId, Request};
 use tokio::time::Instant;
 
 use super::replies::Reply;
 use super::request::{Executed, Forwarded, is_too_old, may_take_long, stays_locked};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
-use crate::executor::attempt::{Outcome, attempt_prepared};
+use crate::executor::attempt::{Context, Outcome};
 use crate::executor::batch::Batch;
 use crate::executor::cold::ahead;
 use crate::executor::commit;
 use crate::executor::delay::Delay;
 use crate::executor::offload::Haste;
-use crate::executor::prefetch::{Prepared, prepare};
+use crate::executor::pipeline::{FrontEnd, Next};
+use crate::executor::prefetch::Prepared;
 use crate::executor::reply::{REPLY_LOST, Status, error_line};
 use crate::executor::session::Session;
-use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::spec::Handler;
 use crate::executor::statistics::Pending;
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::ordered::Partitions;
 use crate::replication::{InBatch, Operation};
 use crate::server::turns::Wakeup;
-use crate::store::{PREFETCH_KEYS, Prefetch};
+use crate::store::PREFETCH_KEYS;
 use crate::transport::{CallId, Inbound};
 use crate::wakeups::without_wakeups;
 
@@ -51,9 +52,15 @@ pub(super) enum Stop {
 
 /// A batch, and what has become of it so far.
 pub(super) struct ForwardedBatch {
-    call: Arc<Call<Bytes>>,
     pub session: Session,
     to: (Arc<Inbound>, CallId),
+    out: Vec<u8>,
+    cursor: Cursor,
+}
+
+/// The requests of a batch, and the position among them.
+struct Cursor {
+    call: Arc<Call<Bytes>>,
     /// The id of its first request, and the user whose permissions apply to its scripts.
     first_id: Option<Operation>,
     user: Option<Arc<Account>>,
@@ -64,7 +71,8 @@ pub(super) struct ForwardedBatch {
     /// Number of requests to answer.
     count: usize,
     began: Instant,
-    out: Vec<u8>,
+    /// The last partition whose lock was found to be available.
+    unlocked: Option<PartitionId>,
     ends: Vec<usize>,
 }
 
@@ -89,32 +97,23 @@ impl ForwardedBatch {
         // Its node then sends each request by itself, and learns the reason if that remains.
         let is_refused =
             matches!(user, Some(Err(_))) || writing > 0 && is_too_old(node, head.sent_ms, bytes);
-        ForwardedBatch {
+        let cursor = Cursor {
             first_id: session.request.operation.take(),
             user: user.and_then(Result::ok),
             terms: terms.collect(),
             interrupted: Partitions::default(),
             count: if is_refused { 0 } else { items.len() },
             began: Instant::now(),
-            out: Vec::with_capacity(bytes.min(4096)),
+            unlocked: None,
             ends: Vec::with_capacity(items.len()),
             call: Arc::new(call),
+        };
+        ForwardedBatch {
             session,
             to,
+            out: Vec::with_capacity(bytes.min(4096)),
+            cursor,
         }
-    }
-
-    /// Returns the index of the next request.
-    fn next(&self) -> usize {
-        self.ends.len()
-    }
-
-    fn is_done(&self) -> bool {
-        self.next() == self.count || self.out.len() >= REPLY_BYTES_MAX
-    }
-
-    fn is_due(&self) -> bool {
-        self.is_done() || self.next() > 0 && self.began.elapsed() >= ANSWERED_AFTER
     }
 
     /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.
@@ -128,60 +127,113 @@ impl ForwardedBatch {
     }
 
     fn run(&mut self, node: &Arc<Node>) -> Stop {
-        let (call, mut unlocked) = (self.call.clone(), None);
-        let work = |batch: &mut Batch| {
-            while !self.is_due() {
-                for prepared in self.prefetch(node) {
-                    let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
-                    if self.is_done() || spec.is_some_and(may_take_long) && self.is_due() {
-                        break;
-                    }
-                    let partition = call.items[index].partition;
-                    if self.interrupted.may_contain(call.head.order_of(partition)) {
-                        self.ends.push(self.out.len());
-                        continue;
-                    }
-                    self.begin_request(node, spec);
-                    if unlocked.replace(partition) != Some(partition)
-                        && stays_locked(node, partition)
-                    {
-                        return Stop::Later(Delay::Aside(None));
-                    }
-                    let request = (call.request(index), prepared);
-                    match attempt_prepared(node, &mut self.session, request, &mut self.out, batch) {
-                        Outcome::Replied => self.end_request(),
-                        Outcome::Later(delay) => return Stop::Later(delay),
-                        Outcome::Deferred(pending) => return Stop::Deferred(pending),
-                    }
-                }
-            }
-            Stop::Done
-        };
-        Batch::with(node, work)
-    }
-
-    /// Looks the next requests up, and prefetches their data.
-    fn prefetch(&self, node: &Node) -> SmallVec<[Prepared; PREFETCH_KEYS]> {
-        let (mut keys, database) = (
-            Prefetch::new(node.engine.store()),
-            self.session.origin.database,
-        );
-        let indices = (self.next()..self.count).take(PREFETCH_KEYS);
-        let prepared = indices
-            .map(|index| prepare(&mut keys, database, self.call.request(index)))
-            .collect();
-        if self.count > 1 {
-            keys.finish();
+        let (call, cursor) = (self.cursor.call.clone(), &mut self.cursor);
+        if cursor.is_due(&self.out) {
+            return Stop::Done;
         }
-        prepared
+        cursor.unlocked = None;
+        let mut requests = (cursor.next()..cursor.count).map(|index| call.request(index));
+        let outcome = Batch::with(node, |batch| {
+            let context = Context::new(node, &mut self.session, &mut self.out, batch);
+            context.prefetch_and_run(&mut requests, cursor)
+        });
+        match outcome {
+            Outcome::Replied if cursor.is_due(&self.out) => Stop::Done,
+            // The partition of the next request stays locked.
+            Outcome::Replied => Stop::Later(Delay::Aside(None)),
+            Outcome::Later(delay) => Stop::Later(delay),
+            Outcome::Deferred(pending) => Stop::Deferred(pending),
+        }
     }
 
-    /// Gives the session the id and the user of the next request.
-    fn begin_request(&mut self, node: &Node, spec: Option<&CommandSpec>) {
-        let is_data = spec.is_some_and(|it| matches!(it.handler, Handler::Data(_)));
-        self.session.origin.user = self.user.as_ref().filter(|_| !is_data).cloned();
-        self.session.request.operation = self.next_id(node);
-        self.session.last_write = None;
+    /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
+    pub async fn finish(mut self: Box<Self>, node: Arc<Node>, mut stop: Stop) -> Option<Box<Self>> {
+        loop {
+            match stop {
+                Stop::Done => return Some(self),
+                Stop::Later(mut delay) => {
+                    let Cursor { call, count, .. } = &self.cursor;
+                    let later = (self.cursor.next() + 1..*count).map(|index| call.request(index));
+                    ahead::add_requests(&node, &mut delay, self.session.origin.database, later);
+                    self.commit(&node).await;
+                    delay.over(&node).await;
+                    self = self.execute_alone(&node).await?;
+                }
+                Stop::Deferred(pending) => self.complete(&node, pending).await,
+            }
+            if !self.to.0.room_for_replies().await || !self.to.0.is_open() {
+                return None;
+            }
+            stop = self.run_here(&node);
+        }
+    }
+
+    /// Executes the next request like one that came by itself.
+    async fn execute_alone(mut self: Box<Self>, node: &Arc<Node>) -> Option<Box<Self>> {
+        let mut alone = Forwarded {
+            request: self.cursor.call.request(self.cursor.next()).into(),
+            session: self.session,
+            sent_ms: 0,
+            place: None,
+            on_time: None,
+            to: self.to.clone(),
+            out: self.out,
+        };
+        let executed = Box::pin(alone.execute(node)).await;
+        (self.session, self.out) = (alone.session, alone.out);
+        match executed {
+            Executed::Replied => self.cursor.end(&mut self.session, &mut self.out),
+            Executed::Deferred(pending) => self.complete(node, pending).await,
+            Executed::Lost => return None,
+        }
+        Some(self)
+    }
+
+    /// Waits for the deferred reply to the next request.
+    async fn complete(&mut self, node: &Arc<Node>, pending: Pending) {
+        self.commit(node).await;
+        self.out.extend(pending.wait(node).await);
+        self.cursor.end(&mut self.session, &mut self.out);
+    }
+
+    /// Waits until the replies so far are final, so that their epoch can end.
+    async fn commit(&mut self, node: &Arc<Node>) {
+        let outstanding = self.session.outstanding.take();
+        if !outstanding.is_empty() {
+            let replies = (&mut self.out, &mut self.cursor.ends);
+            Box::pin(commit::wait_each(
+                outstanding,
+                node,
+                &self.session.origin,
+                replies,
+            ))
+            .await;
+        }
+    }
+
+    pub fn into_reply(self) -> Reply {
+        Reply {
+            out: self.out,
+            ends: Some(self.cursor.ends),
+            outstanding: self.session.outstanding,
+            origin: self.session.origin,
+            to: self.to,
+        }
+    }
+}
+
+impl Cursor {
+    /// Returns the index of the next request.
+    fn next(&self) -> usize {
+        self.ends.len()
+    }
+
+    fn is_done(&self, out: &[u8]) -> bool {
+        self.next() == self.count || out.len() >= REPLY_BYTES_MAX
+    }
+
+    fn is_due(&self, out: &[u8]) -> bool {
+        self.is_done(out) || self.next() > 0 && self.began.elapsed() >= ANSWERED_AFTER
     }
 
     fn next_id(&self, node: &Node) -> Option<Operation> {
@@ -204,110 +256,51 @@ impl ForwardedBatch {
         });
         Some(operation)
     }
+}
 
-    /// Ends the reply to the next request.
-    fn end_request(&mut self) {
+impl FrontEnd for Cursor {
+    /// Gives the session the id and the user of the next request.
+    fn begin(&mut self, cx: Context<'_>, _: Request<'_>, prepared: Prepared) -> Next {
+        let Context { session, out, .. } = cx;
+        let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
+        let reads_clock = index.is_multiple_of(PREFETCH_KEYS) || spec.is_some_and(may_take_long);
+        if self.is_done(out) || reads_clock && self.is_due(out) {
+            return Next::Stop;
+        }
+        let partition = self.call.items[index].partition;
+        if self
+            .interrupted
+            .may_contain(self.call.head.order_of(partition))
+        {
+            self.ends.push(out.len());
+            return Next::Skip;
+        }
+        let is_data = spec.is_some_and(|it| matches!(it.handler, Handler::Data(_)));
+        session.origin.user = self.user.as_ref().filter(|_| !is_data).cloned();
+        session.request.operation = self.next_id(cx.node);
+        session.last_write = None;
+        if self.unlocked != Some(partition) && stays_locked(cx.node, partition) {
+            return Next::Stop;
+        }
+        self.unlocked = Some(partition);
+        Next::Execute
+    }
+
+    fn end(&mut self, session: &mut Session, out: &mut Vec<u8>) {
         let (index, start) = (self.next(), self.ends.last().copied().unwrap_or(0));
         let is_recorded =
-            self.session.last_write.is_some() || Status::of(&self.out[start..]) == Status::Applied;
-        if !is_recorded && error_line(&self.out[start..]) == Some(REPLY_LOST.as_bytes()) {
+            session.last_write.is_some() || Status::of(&out[start..]) == Status::Applied;
+        if !is_recorded && error_line(&out[start..]) == Some(REPLY_LOST.as_bytes()) {
             // Later ids may have pushed this one out of the table. Only its node knows whether it was sent before.
-            self.out.truncate(start);
-            self.session.outstanding.withhold_from(start);
+            out.truncate(start);
+            session.outstanding.withhold_from(start);
         }
-        self.ends.push(self.out.len());
+        self.ends.push(out.len());
         crate::seams::plant!(IgnoresPredecessor, return);
         let item = &self.call.items[index];
         if item.writes && index + 1 < self.terms.len() && !is_recorded {
             self.interrupted
                 .add(self.call.head.order_of(item.partition));
-        }
-    }
-
-    /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
-    pub async fn finish(mut self: Box<Self>, node: Arc<Node>, mut stop: Stop) -> Option<Box<Self>> {
-        loop {
-            match stop {
-                Stop::Done => return Some(self),
-                Stop::Later(mut delay) => {
-                    self.read_ahead(&node, &mut delay);
-                    self.commit(&node).await;
-                    delay.over(&node).await;
-                    self = self.execute_alone(&node).await?;
-                }
-                Stop::Deferred(pending) => self.complete(&node, pending).await,
-            }
-            if !self.to.0.room_for_replies().await || !self.to.0.is_open() {
-                return None;
-            }
-            stop = self.run_here(&node);
-        }
-    }
-
-    /// Adds the cold values of the later requests to a load.
-    fn read_ahead(&self, node: &Node, delay: &mut Delay) {
-        for index in (self.next() + 1..self.count).take(ahead::REQUESTS_MAX) {
-            if !ahead::add_request(
-                node,
-                delay,
-                self.session.origin.database,
-                self.call.request(index),
-            ) {
-                break;
-            }
-        }
-    }
-
-    /// Executes the next request like one that came by itself.
-    async fn execute_alone(mut self: Box<Self>, node: &Arc<Node>) -> Option<Box<Self>> {
-        let mut alone = Forwarded {
-            request: self.call.request(self.next()).into(),
-            session: self.session,
-            sent_ms: 0,
-            place: None,
-            on_time: None,
-            to: self.to.clone(),
-            out: self.out,
-        };
-        let executed = Box::pin(alone.execute(node)).await;
-        (self.session, self.out) = (alone.session, alone.out);
-        match executed {
-            Executed::Replied => self.end_request(),
-            Executed::Deferred(pending) => self.complete(node, pending).await,
-            Executed::Lost => return None,
-        }
-        Some(self)
-    }
-
-    /// Waits for the deferred reply to the next request.
-    async fn complete(&mut self, node: &Arc<Node>, pending: Pending) {
-        self.commit(node).await;
-        self.out.extend(pending.wait(node).await);
-        self.end_request();
-    }
-
-    /// Waits until the replies so far are final, so that their epoch can end.
-    async fn commit(&mut self, node: &Arc<Node>) {
-        let outstanding = self.session.outstanding.take();
-        if !outstanding.is_empty() {
-            let replies = (&mut self.out, &mut self.ends);
-            Box::pin(commit::wait_each(
-                outstanding,
-                node,
-                &self.session.origin,
-                replies,
-            ))
-            .await;
-        }
-    }
-
-    pub fn into_reply(self) -> Reply {
-        Reply {
-            out: self.out,
-            ends: Some(self.ends),
-            outstanding: self.session.outstanding,
-            origin: self.session.origin,
-            to: self.to,
         }
     }
 }
