@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::{Clock, Steady};
-use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lasting::lasting;
 use coterie_commands::commands;
 use coterie_commands::commands::config::unsaved::Unsaved;
@@ -23,7 +22,7 @@ use coterie_engine::engine::tiering::{TierOptions, TierRefusal};
 use coterie_engine::engine::{
     Engine, EngineOptions, EvictionPolicy, RecoveryError, RecoverySummary,
 };
-use coterie_executor::executor::blocking;
+use coterie_executor::executor::{blocking, upgrade};
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::configured::Configured;
 use coterie_executor::node::metadata_history;
@@ -123,10 +122,6 @@ impl Prepared {
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
-        if engine.log().format().created == ClusterVersion::NEWEST {
-            (engine.raise_cluster_version(ClusterVersion::NEWEST))
-                .map_err(std::io::Error::other)?;
-        }
         tracing::info!(
             entries = summary.checkpoint_entries,
             records = summary.records,
@@ -154,6 +149,7 @@ impl Prepared {
             .or_else(|error| damage::heal_functions(error, &node.config.load()))?;
         #[cfg(feature = "search")]
         coterie_indexes::indexes::attach(&node);
+        cluster::choose_first_version(&node)?;
         // A stored plan overwrites this setting.
         let replicaof = node.config.load().replicaof.clone();
         commands::agreement::load_values(&node)?;
@@ -255,6 +251,7 @@ impl Prepared {
         running.keep("announce-masters", commands::announce_masters);
         running.keep("follow", redis_replication::inbound::follow);
         running.keep("region-link", coterie_feeds::regions::link::run);
+        running.keep("finalize-upgrade", upgrade::finalize_when_ready);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }

@@ -42,6 +42,10 @@ pub(super) enum Obstacle {
     Tier(#[from] TierRefusal),
     #[error(transparent)]
     Program(io::Error),
+    #[error(
+        "the installed program reads data format {0}, and the upgrade to format {1} can no longer be rolled back"
+    )]
+    OlderProgram(u32, u32),
     #[error("{0} is a pipe, which can't be read a second time")]
     Pipe(PathBuf),
     #[error(
@@ -65,7 +69,11 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     node.engine.check_fit(&next, 0)?;
     check_cluster(node, &now, &next)?;
     check_outputs(&next, &addresses(&now)?)?;
-    service::check_program().map_err(Obstacle::Program)
+    let stored = node.engine.log().format().version.format();
+    match service::next_data_format().map_err(Obstacle::Program)? {
+        Some(format) if format < stored => Err(Obstacle::OlderProgram(format, stored)),
+        _ => Ok(()),
+    }
 }
 
 /// Checks a start from outside. It leaves nothing behind, and a node may be running in the same directory.

@@ -104,6 +104,12 @@ pub fn reload_settings(config: &Config) -> Result<Config, ConfigError> {
 
 /// Checks that the program at this one's path runs, which one that is truncated or lacks a library does not. Blocks.
 pub fn check_program() -> io::Result<()> {
+    next_data_format().map(drop)
+}
+
+/// As [`check_program`]. Returns the data format that the program names.
+#[doc(hidden)]
+pub fn next_data_format() -> io::Result<Option<u32>> {
     let path = program()?;
     match Command::new(&path).arg("--version").output() {
         Ok(output) if !output.status.success() => {
@@ -114,9 +120,15 @@ pub fn check_program() -> io::Result<()> {
                 said.trim()
             )))
         }
+        Ok(output) => {
+            let said = String::from_utf8_lossy(&output.stdout);
+            Ok(said
+                .split(", ")
+                .find_map(|it| it.strip_prefix("data format ")?.parse().ok()))
+        }
         Err(error) if calls().running_program().is_none() => Err(error),
         // If it can't be executed at all, the running program starts again.
-        _ => Ok(()),
+        Err(_) => Ok(None),
     }
 }
 

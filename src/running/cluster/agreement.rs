@@ -114,11 +114,9 @@ impl ClusterNode {
         self.amend(amendment).await == Ok(true) && is_all
     }
 
-    pub(super) fn all_understand(&self) -> bool {
-        let version = |id| self.transport.link(id).map(|link| link.status().version);
-        let topology = self.topology.current();
-        let mut members = topology.members.keys();
-        members.all(|id| *id == self.own || version(*id) >= Some(Capability::AgreedEntries.since()))
+    fn all_understand(&self) -> bool {
+        let (wanted, topology) = (Capability::AgreedEntries.since(), self.topology.current());
+        self.replication.older_than(wanted, &topology).is_none()
     }
 
     pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {

@@ -5,17 +5,18 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::bootstrap::Bootstrap;
 use coterie_cluster::topology::{
-    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+    BoxFuture, Channel, JoinError, RaftTransport, TransportError, encode_answer,
 };
 use coterie_cluster::transport::endpoint::Endpoints;
-use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
+use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport, outdated};
 use coterie_commands::commands;
+use coterie_executor::executor::upgrade;
 use coterie_executor::node::Node;
 use coterie_feeds::changes;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{ClusterId, NodeId};
 use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
@@ -71,6 +72,7 @@ impl Dispatch {
         metadata_lease::register(&self.endpoints, cluster);
         recovery::register(&self.endpoints, cluster);
         sharding::register(&self.endpoints, &self.node);
+        upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
         let _ = self.cluster.set(cluster.clone());
     }
@@ -185,35 +187,17 @@ impl Handler for Dispatch {
 }
 
 /// Answers a node of this protocol version that asks to join.
-async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
-    if !Capability::AgreedEntries.is_in(version) && cluster.all_understand() {
-        // Another node may have begun the agreement. Without a majority, the join fails too.
-        let _ = cluster.catch_up().await;
+async fn admit(cluster: &ClusterNode, protocol: u16, request: &[u8]) -> Vec<u8> {
+    // The directory has the cluster version already while that is being agreed.
+    let node = cluster.node();
+    let version = aside(move || node.engine.log().format().version).await;
+    if let Some(reason) = outdated(protocol, version.protocol()) {
+        return encode_answer(&Err(JoinError::Refused(format!("the node {reason}"))));
     }
-    let topology = cluster.topology.current();
-    if !Capability::BulkEffects.is_in(version)
-        || !Capability::AgreedEntries.is_in(version) && topology.common.is_begun()
-    {
-        return answer_to_outdated();
-    }
-    if !Capability::Regions.is_in(version) && cluster.node().region.state().is_some() {
-        return answer_to_outdated();
-    }
-    if !Capability::Siblings.is_in(version) && topology.common.uses_siblings() {
-        return answer_to_outdated();
-    }
-    if !Capability::Layouts.is_in(version) && !cluster.admits_without_layouts().await {
-        return answer_to_outdated();
-    }
-    if Capability::AgreedEntries.is_in(version)
-        && topology.members.len() == 1
-        && cluster.topology.would_admit(request)
-    {
+    if cluster.topology.current().members.len() == 1 && cluster.topology.would_admit(request) {
         // The new node then has the users of this one before it serves. After a failure, they follow soon.
         cluster.share().await;
-        if Capability::Layouts.is_in(version)
-            && let Err(error) = cluster.store_first_layout().await
-        {
+        if let Err(error) = cluster.store_first_layout().await {
             return encode_answer(&Err(error));
         }
     }

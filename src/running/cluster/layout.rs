@@ -54,13 +54,4 @@ impl ClusterNode {
         let stored = agree_for_node(&self.node(), draft).await;
         stored.map_err(|_| unstored())
     }
-
-    /// Returns whether a node that knows no layouts may join. As the second node, it makes `auto` sharded.
-    pub(super) async fn admits_without_layouts(&self) -> bool {
-        if self.first_layout().is_some() {
-            // Another node may have stored it. Without a majority, the join fails too.
-            let _ = self.catch_up().await;
-        }
-        self.first_layout() != Some(Layout::Single) && !self.topology.current().uses_layouts()
-    }
 }

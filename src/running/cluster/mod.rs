@@ -43,8 +43,8 @@ pub(super) use recovery::intact_without_this_node;
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
 pub(super) use start::{
-    check_join, internal_bind, internal_doors, is_occupied, needs_port, stored_topology, wait,
-    with_agreed,
+    check_join, choose_first_version, internal_bind, internal_doors, is_occupied, needs_port,
+    stored_topology, wait, with_agreed,
 };
 
 /// Longest time that a stopping node waits for the delivery of its pub/sub messages.

@@ -22,8 +22,9 @@ use coterie_config::config::Config;
 use coterie_config::config::doors::Door;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal;
-use coterie_executor::node::Node;
+use coterie_executor::executor::upgrade;
 use coterie_executor::node::cluster_view::{self, REMOVED, own_id};
+use coterie_executor::node::{Node, agreed_value};
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 use coterie_replication::replication::Replication;
 use tokio::sync::watch;
@@ -135,6 +136,16 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
     }
     let cluster = TopologyHandle::cluster_of(&directory).map_err(topology::StartError::from)?;
     Ok(cluster.map(ClusterId::seed))
+}
+
+/// Decides the cluster version of a node that is no member yet: that of the cluster which it will join or create.
+pub(crate) fn choose_first_version(node: &Node) -> std::io::Result<()> {
+    let config = node.config.load_full();
+    match topology::joins_others(&config) {
+        _ if TopologyHandle::exists(&topology::directory(&config.dir)) => Ok(()),
+        true => agreed_value::remove_file(node, topology::version::NAME),
+        false => upgrade::begin_cluster(node),
+    }
 }
 
 /// Makes the node part of its cluster. Returns `None` if the node was removed from its cluster, or if no other node can
@@ -582,6 +593,7 @@ impl Begin {
         if joined.is_none() {
             tracing::info!("all nodes are new, so this one creates the cluster");
             TopologyHandle::note_founder(&self.directory).map_err(topology::StartError::from)?;
+            upgrade::begin_cluster(&self.dispatch.node).map_err(topology::StartError::from)?;
         }
         Ok(joined)
     }

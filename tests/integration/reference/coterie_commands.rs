@@ -63,6 +63,7 @@ fn the_page_is_current() {
         "COTERIE.POLICY GET 0",
         "COTERIE.REGION STATUS",
         "COTERIE.TOPOLOGY",
+        "COTERIE.UPGRADE STATUS",
         "COTERIE.BACKUP BASE 0",
         "COTERIE.BACKUP CURSORS",
         "COTERIE.BACKUP CUT",

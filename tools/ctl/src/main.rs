@@ -18,6 +18,7 @@ mod output;
 mod region;
 mod source_login;
 mod tls;
+mod upgrade;
 mod wal;
 
 use std::io;
@@ -59,6 +60,9 @@ enum Command {
     /// Sets up a standby cluster in another region, and switches or fails over to it
     #[command(subcommand)]
     Region(region::Command),
+    /// Holds an upgrade so that it can be rolled back, and finalizes it
+    #[command(subcommand)]
+    Upgrade(upgrade::Command),
     /// Diagnoses the problems of a cluster and suggests fixes
     ///
     /// Exit codes:
@@ -128,6 +132,8 @@ enum Error {
     Export(#[from] export::ExportError),
     #[error(transparent)]
     Local(#[from] local::LocalError),
+    #[error(transparent)]
+    Upgrade(#[from] upgrade::UpgradeError),
     #[error("value files: {0}")]
     Values(io::Error),
     #[error("writing the output: {0}")]
@@ -180,6 +186,7 @@ fn main() -> ExitCode {
         Command::Node(command) => cluster::node::run(command, &mut output),
         Command::Config(command) => config::run(command, &mut output),
         Command::Region(command) => region::run(command, &mut output),
+        Command::Upgrade(command) => upgrade::run(&command, &mut output),
         Command::Doctor(question) => doctor::run(&question, &mut output),
         Command::Keys(command) => keys::run(command, &mut output),
         Command::Clients(arguments) => clients::run(&arguments, &mut output),

@@ -47,7 +47,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     findings.extend(stretch::round_trip(&heard));
     findings.extend(stretch::leader_zone(topology, &heard));
     findings.extend(layout::examine(topology, &heard));
-    findings.extend(versions(&heard));
+    findings.extend(versions(&heard).or_else(|| unfinalized(&heard)));
     findings.extend(SHARED_SETTINGS.iter().filter_map(|it| setting(it, &heard)));
     findings.extend(sources::examine(&heard));
     findings
@@ -240,6 +240,21 @@ fn zones(topology: &Topology) -> Option<Finding> {
             ),
             advice,
         ),
+    })
+}
+
+fn unfinalized(heard: &Heard<'_>) -> Option<Finding> {
+    let server = &heard.first()?.1.server;
+    let (agreed, running) = (
+        server.get("coterie_cluster_version")?,
+        server.text("coterie_version"),
+    );
+    (agreed != running).then(|| {
+        Note.of(
+            "upgrade",
+            format!("The upgrade from {agreed} to {running} is not finalized."),
+            "Run coterie-ctl upgrade finalize once you will not roll it back.",
+        )
     })
 }
 

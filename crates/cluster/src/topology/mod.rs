@@ -22,6 +22,8 @@ pub mod region;
 mod replica_set;
 mod state;
 mod substitutes;
+#[doc(hidden)]
+pub mod version;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
 pub use common::{Amendment, Common, Entries, Topic};

@@ -57,6 +57,8 @@ pub use inbound::Inbound;
 use inbound::Registry;
 pub use link::{Link, LinkStatus};
 pub use options::Options;
+#[doc(hidden)]
+pub use outdated::outdated;
 use refusals::{Refusals, Refused};
 pub use secrets::Secrets;
 use tolerance::Tolerance;

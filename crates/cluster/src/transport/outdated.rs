@@ -1,9 +1,9 @@
-//! Keeps nodes that know no layouts or siblings out of a cluster that uses them: they would misread its records.
+//! Keeps nodes out of a cluster whose records they would misread.
 
 use std::sync::atomic::Ordering::SeqCst;
 
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 
 use super::{Reason, Refusal, Shared, Transport};
 
@@ -27,17 +27,20 @@ impl Transport {
 impl Shared {
     /// Checks the protocol version of a node at the end of its handshake.
     pub(super) fn check_version(&self, node: NodeId, version: u16) -> Result<(), Refusal> {
-        if version >= self.required_version.load(SeqCst) {
-            return Ok(());
+        match outdated(version, self.required_version.load(SeqCst)) {
+            Some(reason) => Err(Refusal::new(
+                Reason::Version,
+                format!("node {node} {reason}"),
+            )),
+            None => Ok(()),
         }
-        let feature = if !Capability::Layouts.is_in(version) {
-            "layouts"
-        } else {
-            "siblings"
-        };
-        let detail = format!(
-            "node {node} runs an older version of Coterie than this cluster, without {feature}; upgrade it first"
-        );
-        Err(Refusal::new(Reason::Version, detail))
     }
+}
+
+/// Returns the end of a sentence about a node whose protocol is below the required one.
+pub fn outdated(protocol: u16, required: u16) -> Option<String> {
+    let version = ClusterVersion::of_protocol(required).filter(|_| protocol < required)?;
+    Some(format!(
+        "runs an older version of Coterie than {version}, the version of this cluster, and could not read its data; upgrade it first"
+    ))
 }

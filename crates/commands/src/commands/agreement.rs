@@ -19,12 +19,14 @@ use crate::node::agreed::Agreed;
 use crate::node::agreed_value::Registered;
 use crate::node::clients::Client;
 use crate::node::last_backup::LastBackup;
+use crate::node::version::AgreedVersion;
 use crate::redis_replication::inbound::plan::FollowPlan;
 use crate::regions::control::storage::RegionState;
 use crate::topology::{Common, Entries};
 
 /// All agreed values, in the order in which they are loaded and applied.
 const VALUES: &[Registered] = &[
+    Registered::of::<AgreedVersion>(),
     Registered::of::<LastBackup>(),
     Registered::of::<IndexCatalog>(),
     Registered::of::<FollowPlan>(),

@@ -102,7 +102,7 @@ pub fn repair(directory: &Path) -> Result<Vec<RepairStep>, RepairError> {
     let _lock = DirectoryLock::acquire(directory)?;
     let mut steps = Vec::new();
     let log_id = identify(directory, &mut steps)?;
-    let start = sound_checkpoint(directory, log_id, &mut steps)?;
+    let start = sound_checkpoint(directory, &mut steps)?;
     let request = Request {
         files: &SystemFiles,
         directory,
@@ -166,7 +166,6 @@ fn note_loss(directory: &Path) -> Result<(), OpenError> {
 /// Moves checkpoints away until the newest one is sound. Returns where replay starts then.
 fn sound_checkpoint(
     directory: &Path,
-    log_id: u128,
     steps: &mut Vec<RepairStep>,
 ) -> Result<LogOffset, RepairError> {
     for path in Checkpoint::list(directory)?.iter().rev() {

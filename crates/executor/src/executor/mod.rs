@@ -44,6 +44,7 @@ pub mod session;
 pub mod spec;
 pub mod statistics;
 pub mod table;
+pub mod upgrade;
 
 pub use entry::{Pipeline, begin, execute, execute_one};
 

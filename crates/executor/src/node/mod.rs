@@ -48,7 +48,7 @@ mod subkeys;
 pub mod tiering;
 pub mod tracking;
 pub(crate) mod turns;
-mod version;
+pub mod version;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -13,8 +13,12 @@ impl Replication {
         self.older_than(Capability::Layouts.since(), topology)
     }
 
-    /// Returns a member that is not known to speak a protocol version: it is older, or not connected.
+    /// Returns a member that is not known to speak a protocol version: it is older, or it is not connected and the cluster
+    /// would let it return with an older one.
     pub fn older_than(&self, wanted: u16, topology: &Topology) -> Option<NodeId> {
+        if wanted <= topology.required_protocol() {
+            return None;
+        }
         let version = |id| self.transport.link(id).map(|link| link.status().version);
         let mut members = topology.members.keys().copied();
         members.find(|id| *id != self.peers.own().id && version(*id) < Some(wanted))

@@ -382,13 +382,7 @@ impl Replication {
             );
             return;
         };
-        if topology.common.region().is_some() {
-            self.transport.require_version(Capability::Regions.since());
-        } else if topology.common.uses_siblings() {
-            self.transport.require_version(Capability::Siblings.since());
-        } else if topology.uses_layouts() {
-            self.transport.require_version(Capability::Layouts.since());
-        }
+        self.transport.require_version(topology.required_protocol());
         let epoch = routes.epoch;
         self.lead(&routes);
         self.give_up_moved(&before, &routes);
@@ -416,15 +410,10 @@ impl Replication {
         }
     }
 
-    /// Tells the engine which effects all members read. A link that breaks changes nothing, since no node can go
-    /// back to an earlier version.
+    /// Tells the engine which effects from before the cluster version all members read. A link that breaks changes nothing,
+    /// since no node can go back to a version without them.
     fn note_versions(&self) {
-        let all_have = |least| {
-            self.routes().topology.members.keys().all(|id| {
-                let version = self.transport.link(*id).map(|link| link.status().version);
-                *id == self.peers.own().id || version >= Some(least)
-            })
-        };
+        let all_have = |least| self.older_than(least, &self.routes().topology).is_none();
         // Unlike those effects, times can't wait for a member that is away: versions may be far ahead of the clock.
         self.engine
             .set_peers_read_times(!self.has_peer_before(Capability::ChangeTimes.since()));

@@ -91,9 +91,9 @@ fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> 
 fn check_members(replication: &Replication) -> CommandResult {
     let topology = &replication.routes().topology;
     match replication.without_layouts(topology) {
-        Some(member) if !topology.uses_layouts() => Err(CommandError::err(format_args!(
+        Some(member) => Err(CommandError::err(format_args!(
             "Node {member} is offline or runs a version without layouts. Start, upgrade or remove it first"
         ))),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }

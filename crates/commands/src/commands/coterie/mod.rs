@@ -14,6 +14,7 @@ pub(super) mod table;
 #[cfg(test)]
 mod tests;
 mod topology;
+mod upgrade;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
@@ -54,6 +55,8 @@ const HELP: &[&str] = &[
     "COTERIE.TOPOLOGY",
     "    Return the nodes, the replicas of every partition and the state of rebalancing.",
     "    Reply: a topology map.",
+    "COTERIE.UPGRADE HELP",
+    "    List the subcommands that hold and finalize an upgrade.",
     "COTERIE.WAITREGION <timeout>",
     "    Wait until the standby region has committed every write that this cluster has acknowledged.",
     "    The timeout is in milliseconds; 0 waits forever.",

@@ -144,6 +144,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             &[],
         )
     },
+    container("coterie.upgrade", "Holds and finalizes upgrades.", UPGRADE),
 ];
 
 const PLACE_OF_PART: Argument = Argument::one_of(
@@ -448,6 +449,41 @@ const LAYOUT: &[CommandSpec] = &[
                 Argument::word("auto", "AUTO"),
             ],
         )],
+    ),
+];
+
+const UPGRADE: &[CommandSpec] = &[
+    command(
+        "coterie.upgrade|help",
+        2,
+        Handler::Control(super::upgrade::help),
+        TELLS,
+        "Lists the subcommands.",
+        &[],
+    ),
+    command(
+        "coterie.upgrade|status",
+        2,
+        Handler::Deferred(super::upgrade::status),
+        CHANGES,
+        "Returns whether the last upgrade can be rolled back.",
+        &[],
+    ),
+    command(
+        "coterie.upgrade|hold",
+        2,
+        Handler::Deferred(super::upgrade::hold),
+        CHANGES,
+        "Keeps an upgrade from being finalized by itself.",
+        &[],
+    ),
+    command(
+        "coterie.upgrade|finalize",
+        2,
+        Handler::Deferred(super::upgrade::finalize),
+        CHANGES,
+        "Makes an upgrade permanent.",
+        &[],
     ),
 ];
 

@@ -39,6 +39,10 @@ pub(super) fn server(node: &Node) -> Vec<Field> {
         Field::new("coterie_commit", Value::text(version::commit())),
         Field::new("coterie_data_format", Value::count(version::DATA_FORMAT)),
         Field::new("coterie_protocol", Value::count(version::PROTOCOL)),
+        Field::new(
+            "coterie_cluster_version",
+            Value::text(node.engine.cluster_version().to_string()),
+        ),
         Field::new("redis_mode", Value::text(mode(node))),
         Field::new("os", Value::text(operating_system())),
         Field::new("arch_bits", Value::count(usize::BITS)),

@@ -85,6 +85,7 @@ fn is_served_when_stale(name: &str) -> bool {
         | "coterie.backup|state"
         | "coterie.config|sources"
         | "coterie.layout|get"
+        | "coterie.upgrade|status"
         | "coterie.region|status" => true,
         // For repairs.
         "shutdown" | "script|kill" | "function|kill" => true,

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::message::{Answer, Question, Sender, Shape, VERSION, encode};
+use super::message::{Answer, Question, Sender, Shape, VERSION, decode, encode};
 use super::metadata::{Fingerprint, Metadata};
 use super::roles::{catch_up, check_fit, hear, keep_changes, settle};
 use super::storage::{current, latest};
 use super::{ControlError, Refusal, Step, change};
 use crate::changes::history_id;
-use crate::executor::CommandError;
+use crate::executor::{CommandError, upgrade};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::region::Link;
@@ -27,11 +27,12 @@ impl Request {
     /// Decodes the arguments of a client at `host`.
     pub fn decode(version: &[u8], bytes: &[u8], host: &str) -> Result<Request, CommandError> {
         let is_readable = version == VERSION && bytes.len() <= REQUEST_BYTES_MAX;
-        let decoded = is_readable.then(|| postcard::from_bytes::<(Sender, Question)>(bytes).ok());
-        let (mut sender, question) = decoded.flatten().ok_or(CommandError::line(
+        let decoded = is_readable.then(|| decode::<(Sender, Question)>(bytes));
+        let ((mut sender, question), upgrade) = decoded.flatten().ok_or(CommandError::line(
             "ERR The message is malformed, or comes from an incompatible version",
         ))?;
         sender.seen_at(host);
+        sender.upgrade = upgrade;
         Ok(Request { sender, question })
     }
 
@@ -45,7 +46,8 @@ impl Request {
             Err(ControlError::Refused(refusal)) => Err(refusal),
             answer => Ok(answer?),
         };
-        Ok(encode(&answer))
+        let upgrade = answer.as_ref().ok().and_then(|it| it.sender.upgrade);
+        Ok(encode(&(answer, upgrade)))
     }
 }
 
@@ -101,6 +103,7 @@ async fn attach(
         .into());
     }
     check_fit(node)?;
+    upgrade::check_standby(node, other.upgrade)?;
     let mut link = Link {
         id: rand::random(),
         secret: format!(

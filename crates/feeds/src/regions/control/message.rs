@@ -2,11 +2,13 @@
 
 use std::net::IpAddr;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::metadata::{Fingerprint, Metadata};
 use crate::changes::history_id;
 use crate::config::Address;
+use crate::executor::upgrade::{self, Progress};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::endpoints::Endpoints;
@@ -69,6 +71,9 @@ pub(super) struct Sender {
     pub report: Report,
     /// Why it can't reach the receiver or apply its changes; empty if it can.
     pub error: String,
+    /// It follows the whole message, where versions before 0.1.12 neither send nor expect it.
+    #[serde(skip)]
+    pub upgrade: Option<Progress>,
 }
 
 impl Sender {
@@ -83,6 +88,7 @@ impl Sender {
                 ..region.report()
             },
             error: Summary::of(node).error.unwrap_or_default(),
+            upgrade: Some(upgrade::own_side(node)),
         }
     }
 
@@ -111,6 +117,12 @@ fn addresses(node: &Node) -> Vec<Address> {
         port: endpoints.port(*id, member),
     });
     addresses.collect()
+}
+
+/// Decodes a message and the [`Sender::upgrade`] behind it.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, Option<Progress>)> {
+    let (message, rest) = postcard::take_from_bytes(bytes).ok()?;
+    Some((message, postcard::from_bytes(rest).unwrap_or_default()))
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

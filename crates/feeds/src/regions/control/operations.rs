@@ -13,6 +13,7 @@ use super::roles::{catch_up, check_fit, keep_changes, settle};
 use super::storage::{current, latest};
 use super::{ControlError, Refusal, Step, change};
 use crate::config::Address;
+use crate::executor::upgrade;
 use crate::node::Node;
 use crate::node::region::{Region, Role};
 use crate::redis_replication::inbound::apply::check_empty;
@@ -92,6 +93,7 @@ async fn take_over(
     // Most failures show here, while the primary still accepts writes.
     let asked = Peer::ask_again(peer, node, standby, Question::Metadata(known));
     let (answer, ()) = tokio::try_join!(asked, catch_up(node))?;
+    upgrade::check_standby(node, answer.sender.upgrade)?;
     let mut metadata = answer.metadata;
     adopt(node, epoch, metadata.as_ref(), &mut known).await?;
     let taken = async {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coterie_protocol::remote::Reply;
 
-use super::message::{Answer, Question, Sender, VERSION, encode};
+use super::message::{Answer, Question, Sender, VERSION, decode, encode};
 use super::{ControlError, Refusal};
 use crate::config::Address;
 use crate::node::Node;
@@ -77,8 +77,8 @@ impl Peer {
 
     async fn call(&mut self, request: &[u8]) -> Result<Answer, ControlError> {
         let words: [&[u8]; 4] = [b"COTERIE.REGION", b"PEER", VERSION, request];
-        let answer: Option<Result<Answer, Refusal>> = match self.connection.call(&words).await? {
-            Reply::BulkString(bytes) => postcard::from_bytes(&bytes).ok(),
+        let answer = match self.connection.call(&words).await? {
+            Reply::BulkString(bytes) => decode::<Result<Answer, Refusal>>(&bytes),
             Reply::Error(line) if !line.starts_with("ERR unknown") => {
                 let line = shown(line.as_bytes());
                 return Err(self
@@ -89,7 +89,10 @@ impl Peer {
             _ => None,
         };
         let foreign = "is not a Coterie node, or runs a version without regions";
-        Ok(answer.ok_or_else(|| self.connection.broken(foreign))??)
+        let (answer, upgrade) = answer.ok_or_else(|| self.connection.broken(foreign))?;
+        let mut answer = answer?;
+        answer.sender.upgrade = upgrade;
+        Ok(answer)
     }
 
     /// Sends a question together with this side's state.
@@ -103,8 +106,9 @@ impl Peer {
             Question::State | Question::Metadata(_) => TOLD_WITHIN,
             _ => DONE_WITHIN,
         });
+        let sender = Sender::of(node, region);
         let mut answer = self
-            .call(&encode(&(Sender::of(node, region), question)))
+            .call(&encode(&(&sender, question, sender.upgrade)))
             .await?;
         answer.sender.seen_at(&self.address.host);
         Ok(answer)

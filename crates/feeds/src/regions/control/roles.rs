@@ -29,8 +29,7 @@ pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
     let older = node
         .others()
         .and_then(|it| it.older_than(Capability::Regions.since(), &it.routes().topology));
-    // A linked cluster admits no older node, so one that is offline does not matter.
-    match older.filter(|_| node.region.state().is_none()) {
+    match older {
         Some(member) => Err(Refusal::Outdated(member)),
         None => Ok(()),
     }

@@ -11,6 +11,7 @@ use super::peer::Peer;
 use super::roles::{hear, settle};
 use super::storage::current;
 use super::{ControlError, Refusal, Step, change};
+use crate::executor::upgrade;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::region::{Region, Role};
@@ -74,6 +75,7 @@ pub async fn poll(node: Arc<Node>) {
                 .update_contact(|it| it.error = error.unwrap_or_default());
             sleep(POLL_EVERY).await;
         }
+        upgrade::note_other_side(&node, None);
     }
 }
 
@@ -99,7 +101,9 @@ impl Poller {
             self.known = Fingerprint::default();
             Question::State
         };
-        let answer = Peer::ask_again(&mut self.peer, node, &region, question).await?;
+        let answer = Peer::ask_again(&mut self.peer, node, &region, question).await;
+        upgrade::note_other_side(node, answer.as_ref().ok().and_then(|it| it.sender.upgrade));
+        let answer = answer?;
         hear(node, &answer.sender).await?;
         self.cut_off = (!answer.has_quorum).then(|| self.cut_off.unwrap_or_else(Instant::now));
         if self.cut_off.is_some_and(|it| it.elapsed() >= CUT_OFF_AFTER) {

@@ -1,0 +1,116 @@
+//! The steps of an upgrade in each member's data directory.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_base::aside::aside;
+use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::lock::{Mutex, place};
+use coterie_base::version::DATA_FORMAT;
+use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints};
+use coterie_config::config::replace_file;
+use coterie_protocol::NodeId;
+use coterie_protocol::internal::Capability;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::rule::{Obstacle, Progress};
+use crate::node::Node;
+use crate::node::agreed_value::remove_file;
+use crate::node::cluster_view::own_id;
+
+/// The file whose presence holds upgrades. Unlike a setting or an agreed value, it can be given to a node of 0.1.11.
+pub const HOLD_FILE: &str = "HOLD-UPGRADE";
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+const STEP: Endpoint<Step, Result<Progress, String>> = Endpoint {
+    is_periodic: true,
+    ..Endpoint::new("upgrade step", Capability::ClusterVersion)
+};
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Step {
+    Report,
+    Hold,
+    /// Repeats another member's hold, unless that has ended meanwhile.
+    CopyHold,
+    /// Keeps programs before this data format out, and ends the hold.
+    Prepare(u32),
+}
+
+/// Lets one step run at a time.
+#[derive(Default)]
+struct Turn(Mutex<(), { place::TURN }>);
+
+pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&STEP, node, |node, _, step| {
+        aside(move || Some(take(&node, step).map_err(|it| it.to_string())))
+    });
+}
+
+/// Takes a step on this node, and returns the state after it. Blocks on the disk.
+pub(super) fn take(node: &Node, step: Step) -> io::Result<Progress> {
+    let _turn = node.extensions.get::<Turn>().0.lock();
+    let (log, config) = (node.engine.log(), node.config.load_full());
+    let hold = config.dir.join(HOLD_FILE);
+    match step {
+        Step::Report => {}
+        Step::CopyHold if hold.exists() || log.format().version == ClusterVersion::NEWEST => {}
+        Step::Hold | Step::CopyHold => replace_file(&hold, &[])?,
+        Step::Prepare(format) => {
+            let version = ClusterVersion::of_format(format);
+            let version = version.ok_or_else(|| io::Error::other("it has been rolled back"))?;
+            log.raise_format(version).map_err(io::Error::other)?;
+            remove_file(node, HOLD_FILE)?;
+        }
+    }
+    let format = log.format();
+    Ok(Progress {
+        running: DATA_FORMAT,
+        prepared: format.version.format(),
+        created: format.created.format(),
+        has_hold_file: hold.try_exists()?,
+        has_hold_variable: config.holds_upgrades(),
+    })
+}
+
+pub(super) async fn take_here(node: &Arc<Node>, step: Step) -> Result<Progress, Obstacle> {
+    let (own, node) = (own_id(node.engine.log().id()), node.clone());
+    let taken = aside(move || take(&node, step)).await;
+    taken.map_err(|error| Obstacle::Unwritable(own, error.to_string()))
+}
+
+/// Returns the other members.
+pub(super) fn others(node: &Node) -> Vec<NodeId> {
+    let (own, topology) = (
+        own_id(node.engine.log().id()),
+        node.cluster().map(|it| it.agreed_topology()),
+    );
+    let members = topology.iter().flat_map(|it| it.members.keys().copied());
+    members.filter(|id| *id != own).collect()
+}
+
+/// Has this node and then the others take a step. Returns the state of those that have, and why one has not.
+pub(super) async fn take_everywhere(
+    node: &Arc<Node>,
+    others: &[NodeId],
+    step: Step,
+) -> Result<(Progress, Result<(), Obstacle>), Obstacle> {
+    let (mut all, mut outcome) = (take_here(node, step).await?, Ok(()));
+    let calls = Vec::from_iter(others.iter().map(|id| ask(node, *id, step)));
+    for answer in join_all(calls).await {
+        outcome = outcome.and(answer.map(|it| all = all.merge(it)));
+    }
+    Ok((all, outcome))
+}
+
+async fn ask(node: &Node, id: NodeId, step: Step) -> Result<Progress, Obstacle> {
+    let transport = &node.replication().ok_or(Obstacle::Detached)?.transport;
+    match STEP.ask(transport, id, &step, ANSWER_WITHIN).await {
+        Ok(Ok(progress)) if progress.running >= DATA_FORMAT => Ok(progress),
+        Ok(Ok(_)) | Err(EndpointError::Unsupported) => Err(Obstacle::Older(id)),
+        Ok(Err(error)) => Err(Obstacle::Unwritable(id, error)),
+        Err(_) => Err(Obstacle::Silent(id)),
+    }
+}

@@ -1,0 +1,185 @@
+//! Finalizes an upgrade in two phases: all members give up going back, and then they agree on the new cluster version.
+//!
+//! `docs/internals/upgrades.md` explains the rules.
+
+mod member;
+mod rule;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::lock::Mutex;
+use coterie_base::version::DATA_FORMAT;
+use coterie_cluster::topology::version::Finalized;
+use tokio::time::{Instant, sleep};
+
+use super::{CommandError, CommandResult, consensus};
+use crate::node::region::Role;
+use crate::node::version::AgreedVersion;
+use crate::node::{Node, agreed_value};
+pub use member::{HOLD_FILE, register};
+use member::{Step, others, take_everywhere, take_here};
+use rule::Linked;
+pub use rule::{Obstacle, Progress};
+
+const NEWEST: ClusterVersion = ClusterVersion::NEWEST;
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Time that a standby is given to prepare.
+const STANDBY_WITHIN: Duration = Duration::from_secs(10);
+
+/// The latest state of all members, in this cluster and in the linked one.
+#[derive(Default)]
+struct Sides {
+    own: Mutex<Option<Progress>>,
+    other: Mutex<Option<Progress>>,
+}
+
+/// Returns what this cluster tells the linked one.
+pub fn own_side(node: &Node) -> Progress {
+    let (version, surveyed) = (
+        node.engine.cluster_version(),
+        *node.extensions.get::<Sides>().own.lock(),
+    );
+    surveyed
+        .filter(|_| version < NEWEST)
+        .unwrap_or(Progress::at(version))
+}
+
+/// Notes what the linked cluster has told; `None` if it has not answered, or runs a version that tells nothing.
+pub fn note_other_side(node: &Node, progress: Option<Progress>) {
+    *node.extensions.get::<Sides>().other.lock() = progress;
+}
+
+/// Checks that a cluster which has told this can be the standby of this one.
+pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
+    let version = node.engine.cluster_version();
+    match or_oldest(standby).running >= version.format() {
+        true => Ok(()),
+        false => Err(CommandError::err(format_args!(
+            "The cluster that would be the standby could not read data of version {version}. Upgrade and start all of its nodes first"
+        ))),
+    }
+}
+
+fn or_oldest(told: Option<Progress>) -> Progress {
+    told.unwrap_or(Progress::at(ClusterVersion::OLDEST_WRITTEN))
+}
+
+fn linked(node: &Node) -> Linked {
+    let other = or_oldest(*node.extensions.get::<Sides>().other.lock());
+    match node.region.state().filter(|it| it.link.is_some()) {
+        None => Linked::None,
+        Some(region) if region.role == Role::Primary => Linked::Standby(other),
+        Some(_) => Linked::Primary(other),
+    }
+}
+
+/// Gives a new cluster this version, since it has none to go back to, unless it has the hold file. Blocks on the disk.
+pub fn begin_cluster(node: &Node) -> io::Result<()> {
+    let own = member::take(node, Step::Report)?;
+    if own.created < DATA_FORMAT || own.prepared == DATA_FORMAT || own.has_hold_file {
+        return Ok(());
+    }
+    member::take(node, Step::Prepare(DATA_FORMAT))?;
+    let (version, created) = (NEWEST, NEWEST);
+    agreed_value::save::<AgreedVersion>(node, Some(Finalized { version, created }))
+}
+
+/// Asks all members. Returns the state of those that answer, and whether the upgrade may be finalized.
+pub async fn survey(
+    node: &Arc<Node>,
+    is_ordered: bool,
+) -> Result<(Progress, Result<(), Obstacle>), Obstacle> {
+    let is_member = node.agreed.is_begun() || node.is_detached.load(Relaxed);
+    if node.is_removed() || is_member && node.replication().is_none() {
+        return Err(Obstacle::Detached);
+    }
+    let (own, answered) = take_everywhere(node, &others(node), Step::Report).await?;
+    *node.extensions.get::<Sides>().own.lock() = answered.is_ok().then_some(own);
+    Ok((
+        own,
+        answered.and(rule::may_prepare(own, linked(node), is_ordered)),
+    ))
+}
+
+/// Holds the current upgrade, or the next. One member suffices, and the others copy its hold during the upgrade.
+pub async fn hold(node: &Arc<Node>) -> CommandResult {
+    let held = take_everywhere(node, &others(node), Step::Hold).await;
+    held.map(drop).map_err(CommandError::err)
+}
+
+/// Finalizes the upgrade despite any hold, and ends the hold even if there is no upgrade.
+pub async fn finalize(node: &Arc<Node>) -> CommandResult {
+    let verdict = survey(node, true).await.and_then(|it| it.1);
+    verdict.map_err(CommandError::err)?;
+    // Any other code would say that nothing was done (I3).
+    prepare_and_commit(node).await.map_err(|cause| {
+        let line = format!(
+            "NOQUORUM Some nodes may no longer be able to roll back, so repeat the command: {cause}"
+        );
+        CommandError::Line(line.into())
+    })
+}
+
+/// Finalizes the upgrade as soon as nothing speaks against it.
+pub async fn finalize_when_ready(node: Arc<Node>) {
+    let mut logged = String::new();
+    while node.engine.cluster_version() < NEWEST {
+        let failure = match is_due(&node).await {
+            Ok(()) => prepare_and_commit(&node)
+                .await
+                .err()
+                .map(|it| it.to_string()),
+            Err(obstacle) => Some(obstacle.to_string()),
+        };
+        if let Some(reason) = failure.filter(|it| *it != logged) {
+            tracing::info!("the upgrade to {NEWEST} is not finalized: {reason}");
+            logged = reason;
+        }
+        sleep(CHECK_EVERY).await;
+    }
+}
+
+async fn is_due(node: &Arc<Node>) -> Result<(), Obstacle> {
+    let (own, verdict) = survey(node, false).await?;
+    if own.has_hold_file {
+        // The hold then outlasts the replacement of the members that were given it.
+        take_here(node, Step::CopyHold).await?;
+    }
+    verdict
+}
+
+async fn prepare_and_commit(node: &Arc<Node>) -> CommandResult {
+    let members = others(node);
+    let prepared = take_everywhere(node, &members, Step::Prepare(DATA_FORMAT)).await;
+    let own = prepared.and_then(|(own, outcome)| outcome.map(|()| own));
+    let own = own.map_err(CommandError::err)?;
+    if node.engine.cluster_version() == NEWEST {
+        return Ok(());
+    }
+    *node.extensions.get::<Sides>().own.lock() = Some(own);
+    let began = Instant::now();
+    while rule::may_commit(linked(node)).is_err() && began.elapsed() < STANDBY_WITHIN {
+        sleep(CHECK_EVERY).await;
+    }
+    let raise = |agreed: &mut Option<Finalized>| {
+        rule::may_commit(linked(node)).map_err(CommandError::err)?;
+        if others(node).iter().any(|id| !members.contains(id)) {
+            return Err(CommandError::err("A node has joined meanwhile"));
+        }
+        let created = agreed
+            .map(|it| it.created)
+            .or(ClusterVersion::of_format(own.created));
+        *agreed = Some(Finalized {
+            version: NEWEST,
+            created: created.unwrap_or(NEWEST),
+        });
+        Ok(())
+    };
+    consensus::change::<AgreedVersion, _>(node, raise).await?;
+    tracing::info!("the upgrade to {NEWEST} is finalized, and can no longer be rolled back");
+    Ok(())
+}
