@@ -1,5 +1,8 @@
 //! Rolling upgrades from earlier versions.
 
+mod load;
+mod rollback;
+
 use std::fs;
 
 use coterie_client::{Client, Commands, Error};
@@ -13,6 +16,36 @@ use crate::torture::{figures, survive};
 fn server_in(variable: &str) -> String {
     std::env::var(variable)
         .unwrap_or_else(|_| panic!("{variable} names no server: use tests/run faults"))
+}
+
+/// Returns the options of an earlier server with few partitions.
+fn older(variable: &str) -> Options {
+    let mut options = Options::new(Program::Subject).flag("partitions", "4");
+    options.executable = Some(server_in(variable));
+    options
+}
+
+fn joining(options: Options, to: &Server) -> Options {
+    options.flag("join", &format!("127.0.0.1:{}", to.port()))
+}
+
+/// Starts two nodes of an earlier version, and upgrades the first.
+fn mixed_pair(variable: &str) -> (Server, Server) {
+    let mut first = Server::start(older(variable));
+    first.connect().expect_ok("SET key before");
+    let second = Server::start(joining(older(variable), &first));
+    wait_for(&first, "CLUSTER INFO", "cluster_size:2");
+    wait_for(&first, "CLUSTER INFO", "moving_partitions:0");
+    upgrade(&mut first);
+    wait_for(&first, "GET key", "before");
+    (first, second)
+}
+
+fn assert_refuses(server: &Server, variable: &str) {
+    let log = Server::try_start(joining(older(variable), server))
+        .err()
+        .expect("a refusal");
+    assert!(log.contains("upgrade it first"), "{log}");
 }
 
 fn upgrade_under_load(variable: &str) {
@@ -163,45 +196,25 @@ fn users_are_agreed_once_the_last_node_is_upgraded() {
 
 #[test]
 fn a_cluster_with_an_older_node_stays_sharded_until_its_operator_changes_that() {
-    let options = || Options::new(Program::Subject).flag("partitions", "4");
-    let join_older = |to: &Server| {
-        let mut older = options().flag("join", &format!("127.0.0.1:{}", to.port()));
-        older.executable = Some(server_in("COTERIE_TEST_OLDER"));
-        Server::try_start(older)
-    };
-    let assert_refuses = |server: &Server| {
-        let log = join_older(server).err().expect("a refusal");
-        assert!(log.contains("upgrade it first"), "{log}");
-    };
-    assert_refuses(&Server::start(options().flag("layout", "single")));
-
-    let first = Server::start(options().flag("layout", "auto"));
-    let mut second = join_older(&first).unwrap();
-    wait_for(&first, "CLUSTER INFO", "cluster_size:2");
+    let (first, mut second) = mixed_pair("COTERIE_TEST_OLDER");
     let refusal = first.connect().run("COTERIE.LAYOUT SET single");
     assert!(refusal.is_error("ERR Node"), "{refusal}");
     upgrade(&mut second);
     wait_for(&second, "INFO cluster", "cluster_layout_configured:sharded");
     wait_for(&second, "COTERIE.LAYOUT SET single", "OK");
     wait_for(&first, "INFO cluster", "cluster_layout:single");
-    assert_refuses(&second);
+    assert_refuses(&second, "COTERIE_TEST_OLDER");
 }
 
 #[test]
 fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
     const TURN_ON: &str = "COTERIE.POLICY SET 0 consistency available conflicts siblings";
-    let options = Options::new(Program::Subject).flag("partitions", "4");
-    let first = Server::start(options.clone().flag("layout", "sharded"));
-    first.connect().expect_ok("SET key before");
-    let refusal = first.connect().run(TURN_ON);
+    let refusal = Server::subject().connect().run(TURN_ON);
     assert!(
         refusal.is_error("ERR This server is standalone"),
         "{refusal}"
     );
-    let mut older = options.flag("join", &format!("127.0.0.1:{}", first.port()));
-    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
-    let mut second = Server::start(older.clone());
-    wait_for(&first, "CLUSTER INFO", "cluster_size:2");
+    let (first, mut second) = mixed_pair("COTERIE_TEST_OLDER");
     let refusal = first.connect().run(TURN_ON);
     assert!(refusal.is_error("ERR Node"), "{refusal}");
 
@@ -210,40 +223,90 @@ fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
         first.connect().run(TURN_ON).integer().is_some()
     });
     wait_for(&second, "SIBLINGS.GET key", "before");
-    let log = Server::try_start(older).err().expect("a refusal");
-    assert!(log.contains("upgrade it first"), "{log}");
+    assert_refuses(&first, "COTERIE_TEST_OLDER");
+}
+
+#[test]
+fn a_node_without_module_values_does_not_join_during_an_upgrade() {
+    let (first, _second) = mixed_pair("COTERIE_TEST_LAST_RELEASE");
+    first.connect().expect_ok("JSON.SET document $ 1");
+    assert_refuses(&first, "COTERIE_TEST_FORMAT_8");
+}
+
+#[test]
+fn an_upgrade_keeps_the_reported_version_of_redis() {
+    let reports = |server: &Server, version: &str| {
+        let mut client = server.connect();
+        assert!(
+            client
+                .run("INFO server")
+                .text()
+                .contains(&format!("redis_version:{version}"))
+        );
+        assert_eq!(
+            client.run("CONFIG GET redis-version").items()[1].text(),
+            version
+        );
+    };
+    let mut first = Server::start(older("COTERIE_TEST_FORMAT_8"));
+    for _ in 0..2 {
+        upgrade(&mut first);
+        reports(&first, "8.2.3");
+        first.connect().expect_ok("COTERIE.UPGRADE FINALIZE");
+    }
+    first.kill();
+    first.restart_with(|it| it.flags.push(("redis-version".into(), "8.8.0".into())));
+    reports(&first, "8.8.0");
+    first.kill();
+    first.restart_with(|it| drop(it.flags.pop()));
+    let second = Server::start(joining(
+        Options::new(Program::Subject).flag("partitions", "4"),
+        &first,
+    ));
+    reports(&second, "8.2.3");
+    wait_for(&second, "CONFIG SET redis-version 8.8.0", "OK");
+    upgrade(&mut first);
+    wait_for(&first, "INFO server", "redis_version:8.8.0");
 }
 
 #[test]
 fn an_older_node_is_filled_with_long_lists_and_streams() {
-    let options = Options::new(Program::Subject).flag("partitions", "4");
-    let first = Server::start(options.clone().flag("layout", "sharded"));
-    let mut client = first.connect();
-    // An empty partition may need no copy, so each gets a key.
-    client.expect_ok("MSET a 1 b 1 c 1 d 1");
-    for index in 100..300 {
-        let value = index.to_string().repeat(3000);
-        client.call(&["RPUSH", "list", &value]);
-        client.call(&["XADD", "stream", "*", "field", &value]);
+    let (first, second) = mixed_pair("COTERIE_TEST_OLDER");
+    let (mut client, mut reads) = (first.connect(), Vec::new());
+    wait_until("the upgraded node leads", || {
+        client.info("led_partitions") > 0
+    });
+    // Each tag is in another partition.
+    for tag in ["a", "b", "c", "d"] {
+        let (list, stream) = (format!("{{{tag}}}list"), format!("{{{tag}}}stream"));
+        for index in 100..300 {
+            let value = index.to_string().repeat(3000);
+            client.call(&["RPUSH", &list, &value]);
+            client.call(&["XADD", &stream, "*", "field", &value]);
+        }
+        client.run(&format!("EXPIRE {list} 1000"));
+        client.expect_ok(&format!("XGROUP CREATE {stream} group 0"));
+        client.run(&format!(
+            "XREADGROUP GROUP group reader COUNT 3 STREAMS {stream} >"
+        ));
+        reads.extend([
+            format!("LRANGE {list} 0 -1"),
+            format!("PEXPIRETIME {list}"),
+            format!("XRANGE {stream} - +"),
+            format!("XPENDING {stream} group"),
+        ]);
     }
-    client.run("EXPIRE list 1000");
-    client.expect_ok("XGROUP CREATE stream group 0");
-    client.run("XREADGROUP GROUP group reader COUNT 3 STREAMS stream >");
-    let reads = [
-        "LRANGE list 0 -1",
-        "PEXPIRETIME list",
-        "XRANGE stream - +",
-        "XPENDING stream group",
-    ];
-    let expected = reads.map(|it| client.run(it));
+    let expected = Vec::from_iter(reads.iter().map(|it| client.run(it)));
+    let copies = client.info("resync_full");
 
-    let mut older = options.flag("join", &format!("127.0.0.1:{}", first.port()));
-    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
-    let second = Server::start(older);
-    wait_for(&second, "CLUSTER INFO", "cluster_size:2");
-    let mut local = second.connect();
+    // Only a node of its own version admits it.
+    let third = Server::start(joining(older("COTERIE_TEST_OLDER"), &second));
+    wait_for(&third, "CLUSTER INFO", "cluster_size:3");
+    wait_for(&third, "CLUSTER INFO", "moving_partitions:0");
+    let mut local = third.connect();
     local.expect_ok("COTERIE.CONSISTENCY READ one");
     wait_until("the copy", || {
-        client.info("resync_full") >= 4 && reads.map(|it| local.run(it)) == expected
+        client.info("resync_full") > copies
+            && Vec::from_iter(reads.iter().map(|it| local.run(it))) == expected
     });
 }

@@ -37,4 +37,5 @@ mod successors;
 mod transactions;
 pub(crate) mod two_phase;
 mod users;
+mod versions;
 mod walks;

@@ -242,7 +242,8 @@ impl Cluster {
             .append(true)
             .open(self.log_path(index))
             .expect("the log");
-        let mut command = command(Program::Subject.path());
+        let executable = self.setup.executable.clone();
+        let mut command = command(executable.unwrap_or_else(|| Program::Subject.path()));
         command.args(["--port", &node.address.port().to_string()]);
         command.args(["--cluster-port", &node.cluster_port.to_string()]);
         command.args(["--bind", &node.address.ip().to_string()]);

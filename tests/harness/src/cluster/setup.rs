@@ -51,6 +51,8 @@ pub struct Setup {
     pub node_flags: BTreeMap<usize, Vec<(String, String)>>,
     /// Seed of the network's packet losses.
     pub seed: u64,
+    /// The path of another version of the server.
+    pub executable: Option<String>,
 }
 
 impl Setup {
@@ -78,6 +80,7 @@ impl Setup {
             flags,
             node_flags: BTreeMap::new(),
             seed: 0,
+            executable: None,
         };
         let detection = match link {
             Link::Loopback => Detection::Generous,
