@@ -19,6 +19,10 @@ def server(*values: str) -> Object:
 
 
 class Chart(unittest.TestCase):
+    def test_upgrades_are_held_unless_that_is_turned_off(self) -> None:
+        for values, expected in {"upgrade={}": "yes", "upgrade=null": "yes", "upgrade.hold=false": "no"}.items():
+            self.assertIn({"name": "COTERIE_HOLD_UPGRADE", "value": expected}, server(values)["env"])
+
     def test_lint(self) -> None:
         for values in (CHART / "values.yaml", PACKAGING / "tests/all-options.yaml"):
             run("helm", "--kubeconfig=/dev/null", "lint", "--strict", CHART, "--values", values)

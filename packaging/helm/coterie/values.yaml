@@ -10,6 +10,10 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+upgrade:
+  # Lets helm rollback return to the previous version until you run coterie-ctl upgrade finalize.
+  hold: true
+
 # Replaces the prefix of all names, which is RELEASE-coterie, or RELEASE if that contains "coterie".
 fullnameOverride: ""
 clusterDomain: cluster.local

@@ -59,7 +59,13 @@ fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
                 client.run(&format!("FT.SEARCH {name} found")).items().len() == 3
             });
         }
-        let log = cluster.log(node);
+        // Edits of passwords must take effect during a hold too, so 0.1.11 meets this entry, and ignores it.
+        let log = String::from_iter(
+            cluster
+                .log(node)
+                .lines()
+                .filter(|it| !it.contains("'file-history'")),
+        );
         assert!(
             !log.contains("this version can't") && !log.contains("damaged"),
             "{log}"
