@@ -122,6 +122,7 @@ impl Prepared {
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
+        config.keep_redis_version(engine.log().format().created.redis_version());
         tracing::info!(
             entries = summary.checkpoint_entries,
             records = summary.records,

@@ -120,6 +120,8 @@ struct Sources {
     log_filter: Option<String>,
     /// The value of `COTERIE_HOLD_UPGRADE`.
     holds_upgrades: bool,
+    /// See [`Config::keep_redis_version`].
+    kept_redis_version: Option<RedisVersion>,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
     disables_cluster: bool,
     /// The source of each setting that one has given, by its proper name.
@@ -282,7 +284,10 @@ impl Config {
     #[doc(hidden)]
     pub fn changed(&self, other: &Config) -> Vec<&'static str> {
         parameter::all()
-            .filter(|parameter| (parameter.get)(self) != (parameter.get)(other))
+            .filter(|parameter| match parameter.name {
+                source::REDIS_VERSION => self.differs_in_redis_version(other),
+                _ => (parameter.get)(self) != (parameter.get)(other),
+            })
             .map(|parameter| parameter.name)
             .collect()
     }

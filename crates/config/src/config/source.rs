@@ -2,9 +2,14 @@
 
 use std::sync::LazyLock;
 
+use coterie_base::redis_version::RedisVersion;
+
 use super::error::{Place, SetError};
 use super::parameter::{self, lookup};
 use super::table::{CLUSTER_ENABLED, Config};
+
+/// The setting whose default an upgrade keeps.
+pub(super) const REDIS_VERSION: &str = "redis-version";
 
 static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
 
@@ -70,12 +75,42 @@ impl Config {
         lookup(name).map(|it| it.get(self))
     }
 
+    /// Replaces the default of `redis-version` by that of the version which created the cluster.
+    #[doc(hidden)]
+    pub fn keep_redis_version(&mut self, default: RedisVersion) {
+        if self.source(REDIS_VERSION) == Source::Default {
+            self.redis_version = default;
+        }
+        self.origin.kept_redis_version = Some(default);
+    }
+
+    fn default_text(&self, name: &str) -> Option<String> {
+        match self.origin.kept_redis_version {
+            Some(kept) if name == REDIS_VERSION => Some(kept.to_string()),
+            _ => DEFAULTS.text(name),
+        }
+    }
+
+    /// Compares `redis-version` under one default, since files don't know the kept one.
+    pub(super) fn differs_in_redis_version(&self, other: &Config) -> bool {
+        let knowing = if self.origin.kept_redis_version.is_some() {
+            self
+        } else {
+            other
+        };
+        let value = |it: &Config| {
+            it.stated(REDIS_VERSION)
+                .or(knowing.default_text(REDIS_VERSION))
+        };
+        value(self) != value(other)
+    }
+
     /// Returns the source of the setting with this proper name.
     #[doc(hidden)]
     pub fn source(&self, name: &str) -> Source {
         match self.origin.stated.get(name) {
             Some(source) => *source,
-            None if self.text(name) == DEFAULTS.text(name) => Source::Default,
+            None if self.text(name) == self.default_text(name) => Source::Default,
             None => Source::Program,
         }
     }
@@ -100,7 +135,7 @@ impl Config {
         let Some(name) = Config::proper_name(name).filter(|_| value == Config::UNSET) else {
             return self.set(&[(name, value)]);
         };
-        let default = DEFAULTS.text(name).unwrap_or_default();
+        let default = self.default_text(name).unwrap_or_default();
         let mut config = self.set(&[(name.as_bytes(), default.as_bytes())])?;
         config.origin.stated.remove(name);
         config.origin.disables_cluster &= name != CLUSTER_ENABLED;

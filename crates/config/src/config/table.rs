@@ -567,7 +567,8 @@ parameters! {
         commandlog_large_reply_max_len: u64 = "128", integer(0, i64::MAX), Live;
         /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
         cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
-        /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0.
+        /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0. An
+        /// upgraded cluster keeps the default of its earlier version.
         redis_version: RedisVersion = "8.8.0", Kind::Version, ClusterWide;
         /// Milliseconds that a script may run before other clients get BUSY and SCRIPT KILL can stop it. After twice
         /// that time, it is killed and rolled back.

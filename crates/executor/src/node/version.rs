@@ -1,5 +1,7 @@
 //! The cluster version of a node, which is an agreed value.
 
+use std::convert::Infallible;
+
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::version::{self, Finalized};
 use coterie_protocol::internal::Capability;
@@ -31,13 +33,19 @@ impl AgreedValue for AgreedVersion {
 
     fn apply(node: &Node, value: Self::Value) {
         *node.extensions.get::<Self>().0.lock() = value;
-        if let Some(Finalized { version, .. }) = value
-            && let Err(error) = node.engine.raise_cluster_version(version)
-        {
+        let Some(Finalized { version, created }) = value else {
+            return;
+        };
+        if let Err(error) = node.engine.raise_cluster_version(version) {
             node.fail(format!(
                 "can't record the cluster version {version}: {error}"
             ));
         }
+        let Ok(()) = node.change_config::<Infallible>(|current| {
+            let mut config = current.clone();
+            config.keep_redis_version(created.redis_version());
+            Ok(config)
+        });
     }
 
     fn report_unreadable(node: &Node, _: String) {

@@ -358,3 +358,16 @@ fn get_matches_names_by_pattern() {
         assert_eq!(get(&config, name), value);
     }
 }
+
+/// `CONFIG REWRITE` and a restart save what differs from the files.
+#[test]
+fn a_kept_redis_version_is_no_change_but_setting_the_newest_is() {
+    let (files, mut kept) = (Config::default(), Config::default());
+    kept.keep_redis_version(crate::config::RedisVersion::parse("8.2.3").unwrap());
+    assert_eq!(kept.changed(&files), [""; 0]);
+    let newest = files.redis_version.to_string();
+    let raised = kept.set(&[(b"redis-version", newest.as_bytes())]).unwrap();
+    assert_eq!(raised.changed(&files), ["redis-version"]);
+    let reset = raised.with_entry(b"redis-version", Config::UNSET).unwrap();
+    assert_eq!(reset.redis_version.to_string(), "8.2.3");
+}
