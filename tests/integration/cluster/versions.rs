@@ -44,7 +44,15 @@ fn a_node_that_joins_a_held_cluster_takes_its_version_and_its_hold() {
     for server in [&first, &second] {
         assert!(!is_finalized(server) && format(server).contains("version 11"));
     }
+    let new_rule = "ACL SETUSER operator (+COTERIE.UPGRADE|status)";
+    assert!(
+        first
+            .connect()
+            .run(new_rule)
+            .is_error("ERR The previous version")
+    );
     second.connect().expect_ok("COTERIE.UPGRADE FINALIZE");
+    first.connect().expect_ok(new_rule);
     for server in [&first, &second] {
         assert!(is_finalized(server) && !format(server).contains("version 11"));
         assert!(!server.dir().join(HOLD).exists());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::ReplyWriter;
+use coterie_protocol::internal::Capability;
 
 use super::agreed;
 use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
@@ -87,7 +88,32 @@ fn changed(node: &Node, user: Option<&User>, rules: &[Vec<u8>]) -> Result<User, 
             CommandError::quoting(before, rule, &format!("': {}", error.explain(rule)))
         })?;
     }
+    check_rollback(node, &user)?;
     Ok(user)
+}
+
+/// Refuses rules that name a command which the cluster version lacks, because a node of that version disables such a user.
+fn check_rollback(node: &Node, user: &User) -> CommandResult {
+    const ADDED: [(&str, Capability); 4] = [
+        ("coterie.backup|headroom", Capability::ClusterVersion),
+        ("coterie.backup|metadata", Capability::ClusterVersion),
+        ("coterie.config", Capability::ClusterVersion),
+        ("coterie.upgrade", Capability::ClusterVersion),
+    ];
+    let is_named = |name: &str| {
+        let rules = user.permissions();
+        let mut rules = rules.split(|byte| b" (".contains(byte));
+        rules.any(|it| matches!(it, [b'+' | b'-', rest @ ..] if rest.starts_with(name.as_bytes())))
+    };
+    match ADDED
+        .iter()
+        .find(|(name, since)| !node.may_write(*since) && is_named(name))
+    {
+        Some((name, _)) => Err(CommandError::err(format_args!(
+            "The previous version has no command '{name}', and would disable this user. Finalize the upgrade first"
+        ))),
+        None => Ok(()),
+    }
 }
 
 async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> Vec<u8> {
