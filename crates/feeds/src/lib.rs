@@ -15,7 +15,7 @@ pub mod redis_replication;
 pub mod regions;
 
 use coterie_base::{aside, clock, lock, seams};
-use coterie_cluster::{topology, transport};
+use coterie_cluster::topology;
 use coterie_config::{acl, config, tls};
 use coterie_disk::{tier, wal};
 use coterie_engine::engine;

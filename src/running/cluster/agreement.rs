@@ -11,7 +11,6 @@ use coterie_commands::commands::agreement;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
 use coterie_executor::node::metadata_lease::LEASE_NS;
-use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
