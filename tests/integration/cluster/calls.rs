@@ -94,7 +94,7 @@ fn released_calls_to_members_keep_their_bytes() {
     let room = postcard::take_from_bytes::<(u64, u64)>(room.strip_prefix(b"room").unwrap());
     assert_eq!(room.unwrap().1, [1, 0], "it has keys, and is no successor");
 
-    assert!(node.json(b"status 1")["version"].is_string());
+    assert!(node.json(b"status 1")["run_id"].is_string());
     assert!(!node.json(b"facts 1")["server"].is_null());
     let order =
         br#"command 1 {"command":["SLOWLOG","GET","0"],"user":[100,101,102,97,117,108,116]}"#;
