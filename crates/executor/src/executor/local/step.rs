@@ -86,12 +86,12 @@ impl Step<'_> {
             }
         }
         prepare(&mut self.cx, transaction);
-        self.call(transaction, once.as_ref())
+        self.call(transaction, once)
     }
 
     /// Calls the handler, notes what it has read, and records the request's id. A failure with an id is committed at once.
     #[inline(always)]
-    fn call(&mut self, transaction: &mut Transaction<'_>, once: Option<&Once>) -> CommandResult {
+    fn call(&mut self, transaction: &mut Transaction<'_>, once: Option<Once>) -> CommandResult {
         let (cx, changed_before) = (&mut self.cx, transaction.changed_bytes());
         let (origin, start) = (&cx.session.origin, cx.out.len());
         let (caller, database) = ((origin, &cx.session.haste), origin.database);

@@ -125,9 +125,9 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             }
         };
         self.step(current, here, synced).await_record(record);
-        if failure.is_some() {
+        if let Some(error) = failure {
             let mut cx = self.cx.reborrow();
-            return Break(cx.execute_here(current.call(), here, failure));
+            return Break(cx.execute_here(current.call(), here, Some(error)));
         }
         // The time of the last one includes the append.
         if let Some(start) = open {
