@@ -45,7 +45,7 @@ class Chart(unittest.TestCase):
 
     def test_passwords_and_users_come_from_the_mounted_secret(self) -> None:
         container = server('auth={"existingSecret": "auth", "users": true}', "serviceMonitor.enabled=true")
-        for flag in ("--requirepass-file=/run/auth/password", "--aclfile=/run/auth/users.acl", "--aclfile-reload=yes"):
+        for flag in ("--requirepass-file=/run/auth/password", "--aclfile=/run/auth/users.acl", "--reload-aclfile=yes"):
             self.assertIn(flag, container["args"])
         self.assertFalse({"COTERIE_REQUIREPASS", "COTERIE_USER"} & {it["name"] for it in container["env"]})
 

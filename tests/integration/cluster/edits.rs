@@ -194,7 +194,7 @@ fn a_saved_file_is_no_edit_and_a_mounted_one_is_reloaded() {
     fs::write(&file, "user app on >old ~* +@all\n").unwrap();
     let setup = setup(2)
         .node_flag(1, "aclfile", file.to_str().unwrap())
-        .flag("aclfile-reload", "yes");
+        .flag("reload-aclfile", "yes");
     let mut cluster = Cluster::start(setup.clone());
     wait_for_reports(&cluster);
     for line in [

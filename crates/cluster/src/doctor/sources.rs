@@ -20,7 +20,6 @@ pub const PRIMARY: &str = "primary";
 
 /// Words in the names of the settings that give a node its addresses, files and place, and so are meant to differ.
 const INDIVIDUAL: &[&str] = &[
-    "aclfile",
     "announce",
     "bind",
     "dir",
@@ -123,8 +122,8 @@ pub(super) fn examine(heard: &Heard<'_>) -> Vec<Finding> {
 fn judge(nodes: &[&str], reports: &Reports<'_>) -> Option<Finding> {
     let first = reports.values().next()?;
     let name = escaped(first.name.as_bytes());
-    let is_individual =
-        !first.is_cluster_wide && name.split('-').any(|it| INDIVIDUAL.contains(&it));
+    let is_individual = !first.is_cluster_wide
+        && (name == "aclfile" || name.split('-').any(|it| INDIVIDUAL.contains(&it)));
     if !is_individual && let Some(values) = differing(nodes, reports, |it| &it.value) {
         let problem = format!("The nodes differ in {name}: {values}.");
         let advice = "Give all nodes the same value, also in their configuration files.";

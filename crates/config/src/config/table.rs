@@ -158,7 +158,7 @@ parameters! {
         /// SAVE. Its users replace the default user and its password.
         aclfile: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Apply edits of the aclfile while the server runs. Unlike ACL LOAD, this changes only what was edited.
-        aclfile_reload: bool = "no", Kind::Bool, AtStart;
+        reload_aclfile: bool = "no", Kind::Bool, AtStart;
         /// Additional users, each as a name followed by ACL rules ("alice on >secret ~app:* +@all"). This cannot be
         /// combined with aclfile. CONFIG REWRITE writes the current users.
         user: Vec<String> = "", Kind::Lines, AtStart;

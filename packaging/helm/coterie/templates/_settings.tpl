@@ -25,7 +25,7 @@
 {{- if .Values.auth.users -}}
 {{- $_ = required "auth.users needs auth.existingSecret." .Values.auth.existingSecret -}}
 {{- $_ = set $flags "aclfile" "/run/auth/users.acl" -}}
-{{- $_ = set $flags "aclfile-reload" true -}}
+{{- $_ = set $flags "reload-aclfile" true -}}
 {{- end -}}
 {{- if .Values.api.enabled -}}
 {{- $_ = set $flags "api-port" 8080 -}}

@@ -53,13 +53,13 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Puts edits of the password files in force, and with `aclfile-reload` those of the `aclfile`.
+/// Puts edits of the password files in force, and with `reload-aclfile` those of the `aclfile`.
 pub async fn reload_users(node: Arc<Node>) {
     let config = node.config.load_full();
     let paths = [
         config.requirepass_file.clone(),
         config.requirepass_second_file.clone(),
-        config.aclfile.clone().filter(|_| config.aclfile_reload),
+        config.aclfile.clone().filter(|_| config.reload_aclfile),
     ];
     if paths.iter().all(Option::is_none) {
         return;
@@ -87,7 +87,7 @@ fn reload(node: &Node) -> Result<(), String> {
         .config
         .aclfile
         .as_deref()
-        .filter(|_| base.config.aclfile_reload)
+        .filter(|_| base.config.reload_aclfile)
         .map(read)
     {
         Some(Err(error)) => return Err(format!("'aclfile': {error}")),
