@@ -242,3 +242,55 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
         "{refusal}"
     );
 }
+
+#[test]
+fn edits_replace_earlier_commands_during_a_hold_and_leave_no_new_override() {
+    let release = |is_old: bool, password: &str, limit: &str| {
+        let mut setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
+        setup.executable = is_old.then(|| server_in(LAST_RELEASE));
+        setup
+            .flag("user", &format!("app on >{password} +@all"))
+            .flag("lua-time-limit", limit)
+    };
+    let mut cluster = Cluster::start(release(true, "first", "1000"));
+    cluster
+        .client(0)
+        .expect_ok("ACL SETUSER app resetpass >leaked -flushall");
+    cluster.operate(
+        0,
+        &["upgrade", "hold", "--dir", cluster.dir(0).to_str().unwrap()],
+    );
+    for (is_old, configured, in_force, limit) in [
+        (false, "first", "leaked", "1000"),
+        (false, "new", "new", "2000"),
+        (true, "new", "new", "1000"),
+    ] {
+        *cluster.setup_mut() = release(is_old, configured, limit);
+        for node in 0..2 {
+            cluster.terminate(node);
+            cluster.restart(node);
+            cluster.wait_until_healthy(node);
+        }
+        for node in 0..2 {
+            let mut client = cluster.client(node);
+            wait_until("a majority", || client.run("ACL SETUSER other").is_ok());
+            // Even without a file, this waits until the node has reported its flags.
+            assert!(client.run("CONFIG REWRITE").is_error("ERR"));
+            for word in ["first", "leaked", "new"] {
+                let reply = client.run(&format!("AUTH app {word}"));
+                assert_eq!(reply.is_ok(), word == in_force, "{word}");
+            }
+            assert!(client.run("FLUSHALL").is_error("NOPERM"));
+            assert_eq!(
+                client.run("CONFIG GET lua-time-limit").items()[1].text(),
+                limit
+            );
+        }
+        let said = String::from_utf8(cluster.ctl(0, &["doctor"]).stdout).unwrap();
+        assert_eq!(
+            said.contains("user app passwords"),
+            configured != in_force,
+            "{said}"
+        );
+    }
+}

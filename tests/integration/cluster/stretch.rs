@@ -30,7 +30,7 @@ fn leaders_follow_their_zone_and_the_doctor_checks_both_settings() {
             .is_error("ERR")
     );
     client.expect_ok("CONFIG SET cluster-round-trip-ms 80 leader-zone south");
-    diagnosis(&cluster, 3, &["leader-zone", "round-trip"]);
+    diagnosis(&cluster, 3, &["leader-zone", "round-trip", "overridden"]);
     wait_until("the longer lease is stored", || {
         fs::read_to_string(cluster.dir(2).join("LEASE")).is_ok_and(|it| it == "160000000\n")
     });
