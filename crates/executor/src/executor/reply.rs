@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::{Frame, ReplyWriter, Request, RespVersion, frame};
+use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
 
 use super::refusals::{is_refusal, runs_script};
@@ -202,6 +203,17 @@ pub(super) fn apply(mut edits: Vec<Edit>, out: &mut Vec<u8>) {
 pub fn error_line(reply: &[u8]) -> Option<&[u8]> {
     let line = reply.strip_prefix(b"-")?;
     Some(line.strip_suffix(b"\r\n").unwrap_or(line))
+}
+
+/// Returns the content of an encoded bulk string; `None` for any other reply.
+pub fn bulk(mut reply: &[u8]) -> Option<&[u8]> {
+    let token = frame::next_token(&mut reply)?;
+    (token.kind == b'$' && token.number >= 0).then_some(token.content)
+}
+
+/// Decodes the message in the reply to an internal command; `None` if it is an error.
+pub fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
+    postcard::from_bytes(bulk(reply)?).ok()
 }
 
 /// Returns an encoded error.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::frame::next_token;
+use coterie_executor::executor::reply::decode;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
@@ -48,10 +48,8 @@ async fn poll(node: &Arc<Node>, origin: &Origin) -> BTreeMap<u64, Vec<u64>> {
         &Session::of(origin.clone()),
         &OwnedRequest::new(&[ACTIVITY]),
     );
-    let decode = |mut reply: &[u8]| -> Option<Vec<(u64, u64)>> {
-        postcard::from_bytes(next_token(&mut reply)?.content).ok()
-    };
-    let others = asked.await.into_iter().filter_map(|it| decode(&it));
+    let replies = asked.await;
+    let others = replies.iter().filter_map(|it| decode::<Vec<_>>(it));
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (id, counter) in others.flatten().chain(counters(node)) {
         all.entry(id).or_default().push(counter);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::reply::bulk;
 use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion, frame};
@@ -271,12 +272,6 @@ impl Migration {
         accepted(&exchange(&mut target, &[b"SELECT", request.arg(4)], self.limit).await?)?;
         Ok(target)
     }
-}
-
-/// Returns the bytes of an encoded bulk string; `None` for a null.
-fn bulk(reply: &[u8]) -> Option<&[u8]> {
-    let rest = reply.splitn(2, |byte| *byte == b'\n').nth(1)?;
-    rest.strip_suffix(b"\r\n")
 }
 
 /// Returns the number on the only line of a reply.

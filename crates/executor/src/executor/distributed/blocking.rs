@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{OwnedRequest, Request};
 use futures_util::future::select_all;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::courier::Courier;
-use super::message::{AWAIT, Blocked, MALFORMED, encode};
+use super::message::{AWAIT, Blocked, MALFORMED};
 use super::transaction::Transaction;
 use crate::executor::blocking::{Absence, UNBLOCKED, ended, nothing, until};
 use crate::executor::delay::Delay;

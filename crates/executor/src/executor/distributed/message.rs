@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::links::Links;
+use crate::executor::reply::bulk;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
@@ -195,18 +196,9 @@ impl Message {
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data can be encoded")
-}
-
 /// Returns what follows the first line of a reply.
 pub(super) fn body(reply: &[u8]) -> &[u8] {
     memchr::memchr(b'\n', reply).map_or(&[], |end| &reply[end + 1..])
-}
-
-/// Decodes a participant's reply; `None` if it is an error.
-pub(super) fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
-    postcard::from_bytes(body(reply.strip_prefix(b"$")?)).ok()
 }
 
 impl Output {
@@ -225,8 +217,7 @@ impl Output {
 impl Stepped {
     /// Decodes the reply to a step, and the fencing token if that follows; `None` if it is an error.
     pub fn decode(reply: &[u8]) -> Option<(Stepped, Option<u64>)> {
-        let fields = body(reply.strip_prefix(b"$")?).strip_suffix(b"\r\n")?;
-        let (stepped, rest) = postcard::take_from_bytes(fields).ok()?;
+        let (stepped, rest) = postcard::take_from_bytes(bulk(reply)?).ok()?;
         Some((stepped, postcard::from_bytes(rest).ok()))
     }
 }

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::OwnedRequest;
 use serde::Serialize;
 
 use super::message::{
-    ABORTED, Handle, Invocation, MALFORMED, Message, NO_TOKEN, Snapshot, Step, Stepped, encode,
+    ABORTED, Handle, Invocation, MALFORMED, Message, NO_TOKEN, Snapshot, Step, Stepped,
 };
 use super::tentative::{Tentative, invoke, keys_of, load_for_replay};
 use crate::executor::{Call, CommandError, CommandResult, reply_limit, table};

@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::courier::Courier;
-use super::message::{Message, STAGE, decode, encode};
+use super::message::{Message, STAGE};
 use crate::executor::delay::Delay;
 use crate::executor::forward;
 use crate::executor::forward::time_limit::time_limit;
+use crate::executor::reply::decode;
 use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::order::Term;

@@ -3,8 +3,9 @@
 use super::command::Statement;
 use super::coordinator::Abort;
 use super::courier::Courier;
-use super::message::{Invocation, Message, STAGE, Snapshot, decode};
+use super::message::{Invocation, Message, STAGE, Snapshot};
 use crate::executor::forward::scatter::Split;
+use crate::executor::reply::decode;
 use crate::executor::reply_limit;
 
 /// Number of rounds after which the keys change too often, and are better locked.

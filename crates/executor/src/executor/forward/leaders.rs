@@ -7,7 +7,6 @@ use std::time::Duration;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError};
-use coterie_protocol::frame::next_token;
 use coterie_protocol::internal::OLDEST_VERSION;
 use coterie_protocol::{NodeId, OwnedRequest, PartitionId, ReplyWriter};
 use coterie_replication::replication::ordered::Leader;
@@ -15,6 +14,7 @@ use coterie_replication::replication::{Peer, Replication, wire};
 use futures_util::future::join_all;
 
 use crate::executor::blocking::Verb;
+use crate::executor::reply::bulk;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 
@@ -94,8 +94,7 @@ impl<Q: Send, R: Send> LeaderCall<Q, R> {
             () = tokio::time::sleep(self.within) => return Err(CallError::Timeout.into()),
         };
         if let Carrier::Command(_) = self.carrier {
-            let bulk = next_token(&mut &reply[..]).filter(|it| it.kind == b'$');
-            reply = reply.slice_ref(bulk.ok_or(EndpointError::Malformed)?.content);
+            reply = reply.slice_ref(bulk(&reply).ok_or(EndpointError::Malformed)?);
         }
         self.endpoint.read(reply).await
     }

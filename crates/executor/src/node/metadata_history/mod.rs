@@ -9,6 +9,7 @@ mod snapshot;
 use std::fs;
 use std::sync::Arc;
 
+use coterie_cluster::transport::endpoint::encode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -18,8 +19,8 @@ use crate::aside::aside;
 use crate::lock::{Mutex, place};
 use crate::wal::durable::{self, Readers};
 pub use history::{History, Item, Period};
+use snapshot::Snapshot;
 pub use snapshot::changed_settings;
-use snapshot::{Snapshot, encode};
 
 /// Name of the file, which has the history in postcard and a checksum.
 const FILE: &str = "metadata-history";

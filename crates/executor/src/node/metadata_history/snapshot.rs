@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Serialize;
+use coterie_cluster::transport::endpoint::encode;
 
 use super::Item;
 use crate::acl::{Dialect, User};
@@ -80,9 +80,4 @@ pub fn changed_settings(config: &Config) -> BTreeMap<String, String> {
     settings
         .map(|(name, value)| (name.into_owned(), value))
         .collect()
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Only a sequence of unknown length could fail.
-    postcard::to_stdvec(value).unwrap_or_default()
 }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::ApplyError;
 use super::change::{Change, Stage, Target};
 use super::fencing::{Claimant, Progress, claim, position_in};
 use super::leaders::{FIRST, Leaders, merging};
-use super::message::{Blob, Message, Part, Reset, Round, encode};
+use super::message::{Blob, Message, Part, Reset, Round};
 use super::sequencer::{Sequencer, Step};
 use crate::changes::{Batch, Cursor};
 use crate::node::Node;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_cluster::transport::endpoint::{Endpoint, released};
+use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
 use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
 use coterie_protocol::internal::Capability;
 use coterie_protocol::quorum::Quorum;
@@ -12,7 +12,7 @@ use coterie_protocol::{OwnedRequest, PartitionId};
 
 use super::ApplyError;
 use super::leaders::{FIRST, Leaders, merging};
-use super::message::{GATHER, Message, Part, Round, View, encode};
+use super::message::{GATHER, Message, Part, Round, View};
 use crate::changes::{Cursor, Scope, Start, Subscription};
 use crate::node::Node;
 use crate::node::region::Role;

@@ -1,11 +1,12 @@
 //! Executes the messages for a standby's partitions, under their locks.
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::DatabaseId;
 use serde::Serialize;
 
 use super::fencing::needs_copy;
 use super::leaders::merging;
-use super::message::{Message, Part, Reset, Round, SUPERSEDED, View, encode};
+use super::message::{Message, Part, Reset, Round, SUPERSEDED, View};
 use super::writing::{MALFORMED, Writing, check_memory, load};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::seams::plant;

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::executor::reply::decode;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Partitions};
 use serde::de::DeserializeOwned;
 
 use super::ApplyError;
-use super::message::{APPLY, MERGE, Message, Part, READ, Round, SUPERSEDED, View, decode, encode};
+use super::message::{APPLY, MERGE, Message, Part, READ, Round, SUPERSEDED, View};
 use crate::executor::session::{Origin, Session};
 use crate::executor::{Pipeline, execute};
 use crate::node::Node;

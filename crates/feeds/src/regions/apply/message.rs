@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 
 use coterie_protocol::PartitionId;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::store::intents::Phase;
@@ -100,13 +99,4 @@ pub(super) struct View {
     /// Whether a transaction of this cluster is prepared, and may still change keys.
     pub is_prepared: bool,
     pub staged: Vec<u8>,
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data can be encoded")
-}
-
-/// Decodes a bulk reply.
-pub(super) fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
-    postcard::from_bytes(&reply[memchr::memchr(b'\n', reply)? + 1..]).ok()
 }

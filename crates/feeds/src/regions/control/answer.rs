@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::message::{Answer, Question, Sender, Shape, VERSION, decode, encode};
+use coterie_cluster::transport::endpoint::encode;
+
+use super::message::{Answer, Question, Sender, Shape, VERSION, decode};
 use super::metadata::{Fingerprint, Metadata};
 use super::roles::{catch_up, check_fit, hear, keep_changes, settle};
 use super::storage::{current, latest};

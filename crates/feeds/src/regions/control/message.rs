@@ -124,8 +124,3 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, Option<Pro
     let (message, rest) = postcard::take_from_bytes(bytes).ok()?;
     Some((message, postcard::from_bytes(rest).unwrap_or_default()))
 }
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Only a sequence of unknown length could fail.
-    postcard::to_stdvec(value).unwrap_or_default()
-}

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Deserializer, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::message::encode;
 use super::storage::latest;
 use super::{ControlError, Refusal, run};
 use crate::node::Node;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::remote::Reply;
 
-use super::message::{Answer, Question, Sender, VERSION, decode, encode};
+use super::message::{Answer, Question, Sender, VERSION, decode};
 use super::{ControlError, Refusal};
 use crate::config::Address;
 use crate::node::Node;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::internal::Capability;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::message::{Sender, encode};
+use super::message::Sender;
 use super::storage::{change_log_size, current, latest};
 use super::upkeep::POLL_EVERY;
 use super::{ControlError, Refusal, Step, change, run};

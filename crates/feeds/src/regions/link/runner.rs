@@ -4,12 +4,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
 use tokio::time::{Instant, sleep};
 
 use super::receiver::{Transport, follow};
-use super::wire::{Ack, COMMAND, Frame, Hello, encode};
+use super::wire::{Ack, COMMAND, Frame, Hello};
 use super::{LinkError, news, pairing};
 use crate::changes::Cursor;
 use crate::executor::forward::time_limit::tolerance;

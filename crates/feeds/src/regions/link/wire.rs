@@ -5,6 +5,7 @@
 //! Zstandard `u8`, a [`Head`], and items of the feed.
 
 use bytes::{Buf, Bytes, BytesMut};
+use coterie_cluster::transport::endpoint::encode;
 use serde::{Deserialize, Serialize};
 
 use super::LinkError;
@@ -60,10 +61,6 @@ pub struct Frame {
     pub items: Bytes,
     /// Its size on the wire.
     pub bytes: usize,
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data can be encoded")
 }
 
 impl Frame {
