@@ -227,6 +227,16 @@ impl Peer {
         }
     }
 
+    /// Waits for its answer; `None` if it falls out of reach first.
+    #[doc(hidden)]
+    pub async fn unless_lost<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            answer = answer => Some(answer),
+            () = self.lost() => None,
+        }
+    }
+
     /// Whether it was heard all the time lately. Over a lossy path, a node that leads again would be lost again.
     pub fn is_steady(&self) -> bool {
         self.hearing.lock().is_steady(Instant::now())

@@ -179,25 +179,10 @@ async fn end_here(node: &Node, is_forced: bool) -> CommandResult {
 
 /// Has the runner end following; `None` if it does not answer.
 async fn end_at_runner(node: &Node, plan: &Plan, is_forced: bool) -> Option<CommandResult> {
-    let replication = node.replication()?;
-    let peer = replication.peers.find(plan.runner)?;
+    let peer = node.replication()?.peers.find(plan.runner)?;
     let words = ["REPLICAOF", "NO", "ONE", "FORCE"];
     let request = OwnedRequest::new(&words[..3 + usize::from(is_forced)]);
-    let epoch = replication.routes().epoch;
-    let answer = forward::send(
-        &peer,
-        &session(node),
-        epoch,
-        0,
-        &[],
-        None,
-        request.request(),
-    );
-    let reply = tokio::select! {
-        biased;
-        answer = answer => answer.ok()?,
-        () = peer.lost() => return None,
-    };
+    let reply = forward::ask(node, &peer, session(node), request.request()).await?;
     Some(match reply.strip_prefix(b"-") {
         Some(line) => Err(CommandError::Bytes(line.trim_ascii_end().to_vec())),
         None => Ok(()),

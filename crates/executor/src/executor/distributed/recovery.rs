@@ -157,23 +157,10 @@ async fn is_running(courier: &Courier, owner: Owner) -> Option<bool> {
     if replication.actor() == Some(owner.coordinator) {
         return Some(node.distributed.is_running(owner.id));
     }
-    let (peer, session) = (
-        replication.peer_of(owner.coordinator)?,
-        Session::of(courier.origin.clone()),
-    );
+    let peer = replication.peer_of(owner.coordinator)?;
+    let session = Session::of(courier.origin.clone());
     let request = OwnedRequest::new(&[STAGE.as_bytes(), &encode(&Message::IsRunning(owner.id))]);
-    let answer = forward::send(
-        &peer,
-        &session,
-        replication.routes().epoch,
-        0,
-        &[],
-        None,
-        request.request(),
-    );
-    tokio::select! {
-        biased;
-        answer = tokio::time::timeout(time_limit(node, 0), answer) => decode(&answer.ok()?.ok()?),
-        () = peer.lost() => None,
-    }
+    let answer = forward::ask(node, &peer, session, request.request());
+    let reply = tokio::time::timeout(time_limit(node, 0), answer).await;
+    decode(&reply.ok()??)
 }

@@ -87,12 +87,9 @@ impl<Q: Send, R: Send> LeaderCall<Q, R> {
     /// Sends an encoded request over the link to a node.
     pub async fn send(&'static self, to: &Peer, body: &[u8]) -> Result<R, EndpointError> {
         let reply = self.endpoint.send(&*to.link().ok_or(DOWN)?, body)?;
-        let mut reply = tokio::select! {
-            biased;
-            reply = reply => reply?,
-            () = to.lost() => return Err(CallError::Broken.into()),
-            () = tokio::time::sleep(self.within) => return Err(CallError::Timeout.into()),
-        };
+        let reply = tokio::time::timeout(self.within, to.unless_lost(reply)).await;
+        let reply = reply.map_err(|_| CallError::Timeout)?;
+        let mut reply = reply.ok_or(CallError::Broken)??;
         if let Carrier::Command(_) = self.carrier {
             reply = reply.slice_ref(bulk(&reply).ok_or(EndpointError::Malformed)?);
         }

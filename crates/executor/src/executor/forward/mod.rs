@@ -143,6 +143,18 @@ fn call(peer: &Peer, body: &[u8]) -> BoxFuture<'static, Result<Bytes, CallError>
     }
 }
 
+/// Has one node execute a request. Returns its reply; `None` if it is lost.
+pub async fn ask(
+    node: &Node,
+    peer: &Peer,
+    session: Session,
+    request: Request<'_>,
+) -> Option<Bytes> {
+    let epoch = node.replication()?.routes().epoch;
+    let answer = send(peer, &session, epoch, 0, &[], None, request);
+    peer.unless_lost(answer).await?.ok()
+}
+
 /// Has all connected nodes execute a request. Returns their answers.
 pub fn ask_others(
     node: &Node,

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::wire::{Answer, Ask, Claim, Told, Vacancy};
+use super::wire::{Answer, Ask, Claim, Vacancy};
 use crate::clock;
 
 use super::apart::Apart;
@@ -162,6 +163,14 @@ fn behind(told: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
     let mut ends: Vec<LogOffset> = ends.filter(|end| *end < own.end).collect();
     ends.sort_unstable();
     ends
+}
+
+impl Peer {
+    /// Queues a call about leaders at once, if there is a link. The future returns `None` if the call fails.
+    pub(super) fn ask(&self, ask: &Ask) -> Option<impl Future<Output = Option<Answer>> + use<>> {
+        let answer = self.link()?.call(Service::Order, &encode(ask));
+        Some(async move { postcard::from_bytes(&answer.await.ok()?).ok() })
+    }
 }
 
 impl Replication {
@@ -343,17 +352,10 @@ impl Replication {
 
     /// Sends something to nodes that needs no answer.
     pub(super) fn tell(self: &Arc<Self>, nodes: NodeSet, ask: &Ask) {
-        let Ok(body) = postcard::to_stdvec(ask) else {
-            return;
-        };
-        for peer in self
-            .peers
-            .all()
-            .iter()
-            .filter(|peer| peer.bit() & nodes != 0)
-        {
-            if let Some(link) = peer.link() {
-                let answer = link.call(Service::Order, &body);
+        for peer in self.peers.all().iter() {
+            if peer.bit() & nodes != 0
+                && let Some(answer) = peer.ask(ask)
+            {
                 self.transport.runtime().spawn(async move {
                     // A node that is not reached is told when it is connected again.
                     let _ = tokio::time::timeout(ANSWERED_WITHIN, answer).await;
@@ -428,20 +430,11 @@ impl Replication {
         ask: &Ask,
         claims: &mut Claims,
     ) {
-        let Ok(body) = postcard::to_stdvec(ask) else {
-            return;
-        };
         let mut asked = JoinSet::new();
         for peer in peers {
-            if let Some(link) = peer.link() {
-                let (peer, answer) = (Arc::clone(peer), link.call(Service::Order, &body));
-                asked.spawn(async move {
-                    tokio::select! {
-                        biased;
-                        answer = answer => (peer.bit(), answer.ok()),
-                        () = peer.lost() => (peer.bit(), None),
-                    }
-                });
+            if let Some(answer) = peer.ask(ask) {
+                let peer = Arc::clone(peer);
+                asked.spawn(async move { (peer.bit(), peer.unless_lost(answer).await.flatten()) });
             }
         }
         let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Promise { .. }));
@@ -455,13 +448,9 @@ impl Replication {
                 answered_within
             };
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, asked.join_next()).await {
-            let Ok((bit, Some(body))) = answer else {
+            let Ok((bit, Some(Answer::Standings(told)))) = answer else {
                 continue;
             };
-            let Ok(Answer::Standings(told)) = postcard::from_bytes(&body) else {
-                continue;
-            };
-            let told: Vec<Told> = told;
             for (partition, claim) in partitions.iter().zip(told) {
                 let claims = claims.entry(*partition).or_default();
                 claims.extend(claim.map(|claim| (bit, claim)));

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
@@ -280,8 +281,8 @@ impl Replication {
                 if peer.bit() & holders != 0
                     && peer.is_live()
                     && let Some(link) = peer.link()
-                    && let Ok(body) = postcard::to_stdvec(&closing(routes.epoch, &open))
                 {
+                    let body = encode(&closing(routes.epoch, &open));
                     drop(link.call_in_background(Service::Order, &body));
                 }
             }
@@ -301,15 +302,10 @@ impl Replication {
 
     /// Has replicas take no more writes of databases. Returns whether they do, and have told each other all that they wrote.
     async fn close(self: &Arc<Self>, peers: &[Arc<Peer>], databases: &[(&Due, Databases)]) -> bool {
-        let Ok(body) = postcard::to_stdvec(&closing(self.routes().epoch, databases)) else {
-            return false;
-        };
+        let ask = closing(self.routes().epoch, databases);
         let answers = peers.iter().map(|peer| {
-            let answer = peer.link().map(|link| link.call(Service::Order, &body));
-            tokio::time::timeout(2 * self.closed_within(), async move {
-                let answer = answer?.await.ok()?;
-                postcard::from_bytes::<Answer>(&answer).ok()
-            })
+            let answer = peer.ask(&ask);
+            tokio::time::timeout(2 * self.closed_within(), async move { answer?.await })
         });
         let answers: Vec<_> = answers.collect();
         let own = databases

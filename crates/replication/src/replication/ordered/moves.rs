@@ -18,7 +18,6 @@ use super::group::FIRST;
 use super::wire::Ask;
 use crate::order::Term;
 use crate::replication::Quorum;
-use crate::transport::Service;
 
 use crate::engine::Engine;
 use crate::order::NodeSet;
@@ -209,14 +208,9 @@ impl Replication {
             epoch: self.routes().epoch,
             terms: Vec::new(),
         };
-        let link = self
-            .peers
-            .all()
-            .iter()
-            .find(|peer| peer.bit() == node)
-            .and_then(|peer| peer.link());
-        if let (Some(link), Ok(body)) = (link, postcard::to_stdvec(&nothing)) {
-            let (synced, log) = (link.call(Service::Order, &body), self.engine.log());
+        let (peers, log) = (self.peers.all(), self.engine.log());
+        let peer = peers.iter().find(|peer| peer.bit() == node);
+        if let Some(synced) = peer.and_then(|it| it.ask(&nothing)) {
             log.wait_until_synced(log.appended()).await;
             let _ = synced.await;
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{Actor, Epoch, PartitionId};
 
 use super::wire::{Answer, Ask, Claim, Told, Vacancy};
@@ -118,11 +119,7 @@ impl Replication {
             .get(&from.node())
             .map(|member| member.actor);
         let (replication, from) = (self.clone(), from.clone());
-        let reply = move |answer: Answer| {
-            if let Ok(body) = postcard::to_stdvec(&answer) {
-                from.reply(call, &body);
-            }
-        };
+        let reply = move |answer: Answer| from.reply(call, &encode(&answer));
         let Some(asker) = asker else {
             return reply(Answer::Standings(Vec::new()));
         };

@@ -393,11 +393,7 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
         return from.reply(call, &Answer::Gone.encode());
     };
     tokio::spawn(async move {
-        let answer = tokio::select! {
-            biased;
-            answer = answer => answer.ok(),
-            () = peer.lost() => None,
-        };
+        let answer = peer.unless_lost(answer).await.and_then(Result::ok);
         let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
         let answer = answer.unwrap_or_else(unknown);
         from.reply_when_writable(call, &answer).await;
