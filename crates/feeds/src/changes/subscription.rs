@@ -35,10 +35,7 @@ impl Subscription {
         start: Start,
         heartbeat: Duration,
     ) -> Result<Subscription, ChangesError> {
-        if node
-            .others()
-            .is_some_and(|it| it.has_peer_before(Capability::Regions.since()))
-        {
+        if node.has_peer_without(Capability::Regions) {
             return Err(ChangesError::Outdated);
         }
         if !node.engine.keeps_changes() {

@@ -40,11 +40,7 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
     let unset: [(&[u8], &[u8]); 2] = [(leader_zone::NAME, b""), (b"change-log-size", b"0")];
     for (name, off) in unset {
         let value = settings.get(&(Topic::Setting, name.to_vec()));
-        if value.is_some_and(|it| it[..] != *off)
-            && node
-                .others()
-                .is_some_and(|it| it.has_peer_before(Capability::Regions.since()))
-        {
+        if value.is_some_and(|it| it[..] != *off) && node.has_peer_without(Capability::Regions) {
             return Err(CommandError::err(format!(
                 "A node runs a version without {}. Upgrade all nodes first",
                 name.escape_ascii()
@@ -52,9 +48,7 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
         }
     }
     // An older node would keep the mode that it has started with.
-    let has_older = node
-        .others()
-        .is_some_and(|it| it.has_peer_before(Capability::ReadIndex.since()));
+    let has_older = node.has_peer_without(Capability::ReadIndex);
     match has_older && settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) {
         true => Err(CommandError::err(
             "A node can't change cluster-enabled while it runs. Upgrade all nodes first",

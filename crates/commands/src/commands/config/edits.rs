@@ -130,14 +130,9 @@ pub(super) fn entries(node: &Node, files: &Configured, items: &[Item]) -> Entrie
     entries
 }
 
-/// Returns whether a connected node knows neither the history nor settings without a value.
-pub fn has_older_peer(node: &Node) -> bool {
-    node.others()
-        .is_some_and(|it| it.has_peer_before(Capability::ClusterVersion.since()))
-}
-
 pub(super) fn check_peers(node: &Node) -> CommandResult {
-    match has_older_peer(node) {
+    // It would know neither the history nor settings without a value.
+    match node.has_peer_without(Capability::ClusterVersion) {
         true => Err(CommandError::err(
             "A node runs a version without COTERIE.CONFIG. Upgrade all nodes first",
         )),
