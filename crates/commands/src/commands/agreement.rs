@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
 use super::{acl, config, functions};
@@ -111,19 +112,15 @@ impl Proposer {
         result: Result<T, CommandError>,
         write: impl FnOnce(&mut ReplyWriter<'_>, T),
     ) -> Vec<u8> {
-        let mut out = Vec::new();
         match result {
-            Ok(value) => write(&mut ReplyWriter::new(&mut out, self.resp), value),
-            Err(error) => return self.refusal(&error),
+            Ok(value) => encoded(self.resp, |reply| write(reply, value)),
+            Err(error) => self.refusal(&error),
         }
-        out
     }
 
     /// Encodes an error for the client.
     pub(super) fn refusal(&self, error: &CommandError) -> Vec<u8> {
-        let mut out = Vec::new();
-        ReplyWriter::new(&mut out, self.resp).error(error.to_line());
-        out
+        encoded(self.resp, |reply| reply.error(error.to_line()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::ReplyWriter;
+use coterie_executor::executor::reply::{encoded, reply_after};
 use coterie_protocol::text::parse_i64;
 use tokio::time::{Instant, timeout_at};
 
@@ -80,17 +80,10 @@ fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, Comma
     let wanted = parse_i64(call.request.arg(1)).ok_or(CommandError::NotPositive)?;
     let wanted = usize::try_from(wanted).map_err(|_| CommandError::NotPositive)?;
     let deadline = deadline(call, 2)?;
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        let have = crate::redis_replication::outbound::wait(&node, wanted, deadline).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match have {
-            Ok(have) => reply.integer(have as i64),
-            Err(error) => reply.error(error.to_line()),
-        }
-        out
-    }))
+    let node = call.node.clone();
+    let have =
+        async move { crate::redis_replication::outbound::wait(&node, wanted, deadline).await };
+    reply_after(call, have, |reply, have| reply.integer(have as i64))
 }
 
 fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -108,9 +101,7 @@ fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             let there = answer.and_then(|answer| integer(&answer));
             have = have.min(there.unwrap_or(have));
         }
-        let mut out = Vec::new();
-        ReplyWriter::new(&mut out, resp).integer(have as i64);
-        out
+        encoded(resp, |reply| reply.integer(have as i64))
     }))
 }
 
@@ -139,12 +130,11 @@ fn wait_for_disks(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> 
             let there = answer.and_then(|answer| integer(&answer));
             others = others.min(there.unwrap_or(others));
         }
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        reply.array(2);
-        reply.integer(is_local.into());
-        reply.integer(others as i64);
-        out
+        encoded(resp, |reply| {
+            reply.array(2);
+            reply.integer(is_local.into());
+            reply.integer(others as i64);
+        })
     }))
 }
 

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::refusals::{is_refusal, runs_script};
 use super::table::Command;
-use super::{CommandError, reply_limit};
+use super::{CommandError, Control, Deferred, reply_limit};
 use crate::node::Node;
 
 /// Reply to a write that too few replicas have acknowledged in time (I3).
@@ -216,11 +216,31 @@ pub fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
     postcard::from_bytes(bulk(reply)?).ok()
 }
 
+/// Returns the reply that `write` writes.
+pub fn encoded(resp: RespVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Vec<u8> {
+    let mut out = Vec::new();
+    write(&mut ReplyWriter::new(&mut out, resp));
+    out
+}
+
 /// Returns an encoded error.
 pub fn error(resp: RespVersion, line: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).error(line);
-    out
+    encoded(resp, |reply| reply.error(line))
+}
+
+/// Defers the reply until some work is done. `write` writes it unless the work fails.
+pub fn reply_after<T: 'static, E: Into<CommandError>>(
+    call: &Control<'_, '_>,
+    work: impl Future<Output = Result<T, E>> + Send + 'static,
+    write: fn(&mut ReplyWriter<'_>, T),
+) -> Result<Deferred, CommandError> {
+    let resp = call.session.origin.resp;
+    Ok(Box::pin(async move {
+        match work.await {
+            Ok(value) => encoded(resp, |reply| write(reply, value)),
+            Err(failure) => error(resp, &failure.into().to_line()),
+        }
+    }))
 }
 
 /// Appends the error of a command that was executed, and counts the call as failed.

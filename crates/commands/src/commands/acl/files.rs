@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_executor::executor::reply::encoded;
+use coterie_protocol::RespVersion;
 
 use super::mounted::set_passwords;
 use super::users::{all_channels, end_clients, end_listeners};
@@ -209,12 +210,9 @@ async fn done(
     let own = node.clone();
     let worked = try_aside(move || work(&own, &path)).await;
     let _tried_again = edits::report(&node).await;
-    let mut out = Vec::new();
-    let mut reply = ReplyWriter::new(&mut out, resp);
-    match worked {
+    encoded(resp, |reply| match worked {
         Ok(Ok(())) => reply.ok(),
         Ok(Err(error)) => reply.error_display(format_args!("ERR {error}")),
         Err(error) => reply.error_display(format_args!("ERR {error}")),
-    }
-    out
+    })
 }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion, Slot};
+use coterie_protocol::{DatabaseId, PartitionId, RespVersion, Slot};
 
 use crate::executor::call::at_once;
 use crate::executor::{CommandError, Control, Deferred};
@@ -27,9 +28,7 @@ pub fn count(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 async fn number_of(walk: Walk, data: impl View, resp: RespVersion) -> Vec<u8> {
     let mut keys = 0;
     walk.visit(&data, usize::MAX, |_| keys += 1).await;
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).integer(keys);
-    out
+    encoded(resp, |reply| reply.integer(keys))
 }
 
 pub fn get(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -49,13 +48,12 @@ async fn names(walk: Walk, data: impl View, most: usize, resp: RespVersion) -> V
     let mut keys: Vec<Box<[u8]>> = Vec::new();
     walk.visit(&data, most, |entry| keys.push(entry.key().into()))
         .await;
-    let mut out = Vec::new();
-    let mut reply = ReplyWriter::new(&mut out, resp);
-    reply.array(keys.len());
-    for key in &keys {
-        reply.bulk(key);
-    }
-    out
+    encoded(resp, |reply| {
+        reply.array(keys.len());
+        for key in &keys {
+            reply.bulk(key);
+        }
+    })
 }
 
 fn integer(call: &Control<'_, '_>, index: usize) -> Result<i64, CommandError> {

@@ -22,7 +22,7 @@ use crate::redis_replication::inbound::warn_of_swapdb;
 use crate::regions::control::users::note_configured;
 use crate::service;
 use crate::store::events::EventClasses;
-use coterie_protocol::ReplyWriter;
+use coterie_executor::executor::reply::encoded;
 
 pub use table::COMMANDS;
 
@@ -211,14 +211,11 @@ fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let own = node.clone();
         let written = try_aside(move || write_file(&own)).await;
         let _tried_again = edits::report(&node).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match written {
+        encoded(resp, |reply| match written {
             Ok(Ok(())) => reply.ok(),
             Ok(Err(error)) => reply.error_display(format_args!("ERR {error}")),
             Err(error) => reply.error_display(format_args!("ERR Rewriting config file: {error}")),
-        }
-        out
+        })
     }))
 }
 

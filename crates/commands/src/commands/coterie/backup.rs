@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::executor::reply::reply_after;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
 
@@ -129,7 +130,7 @@ pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
 
 pub fn state(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
-    Ok(reply(
+    reply(
         call,
         aside(move || {
             let (store, log) = (node.engine.store(), node.engine.log());
@@ -172,7 +173,7 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
             );
             Ok(fields)
         }),
-    ))
+    )
 }
 
 pub fn log(call: &mut Control<'_, '_>) -> Outcome {
@@ -187,7 +188,7 @@ pub fn log(call: &mut Control<'_, '_>) -> Outcome {
     let wanted: Vec<bool> = wanted.iter().map(|digit| *digit == b'1').collect();
     let (node, reading) = (call.node.clone(), reading(call));
     reading.need(&node, from);
-    Ok(reply(
+    reply(
         call,
         aside(move || {
             let stretch = node.engine.stretch((from, until), &wanted);
@@ -199,7 +200,7 @@ pub fn log(call: &mut Control<'_, '_>) -> Outcome {
                 ("bytes", Field::Number(reading.offer(stretch.changes))),
             ])
         }),
-    ))
+    )
 }
 
 pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
@@ -228,7 +229,7 @@ pub fn cursors(call: &mut Control<'_, '_>) -> Outcome {
         });
         Ok(vec![("cursors", Field::Numbers(numbers.collect()))])
     });
-    Ok(reply(call, answer))
+    reply(call, answer)
 }
 
 pub fn fingerprint(call: &mut Control<'_, '_>) -> Outcome {
@@ -237,12 +238,12 @@ pub fn fingerprint(call: &mut Control<'_, '_>) -> Outcome {
         let hash = node.engine.fingerprint(until).map_err(CommandError::err)?;
         Ok(vec![("fingerprint", Field::Text(format!("{hash:032x}")))])
     });
-    Ok(reply(call, answer))
+    reply(call, answer)
 }
 
 pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
-    Ok(reply(call, async move {
+    reply(call, async move {
         let time_ms = node.now_ms();
         // Writes of the present millisecond may be yet to come.
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -259,7 +260,7 @@ pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
                 Field::Number(latest_ms.map_err(CommandError::err)?),
             ),
         ])
-    }))
+    })
 }
 
 /// Returns the time of the latest change, which a former leader's clock may have put ahead of this node's. Blocks.
@@ -348,18 +349,8 @@ async fn aside(work: impl FnOnce() -> Answer + Send + 'static) -> Answer {
 fn reply(
     call: &Control<'_, '_>,
     answer: impl Future<Output = Answer> + Send + 'static,
-) -> Deferred {
-    let resp = call.session.origin.resp;
-    Box::pin(async move {
-        let answer = answer.await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match answer {
-            Ok(fields) => write_fields(&fields, &mut reply),
-            Err(error) => reply.error(error.to_line()),
-        }
-        out
-    })
+) -> Result<Deferred, CommandError> {
+    reply_after(call, answer, |reply, it| write_fields(&it, reply))
 }
 
 fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {

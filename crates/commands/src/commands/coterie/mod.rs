@@ -16,10 +16,10 @@ mod tests;
 mod topology;
 mod upgrade;
 
-use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_executor::executor::reply::encoded;
 
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::cluster_view::{Proposal, ProposalError};
+use crate::node::cluster_view::Proposal;
 
 pub use table::COMMANDS;
 pub use topology::write as write_topology;
@@ -84,19 +84,12 @@ fn propose(call: &Control<'_, '_>, change: Proposal) -> Result<Deferred, Command
     })?;
     let agreed = cluster.propose(change);
     Ok(Box::pin(async move {
-        let answer = agreed.await.map(|epoch| epoch.0);
-        encode(resp, &answer)
+        let answer = agreed.await;
+        encoded(resp, |reply| match answer {
+            Ok(epoch) => reply.integer(epoch.0 as i64),
+            Err(error) => reply.error_display(error),
+        })
     }))
-}
-
-fn encode(resp: RespVersion, answer: &Result<u64, ProposalError>) -> Vec<u8> {
-    let mut out = Vec::new();
-    let mut reply = ReplyWriter::new(&mut out, resp);
-    match answer {
-        Ok(epoch) => reply.integer(*epoch as i64),
-        Err(error) => reply.error_display(error),
-    }
-    out
 }
 
 fn yes_or_no(value: bool) -> &'static str {

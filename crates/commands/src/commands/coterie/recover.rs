@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::{ClusterId, NodeId, ReplyWriter};
 
 use crate::executor::{CommandError, Control, Deferred};
@@ -18,13 +19,10 @@ pub fn recover(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (planned, resp) = (cluster.recover(confirmed), call.session.origin.resp);
     Ok(Box::pin(async move {
         let planned = planned.await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match planned {
-            Ok(plan) => write_plan(&plan, &mut reply),
+        encoded(resp, |reply| match planned {
+            Ok(plan) => write_plan(&plan, reply),
             Err(error) => reply.error_display(error),
-        }
-        out
+        })
     }))
 }
 

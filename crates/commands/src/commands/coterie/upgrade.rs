@@ -1,14 +1,10 @@
 //! `COTERIE.UPGRADE`: holds and finalizes an upgrade.
 
-use std::sync::Arc;
-
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_executor::executor::reply::reply_after;
 use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, upgrade};
-use coterie_executor::node::Node;
-use coterie_protocol::ReplyWriter;
 
 use super::yes_or_no;
-use crate::commands::agreement::Proposer;
 
 const HELP: &[&str] = &[
     "STATUS",
@@ -29,14 +25,13 @@ pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 pub fn status(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let work = |node: Arc<Node>| async move {
+    let node = call.node.clone();
+    let work = async move {
         let surveyed = upgrade::survey(&node, false).await;
-        Ok((
-            surveyed.map_err(CommandError::err)?,
-            node.engine.cluster_version(),
-        ))
+        let version = node.engine.cluster_version();
+        surveyed.map(|it| (it, version)).map_err(CommandError::err)
     };
-    defer(call, work, |reply, ((progress, verdict), version)| {
+    reply_after(call, work, |reply, ((progress, verdict), version)| {
         reply.map(4);
         reply.bulk(b"cluster_version");
         reply.bulk_display(version);
@@ -53,20 +48,13 @@ pub fn status(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 }
 
 pub fn hold(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let work = |node| async move { upgrade::hold(&node).await };
-    defer(call, work, |reply, ()| reply.ok())
+    let node = call.node.clone();
+    let work = async move { upgrade::hold(&node).await };
+    reply_after(call, work, |reply, ()| reply.ok())
 }
 
 pub fn finalize(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let work = |node| async move { upgrade::finalize(&node).await };
-    defer(call, work, |reply, ()| reply.ok())
-}
-
-fn defer<T: 'static, F: Future<Output = Result<T, CommandError>> + Send + 'static>(
-    call: &Control<'_, '_>,
-    work: impl FnOnce(Arc<Node>) -> F,
-    write: fn(&mut ReplyWriter<'_>, T),
-) -> Result<Deferred, CommandError> {
-    let (proposer, work) = (Proposer::of(call), work(call.node.clone()));
-    Ok(Box::pin(async move { proposer.reply(work.await, write) }))
+    let node = call.node.clone();
+    let work = async move { upgrade::finalize(&node).await };
+    reply_after(call, work, |reply, ()| reply.ok())
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
 use xxhash_rust::xxh3::Xxh3;
@@ -97,9 +98,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
 
 /// Returns a reply that is already complete.
 fn answer(resp: RespVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Deferred {
-    let mut out = Vec::new();
-    write(&mut ReplyWriter::new(&mut out, resp));
-    Box::pin(ready(out))
+    Box::pin(ready(encoded(resp, write)))
 }
 
 fn ok(resp: RespVersion) -> Deferred {
@@ -327,9 +326,9 @@ fn spill(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 fn error_reply(resp: RespVersion, text: &str) -> Vec<u8> {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).error_display(format_args!("ERR {text}"));
-    out
+    encoded(resp, |reply| {
+        reply.error_display(format_args!("ERR {text}"))
+    })
 }
 
 fn error(call: &mut Control<'_, '_>) -> CommandError {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::reply::bulk;
+use coterie_executor::executor::reply::{bulk, encoded};
 use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion, frame};
+use coterie_protocol::{OwnedRequest, Request, RespVersion, frame};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -104,14 +104,11 @@ pub fn migrate(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     };
     Ok(Box::pin(async move {
         let outcome = migration.run().await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match outcome {
+        encoded(resp, |reply| match outcome {
             Ok(true) => reply.ok(),
             Ok(false) => reply.simple("NOKEY"),
             Err(error) => reply.error(error.to_line()),
-        }
-        out
+        })
     }))
 }
 

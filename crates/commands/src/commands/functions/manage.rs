@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::ReplyWriter;
+use coterie_executor::executor::reply::encoded;
 
 use super::library::{LOADED_WITHIN, compile, libraries_of};
 use super::{agreed, spread};
@@ -31,8 +31,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }
     let code = request.arg(last);
     let library = Arc::new(compile(code, LOADED_WITHIN)?);
-    let mut reply = Vec::new();
-    ReplyWriter::new(&mut reply, call.session.origin.resp).bulk(&library.name);
+    let reply = encoded(call.session.origin.resp, |reply| reply.bulk(&library.name));
     change(call, reply, move |node, libraries| {
         match libraries.get(&library.name) {
             Some(there) if is_one_of_masters(node) && there.code == library.code => Ok(()),
@@ -150,9 +149,7 @@ fn conflict_line(conflict: &Conflict) -> String {
 }
 
 fn ok(call: &Control<'_, '_>) -> Vec<u8> {
-    let mut reply = Vec::new();
-    ReplyWriter::new(&mut reply, call.session.origin.resp).ok();
-    reply
+    encoded(call.session.origin.resp, |reply| reply.ok())
 }
 
 /// Replies once the libraries are saved and the other nodes were told.
@@ -164,11 +161,9 @@ fn kept_everywhere(call: &mut Control<'_, '_>, changes: Vec<Change>, reply: Vec<
         match kept {
             Ok(()) => reply,
             Err(text) => {
-                let mut out = Vec::new();
                 let text =
                     format!("ERR the libraries were changed, but could not be saved: {text}");
-                ReplyWriter::new(&mut out, resp).error(text);
-                out
+                encoded(resp, |reply| reply.error(text))
             }
         }
     })

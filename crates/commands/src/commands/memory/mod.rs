@@ -6,7 +6,7 @@ mod table;
 
 use std::io::ErrorKind::Unsupported;
 
-use coterie_protocol::ReplyWriter;
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::parse_i64;
 
 use super::help;
@@ -72,14 +72,11 @@ fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
         let purged = try_aside(memory::purge).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match purged {
+        encoded(resp, |reply| match purged {
             Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(())) => reply.ok(),
             _ => reply.error("ERR Error purging dirty pages"),
-        }
-        out
+        })
     }))
 }
 
@@ -87,14 +84,11 @@ fn malloc_stats(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
         let report = try_aside(memory::allocator_report).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match report {
+        encoded(resp, |reply| match report {
             Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(text)) => reply.verbatim("txt", &text),
             _ => reply.error("ERR allocator statistics are not available"),
-        }
-        out
+        })
     }))
 }
 

@@ -6,6 +6,7 @@ mod table;
 
 use std::net::SocketAddr;
 
+use coterie_executor::executor::reply::reply_after;
 use coterie_protocol::ReplyWriter;
 use tokio::time::timeout_at;
 
@@ -14,7 +15,7 @@ use crate::config::Address;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::region::LINK_USER;
 use crate::regions::control::answer::Request;
-use crate::regions::control::{ControlError, operations, wait};
+use crate::regions::control::{operations, wait};
 
 pub use table::COMMANDS;
 
@@ -52,24 +53,6 @@ const HELP: &[&str] = &[
 fn help(call: &mut Control<'_, '_>) -> CommandResult {
     super::help::help(call.reply, "COTERIE.REGION", HELP);
     Ok(())
-}
-
-/// Defers the reply until some work is done.
-fn reply_after<T: 'static>(
-    call: &Control<'_, '_>,
-    work: impl Future<Output = Result<T, ControlError>> + Send + 'static,
-    write: fn(&mut ReplyWriter<'_>, T),
-) -> Result<Deferred, CommandError> {
-    let resp = call.session.origin.resp;
-    Ok(Box::pin(async move {
-        let (result, mut out) = (work.await, Vec::new());
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match result {
-            Ok(value) => write(&mut reply, value),
-            Err(error) => reply.error(CommandError::from(error).to_line()),
-        }
-        out
-    }))
 }
 
 fn ok(reply: &mut ReplyWriter<'_>, (): ()) {

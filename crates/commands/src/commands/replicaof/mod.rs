@@ -6,7 +6,8 @@ mod table;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::{OwnedRequest, ReplyWriter};
+use coterie_executor::executor::reply::reply_after;
+use coterie_protocol::OwnedRequest;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -47,20 +48,14 @@ fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         ),
         _ => return Err(CommandError::Syntax),
     };
-    let (node, origin) = (call.node.clone(), &call.session.origin);
-    let (resp, is_forwarded) = (origin.resp, origin.forwarded);
-    Ok(Box::pin(async move {
-        let done = match order {
+    let (node, is_forwarded) = (call.node.clone(), call.session.origin.forwarded);
+    let work = async move {
+        match order {
             Order::Follow(source) => begin(&node, source).await,
             Order::End { is_forced } => end(&node, is_forced, is_forwarded).await.map(|()| "OK"),
-        };
-        let mut out = Vec::new();
-        match done {
-            Ok(text) => ReplyWriter::new(&mut out, resp).simple(text),
-            Err(error) => ReplyWriter::new(&mut out, resp).error(error.to_line()),
         }
-        out
-    }))
+    };
+    reply_after(call, work, |reply, text| reply.simple(text))
 }
 
 async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, CommandError> {

@@ -20,7 +20,7 @@ use crate::executor::Walked;
 use crate::executor::call::at_once;
 use crate::executor::forward::scatter::{self, Share, replies_of};
 use crate::executor::forward::whole_partitions::WholePartitions;
-use crate::executor::reply::error;
+use crate::executor::reply::{encoded, error};
 use crate::executor::reply_limit::{self, TOO_LARGE};
 use crate::executor::routing::router::MOVING;
 use crate::executor::session::Origin;
@@ -349,13 +349,10 @@ impl Choice {
             walk.step(SLICE, |entry| key = Some(entry.key().to_vec()));
             turn.end_if_long().await;
         }
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, self.resp);
-        match key {
+        encoded(self.resp, |reply| match key {
             Some(key) => reply.bulk(&key),
             None => reply.null(),
-        }
-        out
+        })
     }
 
     /// Chooses a partition, weighted by its number of keys, and a random key in it.
@@ -437,9 +434,7 @@ async fn size<V: View>(
 ) -> Vec<u8> {
     let sizes = partitions.iter().map(|id| keys_in(&data, *id, database));
     let total: usize = sizes.sum();
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).integer(total as i64);
-    out
+    encoded(resp, |reply| reply.integer(total as i64))
 }
 
 /// Executes the command on nodes that together hold all partitions it covers. `None` if there are no other nodes, or if
@@ -503,8 +498,7 @@ async fn any_of(node: &Arc<Node>, origin: &Origin, mut shares: Vec<Share>) -> Ve
     if let Some((_, error)) = shares.iter().find(|it| it.1.starts_with(b"-")) {
         return error.clone();
     }
-    let mut null = Vec::new();
-    ReplyWriter::new(&mut null, origin.resp).null();
+    let null = encoded(origin.resp, |reply| reply.null());
     shares.retain(|it| it.1 != null);
     if shares.len() < 2 {
         return shares.pop().map_or(null, |it| it.1);

@@ -4,7 +4,8 @@ use super::run::compile;
 use crate::commands::help;
 use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
 use crate::lua::{Digest, digest_of};
-use coterie_protocol::{OwnedRequest, ReplyWriter};
+use coterie_executor::executor::reply::encoded;
+use coterie_protocol::OwnedRequest;
 
 /// `SCRIPT LOAD`: stores a script on every node of a cluster.
 pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -12,8 +13,9 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let name = digest_of(text);
     compile(text, name)?;
     call.node.scripts.add(name, text, true);
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, call.session.origin.resp).bulk(name.as_bytes());
+    let out = encoded(call.session.origin.resp, |reply| {
+        reply.bulk(name.as_bytes())
+    });
     everywhere(call, out)
 }
 
@@ -27,8 +29,7 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         ));
     }
     call.node.scripts.clear();
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, call.session.origin.resp).ok();
+    let out = encoded(call.session.origin.resp, |reply| reply.ok());
     everywhere(call, out)
 }
 
@@ -67,14 +68,11 @@ pub fn kill(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (is_killed, resp) = (call.node.scripts.kill(), call.session.origin.resp);
     let others = forward::on_other_nodes(call.node, call.session, &call.request.into());
     Ok(Box::pin(async move {
-        let mut out = Vec::new();
         let is_killed = is_killed || others.await.iter().any(|it| it.starts_with(b"+"));
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match is_killed {
+        encoded(resp, |reply| match is_killed {
             true => reply.ok(),
             false => reply.error("NOTBUSY No scripts in execution right now."),
-        }
-        out
+        })
     }))
 }
 

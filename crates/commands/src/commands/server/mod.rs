@@ -6,7 +6,7 @@ mod table;
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::ReplyWriter;
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::parse_i64;
 
 use super::sentinel::replica::ReplicaRole;
@@ -35,14 +35,12 @@ fn last_save(call: &mut Control<'_, '_>) -> CommandResult {
 fn save(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match make_checkpoint(&node).await {
+        let made = make_checkpoint(&node).await;
+        encoded(resp, |reply| match made {
             Ok(()) => reply.ok(),
             Err(CheckpointError::UnderWay) => reply.error(SAVE_UNDER_WAY),
             Err(error) => reply.error_display(format_args!("ERR {error}")),
-        }
-        out
+        })
     }))
 }
 

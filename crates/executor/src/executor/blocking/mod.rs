@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::session::Origin;
 use super::{Call, CommandError, CommandResult};
 use crate::engine::loads::Missing;
+use crate::executor::reply::encoded;
 use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
 use crate::store::{Entry, Kind};
@@ -182,7 +183,5 @@ impl<'c> Call<'c, '_> {
 
 /// Returns the encoded reply after waiting without result.
 pub(super) fn nothing(resp: RespVersion) -> Vec<u8> {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).null_array();
-    out
+    encoded(resp, |reply| reply.null_array())
 }

@@ -8,13 +8,13 @@ use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError};
 use coterie_protocol::internal::OLDEST_VERSION;
-use coterie_protocol::{NodeId, OwnedRequest, PartitionId, ReplyWriter};
+use coterie_protocol::{NodeId, OwnedRequest, PartitionId};
 use coterie_replication::replication::ordered::Leader;
 use coterie_replication::replication::{Peer, Replication, wire};
 use futures_util::future::join_all;
 
 use crate::executor::blocking::Verb;
-use crate::executor::reply::bulk;
+use crate::executor::reply::{bulk, encoded};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 
@@ -100,11 +100,10 @@ impl<Q: Send, R: Send> LeaderCall<Q, R> {
     pub fn serve(&'static self, call: &Control<'_, '_>) -> Result<Deferred, CommandError> {
         let request = (self.endpoint.decode_request)(call.request.get(1).unwrap_or_default());
         let reply = (self.answer)(call.node.clone(), request.ok_or(CommandError::Syntax)?);
-        let (resp, mut out) = (call.session.origin.resp, Vec::new());
+        let resp = call.session.origin.resp;
         Ok(Box::pin(async move {
             let reply = (self.endpoint.encode_reply)(&reply.await, OLDEST_VERSION);
-            ReplyWriter::new(&mut out, resp).bulk(&reply);
-            out
+            encoded(resp, |out| out.bulk(&reply))
         }))
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::flush::{self, Pass};
 use super::time_limit::{answer_within, request_bytes, time_limit};
 use super::whole_partitions::{WholePartitions, needs_leader};
-use crate::executor::reply::{Refusal, Reply, Status, WRITE_UNKNOWN, error};
+use crate::executor::reply::{Refusal, Reply, Status, WRITE_UNKNOWN, encoded, error};
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::{CommandSpec, Flags, Parts};
@@ -220,9 +220,7 @@ pub fn combine(
             _ => {}
         }
     }
-    let mut out = Vec::new();
-    write(&mut ReplyWriter::new(&mut out, resp), sum);
-    out
+    encoded(resp, |reply| write(reply, sum))
 }
 
 /// Executes a request on nodes that together hold its partitions, on each for its share. Returns their replies. The `pass`

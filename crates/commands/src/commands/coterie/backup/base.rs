@@ -32,7 +32,7 @@ pub fn snapshot(call: &mut Control<'_, '_>) -> Outcome {
         Some(parts) => parts,
         None => begin(node.clone(), id, claim(&node)?),
     };
-    Ok(reply(call, async move {
+    reply(call, async move {
         let part = parts
             .recv()
             .await
@@ -47,7 +47,7 @@ pub fn snapshot(call: &mut Control<'_, '_>) -> Outcome {
         ];
         fields.extend(offer(&node, &reading, part));
         Ok(fields)
-    }))
+    })
 }
 
 /// Walks a partition on another thread, as fast as its parts are received.
@@ -84,7 +84,7 @@ pub fn base(call: &mut Control<'_, '_>) -> Outcome {
         let whole = node.engine.base_in_parts(id, claim(&node)?, limit, refuse);
         Ok(offer(&node, &reading, whole.map_err(failed)?))
     });
-    Ok(reply(call, answer))
+    reply(call, answer)
 }
 
 fn claim(node: &Node) -> Result<CheckpointClaim, CommandError> {

@@ -18,7 +18,7 @@ pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
     let (node, id) = (call.node.clone(), partition(call)?);
     // A checksum would confirm guesses of values. An import needs only the number of keys.
     let shows_digest = acl::reads_all_keys(call);
-    Ok(reply(call, async move {
+    reply(call, async move {
         if vouch(&node, vec![id]).await?.sure.is_empty() {
             return Err(CommandError::line(NOT_LED));
         }
@@ -38,7 +38,7 @@ pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
             Ok(fields)
         })
         .await
-    }))
+    })
 }
 
 /// The keys that a partition has at some time.

@@ -8,12 +8,12 @@ pub fn done(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
     // A time in the future would silence the alert.
     let time_ms = number(call, 2)?.min(node.now_ms());
-    Ok(reply(call, async move {
+    reply(call, async move {
         let record = |last_ms: &mut u64| -> CommandResult {
             *last_ms = time_ms;
             Ok(())
         };
         consensus::change::<LastBackup, _>(&node, record).await?;
         Ok(vec![("time", Field::Number(time_ms))])
-    }))
+    })
 }

@@ -27,7 +27,7 @@ pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
         let bytes = postcard::to_stdvec(&history).map_err(CommandError::err)?;
         Ok(vec![("history", Field::Bytes(bytes))])
     });
-    Ok(reply(call, answer))
+    reply(call, answer)
 }
 
 fn may_run(call: &Control<'_, '_>, words: [&str; 2]) -> bool {
