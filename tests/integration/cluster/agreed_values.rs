@@ -248,5 +248,8 @@ fn a_transaction_sees_its_own_changes_in_all_shapes() {
     cluster.wait_until_settled(2);
     check(&cluster, "larger");
     remove_second(&mut cluster);
+    // Until it restarts, the last member routes requests as in a larger cluster.
+    cluster.terminate(0);
+    cluster.restart(0);
     check(&cluster, "last");
 }
