@@ -89,7 +89,13 @@ impl<Item: Ord + Clone> History<Item> {
                 && let Some(pending) = record.pending.remove(&value)
             {
                 record.advance(value, &self.members);
-                effective.extend((pending == Pending::Current).then(|| item.clone()));
+                match pending {
+                    Pending::Current => effective.push(item.clone()),
+                    // The other members' files are older than the command, even if this one returns to them.
+                    Pending::Superseded => record
+                        .pending
+                        .extend(record.differing.values().map(|it| (*it, pending))),
+                }
             }
         }
         effective
@@ -231,6 +237,7 @@ mod tests {
 
     #[test]
     fn a_saved_value_is_no_edit() {
+        run("1- 2- 3- c 1bs 1- 2- 3-");
         run("1a 2a 3a c 1bs c 1b 2b 3b 1as 2a 3a");
     }
 }
