@@ -133,6 +133,41 @@ fn a_lone_node_goes_back_to_the_last_release_under_load() {
     hold_upgrade_roll_back_and_finalize(Setup::new(1, Link::Loopback));
 }
 
+#[test]
+fn the_later_password_wins_during_a_hold_and_across_a_rollback() {
+    let release = |is_old: bool, password: &str| {
+        let setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
+        Setup {
+            executable: is_old.then(|| server_in(LAST_RELEASE)),
+            ..setup.flag("user", &format!("app on >{password} +@all"))
+        }
+    };
+    let restart = |cluster: &mut Cluster, nodes: &[usize], setup: Setup| {
+        *cluster.setup_mut() = setup;
+        nodes.iter().for_each(|it| cluster.kill(*it));
+        nodes.iter().for_each(|it| cluster.restart(*it));
+        for node in 0..2 {
+            cluster.wait_until_healthy(node);
+            // It waits until the node has reported its flags.
+            cluster.client(node).run("CONFIG REWRITE");
+        }
+    };
+    let mut cluster = Cluster::start(release(true, "first"));
+    fs::write(cluster.dir(0).join("HOLD-UPGRADE"), "").unwrap();
+    restart(&mut cluster, &[0, 1], release(false, "first"));
+    restart(&mut cluster, &[0], release(false, "second"));
+    cluster.client(1).expect_ok("ACL SETUSER app -flushall");
+    restart(&mut cluster, &[1], release(false, "second"));
+    cluster.client(0).expect_ok("AUTH app second");
+
+    restart(&mut cluster, &[0, 1], release(true, "third"));
+    cluster
+        .client(0)
+        .expect_ok("ACL SETUSER app resetpass >fourth");
+    restart(&mut cluster, &[0, 1], release(false, "third"));
+    cluster.client(0).expect_ok("AUTH app fourth");
+}
+
 fn wait_for_obstacle(server: &Server, text: &str) {
     wait_until(text, || {
         let status = server.connect().run("COTERIE.UPGRADE STATUS").items();

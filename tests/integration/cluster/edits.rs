@@ -112,6 +112,30 @@ fn an_edit_wins_over_earlier_commands_and_an_old_file_undoes_nothing() {
 }
 
 #[test]
+fn an_edit_of_permissions_does_not_carry_nopass_to_other_nodes() {
+    let with = |rules: &str| setup(2).flag("user", &format!("app on {rules}"));
+    let mut cluster = Cluster::start(with(">secret +@all"));
+    wait_for_reports(&cluster);
+    restart(&mut cluster, 1, with("nopass +@all -flushall"));
+    wait_for_reports(&cluster);
+    assert!(login(&cluster, 0, "app any").is_none());
+}
+
+#[test]
+fn a_reset_does_not_turn_on_a_user_without_a_password() {
+    let cluster = Cluster::start(setup(1));
+    let mut client = cluster.client(0);
+    client.expect_ok("ACL SETUSER admin on >secret +@all");
+    client.expect_ok("AUTH admin secret");
+    client.expect_ok("ACL SETUSER default off");
+    assert!(
+        client
+            .run("COTERIE.CONFIG RESET USER default")
+            .is_error("ERR The files give")
+    );
+}
+
+#[test]
 fn values_have_sources_and_go_back_to_the_files() {
     for nodes in [1, 2] {
         let setup = setup(nodes)

@@ -119,6 +119,9 @@ async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), Comma
         .map_err(CommandError::err)?;
     let draft = |node: &Node| {
         check_primary(node)?;
+        users
+            .values()
+            .try_for_each(|it| super::check_rollback(node, it))?;
         let present = node.acl.users().into_keys();
         let gone = present.filter(|name| name != DEFAULT_USER && !users.contains_key(name));
         let new = users

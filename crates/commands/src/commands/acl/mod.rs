@@ -25,7 +25,7 @@ pub use files::{configured_users, load_at_start};
 pub use known::known_commands;
 pub use mounted::reload_users;
 pub use table::COMMANDS;
-pub(super) use users::change_user;
+pub(super) use users::{change_user, check_rollback};
 
 /// Length of a generated password in bits: the default, and the maximum.
 const PASSWORD_BITS: i64 = 256;

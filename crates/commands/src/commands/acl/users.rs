@@ -93,7 +93,7 @@ fn changed(node: &Node, user: Option<&User>, rules: &[Vec<u8>]) -> Result<User, 
 }
 
 /// Refuses rules that name a command which the cluster version lacks, because a node of that version disables such a user.
-fn check_rollback(node: &Node, user: &User) -> CommandResult {
+pub fn check_rollback(node: &Node, user: &User) -> CommandResult {
     const ADDED: [(&str, Capability); 4] = [
         ("coterie.backup|headroom", Capability::ClusterVersion),
         ("coterie.backup|metadata", Capability::ClusterVersion),

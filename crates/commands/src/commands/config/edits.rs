@@ -1,6 +1,6 @@
 //! Puts edits of a node's files, flags and environment in force, on the node and in its cluster, by the rule in `history.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use coterie_cluster::topology::{Common, Entries, Topic};
@@ -14,8 +14,10 @@ use coterie_executor::node::cluster_view::own_id;
 use coterie_executor::node::configured::Configured;
 use coterie_feeds::regions::control;
 use coterie_protocol::internal::Capability;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::history::History;
+use super::agreed::entry_name;
+use super::history::{Digest, History};
 use super::item::{Item, Part, all_stated, by_user, merged};
 use crate::commands::acl;
 
@@ -170,29 +172,93 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
     let Some(topology) = topology.filter(|it| it.members.contains_key(&own)) else {
         return Default::default();
     };
-    let (files, before) = (files(node), FileHistory::current(node));
+    let (files, mut history) = (files(node), history(node));
     let saved = node.file_reports.saved.lock().clone();
-    let (mut history, members) = (before.clone(), topology.members.keys().copied().collect());
+    let (stated, members) = (
+        all_stated(&files),
+        topology.members.keys().copied().collect(),
+    );
     let is_saved = |item: &Item| is_saved(item, &files, saved.as_ref());
-    let mut items = history.report(own, &all_stated(&files), &members, is_saved);
+    let mut unhindered = history.clone();
+    unhindered.report(own, &stated, &members, is_saved, |_| false);
+    let must_wait = |item: &Item| match item {
+        _ if !may_store(node, item) => true,
+        Item::Setting(_) => false,
+        // A user's first entry takes all parts from this node, also an old password or a `nopass` that others have yet to confirm.
+        Item::User(name, _) if !has_entry(node, item) => Item::of_user(name)
+            .iter()
+            .any(|it| unhindered.differs(it, own)),
+        Item::User(name, part) => {
+            *part != Part::Passwords
+                && files
+                    .users
+                    .get(name)
+                    .is_some_and(|it| acl::check_rollback(node, it).is_err())
+        }
+    };
+    let mut items = history.report(own, &stated, &members, is_saved, must_wait);
     // A standby has the users of its primary.
     items.retain(|it| matches!(it, Item::Setting(_)) || !node.region.is_read_only());
     let mut entries = entries(node, &files, &items);
-    if !node.may_write(Capability::ClusterVersion) {
-        // After a rollback, a new entry would override the files for good. Without one, each node follows its own.
-        let common = node.agreed.in_force();
-        entries.retain(|(topic, name), _| common.get(*topic, name).is_some());
+    add_history(node, history, &mut entries);
+    (entries, items)
+}
+
+fn has_entry(node: &Node, item: &Item) -> bool {
+    let common = node.agreed.in_force();
+    match item {
+        Item::Setting(name) => common.get(Topic::Setting, name.as_bytes()).is_some(),
+        Item::User(name, _) => common.get(Topic::User, name).is_some(),
     }
-    if history != before {
+}
+
+/// After a rollback to 0.1.11, a new entry would override the files for good. Without one, each node follows its own.
+pub(super) fn may_store(node: &Node, item: &Item) -> bool {
+    node.may_write(Capability::ClusterVersion) || has_entry(node, item)
+}
+
+/// Returns the history. It begins anew after a command that 0.1.11 has executed, whose order among the edits is unknown.
+fn history(node: &Node) -> History<Item> {
+    let history = FileHistory::current(node);
+    match history.entries {
+        Some(digest) if digest != digest_with(node, &Entries::new()) => History::default(),
+        _ => history,
+    }
+}
+
+/// Adds the history to a draft, if it has changed.
+fn add_history(node: &Node, mut history: History<Item>, entries: &mut Entries) {
+    let may_go_back = !node.may_write(Capability::ClusterVersion) && history != History::default();
+    history.entries = may_go_back.then(|| digest_with(node, entries));
+    if history != FileHistory::current(node) {
         entries.extend(agreed_value::entry::<FileHistory>(&history));
     }
-    (entries, items)
+}
+
+/// Returns a digest of the agreed users and settings after a draft.
+fn digest_with(node: &Node, draft: &Entries) -> Digest {
+    let (common, nothing, mut all) = (node.agreed.in_force(), Common::default(), BTreeMap::new());
+    for topic in [Topic::User, Topic::Setting] {
+        all.extend(
+            common
+                .since(&nothing, topic)
+                .map(|(name, value)| ((topic, name), value)),
+        );
+    }
+    all.extend(
+        draft
+            .iter()
+            .map(|((topic, name), value)| ((*topic, &name[..]), &value[..])),
+    );
+    all.retain(|(topic, name), _| {
+        *topic == Topic::User || *topic == Topic::Setting && entry_name(name).is_some()
+    });
+    xxh3_64(&postcard::to_stdvec(&all).expect("a vector takes everything")).to_le_bytes()
 }
 
 /// Adds to the draft of a command that it supersedes the edits that still wait for some members.
 pub(crate) fn note_command(node: &Node, entries: &mut Entries) {
-    let before = FileHistory::current(node);
-    let mut history = before.clone();
+    let mut history = history(node);
     for ((topic, name), value) in &*entries {
         match topic {
             Topic::Setting => history.command(&Item::Setting(String::from_utf8_lossy(name).into())),
@@ -213,7 +279,5 @@ pub(crate) fn note_command(node: &Node, entries: &mut Entries) {
             Topic::Library => {}
         }
     }
-    if history != before {
-        entries.extend(agreed_value::entry::<FileHistory>(&history));
-    }
+    add_history(node, history, entries);
 }

@@ -19,6 +19,8 @@ pub struct History<Item: Ord> {
     /// The members that have reported.
     members: BTreeSet<NodeId>,
     records: BTreeMap<Item, Record>,
+    /// Until the upgrade from 0.1.11 is finalized: a digest of the agreed users and settings, which reveals its commands.
+    pub entries: Option<Digest>,
 }
 
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
@@ -45,6 +47,7 @@ impl<Item: Ord> Default for History<Item> {
         History {
             members: BTreeSet::new(),
             records: BTreeMap::new(),
+            entries: None,
         }
     }
 }
@@ -52,12 +55,14 @@ impl<Item: Ord> Default for History<Item> {
 impl<Item: Ord + Clone> History<Item> {
     /// Notes the files of `node`, which is one of `members`. Returns the items whose value in these files takes effect now.
     /// `is_saved` tells the values that the server has written itself, which stand for commands that have had their effect.
+    /// An edit for which `must_wait` holds is not used up, and takes effect with a later report.
     pub fn report(
         &mut self,
         node: NodeId,
         files: &BTreeMap<Item, Digest>,
         members: &BTreeSet<NodeId>,
         is_saved: impl Fn(&Item) -> bool,
+        must_wait: impl Fn(&Item) -> bool,
     ) -> Vec<Item> {
         let is_first = self.members.is_empty();
         let is_known = !self.members.insert(node);
@@ -86,7 +91,8 @@ impl<Item: Ord + Clone> History<Item> {
             let is_everywhere =
                 self.members == *members && members.iter().all(|id| record.of(*id) == value);
             if (is_edit && is_new || is_everywhere)
-                && let Some(pending) = record.pending.remove(&value)
+                && let Some(&pending) = record.pending.get(&value)
+                && (pending == Pending::Superseded || !must_wait(item))
             {
                 record.advance(value, &self.members);
                 match pending {
@@ -123,6 +129,13 @@ impl<Item: Ord + Clone> History<Item> {
     /// Returns whether a value is that of the last edit.
     pub fn is_latest(&self, item: &Item, value: Stated) -> bool {
         self.records.get(item).is_some_and(|it| it.latest == value)
+    }
+
+    /// Returns whether a member's files have another value than that of the last edit.
+    pub fn differs(&self, item: &Item, node: NodeId) -> bool {
+        self.records
+            .get(item)
+            .is_some_and(|it| it.differing.contains_key(&node))
     }
 
     /// Returns whether another member's files have a later value than this one.
@@ -163,7 +176,7 @@ mod tests {
     use super::*;
 
     /// Runs steps on the members 1 to 3. `1a` is a report of the value `a`, `1-` of none, and `1as` of a saved one. It ends in
-    /// `!` if it must take effect. `c` is a command, `+4` adds a member and `-4` removes it.
+    /// `!` if it must take effect, and in `w` if it has to wait. `c` is a command, `+4` adds a member and `-4` removes it.
     fn run(steps: &str) {
         let id = |digit: u8| NodeId([digit; 20]);
         let (mut history, mut members) = (History::default(), BTreeSet::from(b"123".map(id)));
@@ -173,8 +186,9 @@ mod tests {
                 [b'-', node] => assert!(members.remove(&id(node))),
                 [node, value, ..] => {
                     let files = BTreeMap::from_iter((value != b'-').then_some(('x', [value; 8])));
+                    let waits = |_: &char| step.ends_with('w');
                     let effective =
-                        history.report(id(node), &files, &members, |_| step.ends_with('s'));
+                        history.report(id(node), &files, &members, |_| step.ends_with('s'), waits);
                     assert_eq!(
                         effective == ['x'],
                         step.ends_with('!'),
@@ -183,7 +197,7 @@ mod tests {
                     let once = history.clone();
                     assert!(
                         history
-                            .report(id(node), &files, &members, |_| false)
+                            .report(id(node), &files, &members, |_| false, waits)
                             .is_empty()
                     );
                     assert!(history == once && !history.is_edited(id(node), &files));
@@ -233,6 +247,13 @@ mod tests {
         run("1a 2a 3a -1 +4 4b 2b!");
         run("1a 2a 3a -1 +4 4b c 2b 3b");
         run("1a 2a 3a +4 4b +5 5b -1 -2 4b -3 4b!");
+    }
+
+    #[test]
+    fn an_edit_that_has_to_wait_is_not_used_up() {
+        run("1a 2a 3a 1bw 2b! 3b");
+        run("1a 2a 3a 1bw 2bw 3bw 1b! 2b");
+        run("1a 2a 3a 1bw 2bw 3bw c 1b");
     }
 
     #[test]

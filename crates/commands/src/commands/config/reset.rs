@@ -11,7 +11,8 @@ use coterie_executor::node::configured::Configured;
 
 use super::agreed::{PASSWORD, entry_name};
 use super::edits::{self, FileHistory};
-use super::item::{Item, Part};
+use super::item::{Item, Part, by_user, merged};
+use crate::commands::acl::check_rollback;
 use crate::commands::agreement::Proposer;
 
 pub fn setting(call: &mut Control<'_, '_>, name: &[u8]) -> Result<Option<Deferred>, CommandError> {
@@ -47,10 +48,9 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
         let node = proposer.node.clone();
         let done = if node.agreed.is_begun() {
             let draft = |node: &Node| {
-                Ok((
-                    edits::entries(node, &checked_files(node, &items)?, &items),
-                    (),
-                ))
+                let (files, mut items) = (checked_files(node, &items)?, items.clone());
+                items.retain(|it| edits::may_store(node, it));
+                Ok((edits::entries(node, &files, &items), ()))
             };
             proposer.agree(draft).await
         } else {
@@ -81,14 +81,20 @@ fn checked_files(node: &Node, items: &[Item]) -> Result<Configured, CommandError
                 "Another node's files have a later value. Update this node's files, or send the command there",
             ));
         }
-        if let Item::User(name, Part::Passwords) = item {
-            check_primary(node)?;
-            let has_password = node.acl.get(name).is_some_and(|it| !it.user().no_password);
-            if has_password && files.users.get(name).is_some_and(|it| it.no_password) {
-                return Err(CommandError::err(
-                    "The files give this user no password. To let everyone in, set 'nopass' with ACL SETUSER first",
-                ));
-            }
+    }
+    for (name, parts) in by_user(items) {
+        check_primary(node)?;
+        let present = node.acl.get(name).map(|it| it.user());
+        let Some(next) = merged(present.as_deref(), files.users.get(name), &parts) else {
+            continue;
+        };
+        check_rollback(node, &next)?;
+        if next.no_password
+            && !present.is_some_and(|it| it.no_password && (it.is_on || !next.is_on))
+        {
+            return Err(CommandError::err(
+                "The files give this user no password. To let everyone in, set 'on nopass' with ACL SETUSER first",
+            ));
         }
     }
     Ok(files)
