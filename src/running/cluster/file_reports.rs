@@ -21,17 +21,17 @@ pub(super) async fn keep_reported(upkeep: Upkeep) {
     let (node, mut topologies) = (upkeep.cluster.node(), upkeep.topology.watch());
     // An operator who waits for readiness must find the edits in force, and its next command must be the later change.
     let is_awaited = edits::is_edited(&node);
-    node.file_reports
+    node.file_reports()
         .delays_readiness
         .store(is_awaited, Relaxed);
     node.agreed.reached(1).await;
     loop {
         let (known, revision) = (upkeep.topology.current(), node.agreed.in_force().revision);
         report(&node).await;
-        node.file_reports.delays_readiness.store(false, Relaxed);
+        node.file_reports().delays_readiness.store(false, Relaxed);
         let members = topologies.wait_for(|it| it.members.keys().ne(known.members.keys()));
         tokio::select! {
-            () = node.file_reports.due.notified() => {}
+            () = node.file_reports().due.notified() => {}
             () = node.agreed.reached(revision + 1) => {}
             changed = members => if changed.is_err() {
                 return;
@@ -45,10 +45,10 @@ async fn report(node: &Node) {
     let (mut pause, mut warn_at) = (PAUSE, Some(Instant::now() + READY_WITHIN));
     loop {
         if node.has_peer_without(Capability::ClusterVersion) {
-            node.file_reports.delays_readiness.store(false, Relaxed);
+            node.file_reports().delays_readiness.store(false, Relaxed);
         } else if let Err(error) = edits::report(node).await {
             if warn_at.take_if(|it| *it < Instant::now()).is_some() {
-                node.file_reports.delays_readiness.store(false, Relaxed);
+                node.file_reports().delays_readiness.store(false, Relaxed);
                 let reason = String::from_utf8_lossy(&error.to_line()).into_owned();
                 tracing::warn!(
                     reason,

@@ -73,7 +73,7 @@ fn unserved(node: &Node, view: &ClusterView) -> Option<String> {
 
 /// Returns a sentence about what the node has yet to receive or build, before another one may be stopped.
 pub fn catching_up(node: &Node, view: &ClusterView) -> Option<String> {
-    if !node.has_current_metadata() || node.file_reports.delays_readiness.load(Relaxed) {
+    if !node.has_current_metadata() || node.file_reports().delays_readiness.load(Relaxed) {
         return Some("The node is catching up on users, functions and indexes.".to_owned());
     }
     let data = node.cluster().and_then(|it| it.awaited_data(view));

@@ -25,3 +25,10 @@ pub struct FileReports {
     /// Whether the node has started with edited files, and its cluster does not know yet.
     pub delays_readiness: AtomicBool,
 }
+
+impl super::Node {
+    #[doc(hidden)]
+    pub fn file_reports(&self) -> &FileReports {
+        self.extensions.get()
+    }
+}

@@ -207,8 +207,6 @@ pub struct Node {
     restart_check: OnceLock<NodeCheck>,
     /// What the files said when the node last read or wrote them; `None` until it has started.
     pub configured: Mutex<Option<configured::Configured>>,
-    #[doc(hidden)]
-    pub file_reports: configured::FileReports,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,
     failure: OnceLock<String>,
@@ -302,7 +300,6 @@ impl Node {
             phase: watch::Sender::new(Phase::Running),
             restart_check: OnceLock::new(),
             configured: Mutex::new(None),
-            file_reports: Default::default(),
             wants_restart: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),

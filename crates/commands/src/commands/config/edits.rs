@@ -76,10 +76,10 @@ pub(crate) fn note_files(node: &Node, next: Configured, saved: Option<Configured
     }
     // An earlier save matters only until it is reported.
     if saved.is_some() || !is_edited(node) {
-        *node.file_reports.saved.lock() = saved;
+        *node.file_reports().saved.lock() = saved;
     }
     *node.configured.lock() = Some(next);
-    node.file_reports.due.notify_one();
+    node.file_reports().due.notify_one();
 }
 
 fn is_saved(item: &Item, files: &Configured, saved: Option<&Configured>) -> bool {
@@ -173,7 +173,7 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
         return Default::default();
     };
     let (files, mut history) = (files(node), history(node));
-    let saved = node.file_reports.saved.lock().clone();
+    let saved = node.file_reports().saved.lock().clone();
     let (stated, members) = (
         all_stated(&files),
         topology.members.keys().copied().collect(),
