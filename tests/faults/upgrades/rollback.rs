@@ -213,9 +213,9 @@ fn an_upgrade_is_finalized_once_all_members_and_the_standby_run_it() {
 }
 
 #[test]
-fn the_last_release_does_not_become_the_standby_of_a_finalized_cluster() {
+fn an_old_or_held_cluster_does_not_become_the_standby_of_a_finalized_cluster() {
     let new = Server::start(Options::new(Program::Subject).flag("partitions", "4"));
-    let old = Server::start(older(LAST_RELEASE));
+    let mut old = Server::start(older(LAST_RELEASE));
     let refusal = follow(&old, &new);
     assert!(
         refusal.contains("could not read data of version"),
@@ -227,6 +227,9 @@ fn the_last_release_does_not_become_the_standby_of_a_finalized_cluster() {
         "COTERIE.REGION SWITCHOVER",
         "could not read data of version",
     );
+    fs::write(old.dir().join("HOLD-UPGRADE"), "").unwrap();
+    upgrade(&mut old);
+    wait_for(&new, "COTERIE.REGION SWITCHOVER", "Its upgrade is held");
     old.connect().expect_ok("SET still primary");
 }
 

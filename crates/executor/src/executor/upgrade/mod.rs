@@ -56,12 +56,17 @@ pub fn note_other_side(node: &Node, progress: Option<Progress>) {
 /// Checks that a cluster which has told this can be the standby of this one.
 pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
     let version = node.engine.cluster_version();
-    match or_oldest(standby).running >= version.format() {
-        true => Ok(()),
-        false => Err(CommandError::err(format_args!(
-            "The cluster that would be the standby could not read data of version {version}. Upgrade and start all of its nodes first"
-        ))),
-    }
+    let remedy = match or_oldest(standby) {
+        it if it.running < version.format() => "Upgrade and start all of its nodes first",
+        // It would follow this cluster's version despite its hold.
+        it if it.prepared < version.format() && it.has_hold() => {
+            "Its upgrade is held, so finalize that first"
+        }
+        _ => return Ok(()),
+    };
+    Err(CommandError::err(format_args!(
+        "The cluster that would be the standby could not read data of version {version}. {remedy}"
+    )))
 }
 
 fn or_oldest(told: Option<Progress>) -> Progress {
@@ -72,8 +77,8 @@ fn linked(node: &Node) -> Linked {
     let other = or_oldest(*node.extensions.get::<Sides>().other.lock());
     match node.region.state().filter(|it| it.link.is_some()) {
         None => Linked::None,
-        Some(region) if region.role == Role::Primary => Linked::Standby(other),
-        Some(_) => Linked::Primary(other),
+        Some(region) if region.role == Role::Standby => Linked::Primary(other),
+        Some(_) => Linked::Standby(other),
     }
 }
 
