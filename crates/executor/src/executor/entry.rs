@@ -108,6 +108,12 @@ impl<'r> Pipeline<'r> {
             ..self
         }
     }
+
+    /// Returns what is left for further replies, since all are in memory together.
+    fn budget(&self, config: &Config, out: &[u8]) -> Budget {
+        let limit = reply_limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
+        Budget::new(limit.saturating_sub(out.len()))
+    }
 }
 
 /// Executes a pipeline. If the future is dropped, requests may have taken effect, and the session must not be used again.
@@ -128,21 +134,14 @@ pub fn begin<'a>(
     pipeline: Pipeline<'a>,
     replies: &'a mut Replies,
 ) -> Option<BoxFuture<'a, ()>> {
-    let Pipeline {
-        requests,
-        caller,
-        turn,
-        held,
-        reply_bytes_max,
-    } = pipeline;
     // Forwarded requests are offloaded by their front end, which keeps their order.
-    let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
+    let haste = match session.origin.forwarded || matches!(pipeline.caller, Caller::Replay(..)) {
         true => Haste::None,
         false => Haste::offloading(),
     };
     let earlier = std::mem::replace(&mut session.haste, haste);
     session.outstanding.awaited_wakeups = 0;
-    session.follower_reads = match turn {
+    session.follower_reads = match pipeline.turn {
         // The caller's next pipeline would overtake a read that waits for a read index.
         Some(_) => FollowerReads::Forwarded,
         None => FollowerReads::Unasked,
@@ -151,11 +150,7 @@ pub fn begin<'a>(
     replies.ends.clear();
     let mut execution = Execution {
         session,
-        requests,
-        caller,
-        turn,
-        held,
-        reply_bytes_max,
+        pipeline,
         replies,
         committed: 0,
         first: None,
@@ -175,11 +170,8 @@ pub fn begin<'a>(
 /// Executes one request, which may change the session (`SELECT`, `MULTI`).
 pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &OwnedRequest) -> Reply {
     let pipeline = Pipeline {
-        requests: std::slice::from_ref(request).into(),
         caller: Caller::Session,
-        turn: None,
-        held: None,
-        reply_bytes_max: None,
+        ..Pipeline::new(std::slice::from_ref(request))
     };
     Reply::to(
         request.request(),
@@ -190,11 +182,7 @@ pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &Owne
 /// The progress of a pipeline.
 struct Execution<'s, 'r> {
     session: &'s mut Session,
-    requests: Cow<'r, [OwnedRequest]>,
-    caller: Caller<'r>,
-    turn: Option<oneshot::Sender<()>>,
-    held: Option<Held>,
-    reply_bytes_max: Option<usize>,
+    pipeline: Pipeline<'r>,
     replies: &'s mut Replies,
     /// Number of replies that are final.
     committed: usize,
@@ -218,12 +206,12 @@ impl Retry for Execution<'_, '_> {
     }
 
     async fn wait(&mut self, node: &Arc<Node>, mut delay: Delay) -> ControlFlow<Self::Done> {
-        let later = self.requests[self.next() + 1..]
+        let later = self.pipeline.requests[self.next() + 1..]
             .iter()
             .map(OwnedRequest::request);
         ahead::add_requests(node, &mut delay, self.session.origin.database, later);
         if !delay.is_for_long_command() {
-            self.turn = None;
+            self.pipeline.turn = None;
         }
         self.commit(node).await;
         delay.over(node).await;
@@ -238,22 +226,20 @@ impl Execution<'_, '_> {
     }
 
     fn is_done(&self) -> bool {
-        self.next() == self.requests.len()
+        self.next() == self.pipeline.requests.len()
     }
 
     /// Lends out the front end of the loop, the session and the output.
     fn split(&mut self) -> (Cursor<'_>, &mut Session, &mut Vec<u8>) {
         let cursor = Cursor {
-            requests: &self.requests,
-            caller: &self.caller,
-            reply_bytes_max: self.reply_bytes_max,
+            pipeline: &self.pipeline,
             ends: &mut self.replies.ends,
         };
         (cursor, self.session, &mut self.replies.bytes)
     }
 
     fn budget(&self, config: &Config) -> Budget {
-        budget(config, self.reply_bytes_max, &self.replies.bytes)
+        self.pipeline.budget(config, &self.replies.bytes)
     }
 
     /// Goes on after the first attempt until all replies are final.
@@ -261,7 +247,7 @@ impl Execution<'_, '_> {
         while self.first.is_some() || !self.is_done() {
             let deferred = retry(node, &mut *self, Thread::Current).await;
             if deferred.is_some() || self.is_done() {
-                self.turn = None;
+                self.pipeline.turn = None;
                 self.session.outstanding.loads.unpin();
             }
             self.commit(node).await;
@@ -273,7 +259,7 @@ impl Execution<'_, '_> {
 
     /// Makes an attempt on this thread, in a new batch.
     fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
-        let Caller::Replay(config, now_ms) = self.caller else {
+        let Caller::Replay(config, now_ms) = self.pipeline.caller else {
             return Batch::with(node, |batch| self.attempt_batch(node, batch));
         };
         // Its counters are dropped, since no client has sent it.
@@ -285,14 +271,14 @@ impl Execution<'_, '_> {
     /// Executes requests until one has to wait.
     fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
         let (mut cursor, session, out) = self.split();
-        let rest = cursor.requests[cursor.ends.len()..].iter();
+        let rest = cursor.pipeline.requests[cursor.ends.len()..].iter();
         let mut requests = rest.take(BATCH_REQUESTS).map(OwnedRequest::request);
         Context::new(node, session, out, batch).prefetch_and_run(&mut requests, &mut cursor)
     }
 
     async fn offload_next(&mut self, node: &Arc<Node>, needs: Option<Needs>) -> Outcome {
         let (index, limit) = (self.next(), self.budget(&node.config.load()).room());
-        let request = match &mut self.requests {
+        let request = match &mut self.pipeline.requests {
             Cow::Owned(requests) => &mut requests[index],
             Cow::Borrowed(requests) => &mut requests[index].clone(),
         };
@@ -316,7 +302,7 @@ impl Execution<'_, '_> {
     }
 
     fn count_replies(&mut self) {
-        if let Some(held) = &mut self.held {
+        if let Some(held) = &mut self.pipeline.held {
             held.set(self.replies.bytes.len());
         }
     }
@@ -325,7 +311,7 @@ impl Execution<'_, '_> {
     async fn commit(&mut self, node: &Arc<Node>) {
         self.count_replies();
         let outstanding = self.session.outstanding.take();
-        if !outstanding.is_empty() && !matches!(self.caller, Caller::Replay(..)) {
+        if !outstanding.is_empty() && !matches!(self.pipeline.caller, Caller::Replay(..)) {
             let (origin, written) = (&self.session.origin, self.replies.bytes.len());
             let edits = commit::corrections(outstanding, node, origin, written).await;
             self.replies.correct(self.committed, edits);
@@ -337,7 +323,7 @@ impl Execution<'_, '_> {
     /// Waits for the deferred reply to the next request.
     async fn complete(&mut self, node: &Node, pending: Pending) {
         // Nobody could end the wait of a replayed command.
-        if !(pending.waits_for_data() && matches!(self.caller, Caller::Replay(..))) {
+        if !(pending.waits_for_data() && matches!(self.pipeline.caller, Caller::Replay(..))) {
             let reply = pending.wait(node).await;
             let reply = self.budget(&node.config.load()).admit(reply);
             self.replies.bytes.extend_from_slice(&reply);
@@ -347,23 +333,15 @@ impl Execution<'_, '_> {
     }
 }
 
-/// Returns what is left for further replies, since all are in memory together.
-fn budget(config: &Config, reply_bytes_max: Option<usize>, out: &[u8]) -> Budget {
-    let limit = reply_limit::of_server(config).min(reply_bytes_max.unwrap_or(usize::MAX));
-    Budget::new(limit.saturating_sub(out.len()))
-}
-
 /// The position of the loop in a pipeline.
 struct Cursor<'e> {
-    requests: &'e [OwnedRequest],
-    caller: &'e Caller<'e>,
-    reply_bytes_max: Option<usize>,
+    pipeline: &'e Pipeline<'e>,
     ends: &'e mut SmallVec<[usize; 2]>,
 }
 
 impl Cursor<'_> {
     fn next_id(&self) -> Option<RequestId> {
-        match self.caller {
+        match self.pipeline.caller {
             Caller::Stateless(ids) => *ids.get(self.ends.len())?,
             _ => None,
         }
@@ -371,7 +349,7 @@ impl Cursor<'_> {
 
     /// Checks the next request of a caller without a connection, and gives the session its id.
     fn prepare(&self, request: Request<'_>, cx: &mut Context<'_>) -> CommandResult {
-        let (Caller::Stateless(_), id) = (self.caller, self.next_id()) else {
+        let (Caller::Stateless(_), id) = (&self.pipeline.caller, self.next_id()) else {
             return Ok(());
         };
         if u32::from(cx.session.origin.database.0) >= cx.node.engine.store().databases() {
@@ -390,10 +368,10 @@ impl Cursor<'_> {
 
 impl FrontEnd for Cursor<'_> {
     fn begin(&mut self, mut cx: Context<'_>, request: Request<'_>, _: Prepared) -> Next {
-        if self.ends.len() == self.requests.len() {
+        if self.ends.len() == self.pipeline.requests.len() {
             return Next::Stop;
         }
-        let room = budget(&cx.batch.config, self.reply_bytes_max, cx.out).room();
+        let room = self.pipeline.budget(&cx.batch.config, cx.out).room();
         cx.batch.reply_limit = cx.batch.reply_limit.min(room);
         let Err(error) = self.prepare(request, &mut cx) else {
             return Next::Execute;
@@ -406,11 +384,11 @@ impl FrontEnd for Cursor<'_> {
     fn end(&mut self, session: &mut Session, out: &mut Vec<u8>) {
         let reply = &out[self.ends.last().copied().unwrap_or(0)..];
         let is_resent = self.next_id().is_some()
-            && Reply::to(self.requests[self.ends.len()].request(), reply).status
+            && Reply::to(self.pipeline.requests[self.ends.len()].request(), reply).status
                 == Status::Refused(Refusal::BadId);
         self.ends.push(out.len());
         // The client sends it again, and the later ones must not overtake it.
-        while is_resent && self.ends.len() < self.requests.len() {
+        while is_resent && self.ends.len() < self.pipeline.requests.len() {
             ReplyWriter::new(out, session.origin.resp).error(NOT_REACHED.to_line());
             self.ends.push(out.len());
         }

@@ -41,15 +41,6 @@ use crate::wakeups::without_wakeups;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const ANSWERED_AFTER: Duration = Duration::from_millis(50);
 
-/// Why the execution of a batch has stopped.
-pub(super) enum Stop {
-    /// It is to be answered.
-    Done,
-    /// The next request has to wait.
-    Later(Delay),
-    Deferred(Pending),
-}
-
 /// A batch, and what has become of it so far.
 pub(super) struct ForwardedBatch {
     pub session: Session,
@@ -117,7 +108,8 @@ impl ForwardedBatch {
     }
 
     /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.
-    pub fn run_here(&mut self, node: &Arc<Node>) -> Stop {
+    /// Returns `Replied` once the batch is to be answered, and otherwise the outcome of the next request.
+    pub fn run_here(&mut self, node: &Arc<Node>) -> Outcome {
         self.session.haste = Haste::offloading();
         let (stop, owes_wakeup) = without_wakeups(|| self.run(node));
         if owes_wakeup {
@@ -126,10 +118,10 @@ impl ForwardedBatch {
         stop
     }
 
-    fn run(&mut self, node: &Arc<Node>) -> Stop {
+    fn run(&mut self, node: &Arc<Node>) -> Outcome {
         let (call, cursor) = (self.cursor.call.clone(), &mut self.cursor);
         if cursor.is_due(&self.out) {
-            return Stop::Done;
+            return Outcome::Replied;
         }
         cursor.unlocked = None;
         let mut requests = (cursor.next()..cursor.count).map(|index| call.request(index));
@@ -138,20 +130,22 @@ impl ForwardedBatch {
             context.prefetch_and_run(&mut requests, cursor)
         });
         match outcome {
-            Outcome::Replied if cursor.is_due(&self.out) => Stop::Done,
             // The partition of the next request stays locked.
-            Outcome::Replied => Stop::Later(Delay::Aside(None)),
-            Outcome::Later(delay) => Stop::Later(delay),
-            Outcome::Deferred(pending) => Stop::Deferred(pending),
+            Outcome::Replied if !cursor.is_due(&self.out) => Outcome::Later(Delay::Aside(None)),
+            outcome => outcome,
         }
     }
 
     /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
-    pub async fn finish(mut self: Box<Self>, node: Arc<Node>, mut stop: Stop) -> Option<Box<Self>> {
+    pub async fn finish(
+        mut self: Box<Self>,
+        node: Arc<Node>,
+        mut stop: Outcome,
+    ) -> Option<Box<Self>> {
         loop {
             match stop {
-                Stop::Done => return Some(self),
-                Stop::Later(mut delay) => {
+                Outcome::Replied => return Some(self),
+                Outcome::Later(mut delay) => {
                     let Cursor { call, count, .. } = &self.cursor;
                     let later = (self.cursor.next() + 1..*count).map(|index| call.request(index));
                     ahead::add_requests(&node, &mut delay, self.session.origin.database, later);
@@ -159,7 +153,7 @@ impl ForwardedBatch {
                     delay.over(&node).await;
                     self = self.execute_alone(&node).await?;
                 }
-                Stop::Deferred(pending) => self.complete(&node, pending).await,
+                Outcome::Deferred(pending) => self.complete(&node, pending).await,
             }
             if !self.to.0.room_for_replies().await || !self.to.0.is_open() {
                 return None;

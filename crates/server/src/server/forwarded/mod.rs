@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::executor::admission::permissions;
+use crate::executor::attempt::Outcome;
 use crate::executor::blocking::{Answer, Places, Verb};
 use crate::executor::delay::Delay;
 use crate::executor::forward::scatter;
@@ -36,7 +37,7 @@ use crate::node::clients::Client;
 use crate::node::tracking::Writer;
 use crate::replication::wire::{self, ExecuteHead};
 use crate::transport::{CallId, Inbound, Service};
-use batch::{ForwardedBatch, Stop};
+use batch::ForwardedBatch;
 use lanes::Lanes;
 use late::{LateTasks, unless_late};
 use replies::{Replies, Reply};
@@ -209,7 +210,7 @@ impl Dispatcher<'_> {
         session.payload = std::mem::take(&mut self.payload);
         let mut batch = Box::new(ForwardedBatch::new(node, (call, bytes), session, to));
         match batch.run_here(node) {
-            Stop::Done => {
+            Outcome::Replied => {
                 self.payload = std::mem::take(&mut batch.session.payload);
                 self.replies.lock().add(node, batch.into_reply());
             }
@@ -222,7 +223,7 @@ impl Dispatcher<'_> {
     }
 
     /// Has a task of its own execute the rest of a batch, and answer it.
-    async fn finish_late(&mut self, batch: Box<ForwardedBatch>, stop: Stop, from: Arc<Inbound>) {
+    async fn finish_late(&mut self, batch: Box<ForwardedBatch>, stop: Outcome, from: Arc<Inbound>) {
         let node = self.node.clone();
         let answer = async move {
             if let Some(batch) = batch.finish(node.clone(), stop).await {
