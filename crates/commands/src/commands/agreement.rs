@@ -6,8 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_executor::executor::reply::encoded;
-use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
+use coterie_protocol::OwnedRequest;
 
 use super::{acl, config, functions};
 use crate::acl::Account;
@@ -51,7 +50,6 @@ pub(super) struct Proposer {
     client: Arc<Client>,
     account: Option<Arc<Account>>,
     request: OwnedRequest,
-    resp: RespVersion,
 }
 
 impl Proposer {
@@ -62,7 +60,6 @@ impl Proposer {
             client: origin.client.clone(),
             account: origin.user.clone(),
             request: call.request.into(),
-            resp: origin.resp,
         }
     }
 
@@ -104,23 +101,6 @@ impl Proposer {
             Some(account) => permissions::admit_again(&self.node, account, self.request.request()),
             None => Ok(()),
         }
-    }
-
-    /// Encodes the reply to the client.
-    pub(super) fn reply<T>(
-        &self,
-        result: Result<T, CommandError>,
-        write: impl FnOnce(&mut ReplyWriter<'_>, T),
-    ) -> Vec<u8> {
-        match result {
-            Ok(value) => encoded(self.resp, |reply| write(reply, value)),
-            Err(error) => self.refusal(&error),
-        }
-    }
-
-    /// Encodes an error for the client.
-    pub(super) fn refusal(&self, error: &CommandError) -> Vec<u8> {
-        encoded(self.resp, |reply| reply.error(error.to_line()))
     }
 }
 

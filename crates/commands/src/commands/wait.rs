@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_executor::executor::reply::{encoded, reply_after};
+use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::parse_i64;
 use tokio::time::{Instant, timeout_at};
 
@@ -83,7 +83,7 @@ fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, Comma
     let node = call.node.clone();
     let have =
         async move { crate::redis_replication::outbound::wait(&node, wanted, deadline).await };
-    reply_after(call, have, |reply, have| reply.integer(have as i64))
+    Ok(call.defer(have, |reply, have| reply.integer(have as i64)))
 }
 
 fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
+use futures_util::{FutureExt, TryFutureExt};
 
 use super::blocking::Patience;
 use super::offload::Haste;
+use super::reply::{encoded, error};
 use super::session::Session;
 use super::spec::{CommandSpec, Flags};
 use super::{CommandError, CommandResult};
@@ -283,6 +285,33 @@ impl Control<'_, '_> {
             ));
         }
         Ok(())
+    }
+
+    /// Defers the reply until `work` is done. `write` encodes its value, and an error is the reply itself.
+    #[doc(hidden)]
+    pub fn defer<T: 'static>(
+        &self,
+        work: impl Future<Output = Result<T, CommandError>> + Send + 'static,
+        write: fn(&mut ReplyWriter<'_>, T),
+    ) -> Deferred {
+        let resp = self.session.origin.resp;
+        self.defer_encoded(work.map_ok(move |value| encoded(resp, |reply| write(reply, value))))
+    }
+
+    /// Like [`Control::defer`], with the reply `OK`.
+    #[doc(hidden)]
+    pub fn defer_ok(&self, work: impl Future<Output = CommandResult> + Send + 'static) -> Deferred {
+        self.defer(work, |reply, ()| reply.ok())
+    }
+
+    /// Like [`Control::defer`], for work that encodes its own reply.
+    #[doc(hidden)]
+    pub fn defer_encoded(
+        &self,
+        work: impl Future<Output = Result<Vec<u8>, CommandError>> + Send + 'static,
+    ) -> Deferred {
+        let resp = self.session.origin.resp;
+        Box::pin(work.map(move |reply| reply.unwrap_or_else(|it| error(resp, &it.to_line()))))
     }
 
     /// Returns all data, as this command sees it.

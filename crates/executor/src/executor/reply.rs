@@ -11,9 +11,11 @@ use smallvec::SmallVec;
 
 use super::refusals::{is_refusal, runs_script};
 use super::table::Command;
-use super::{CommandError, Control, Deferred, reply_limit};
+use super::{CommandError, reply_limit};
 use crate::node::Node;
 
+/// The encoded `OK`, which is the same in both versions of the protocol.
+pub const OK: &[u8] = b"+OK\r\n";
 /// Reply to a write that too few replicas have acknowledged in time (I3).
 pub const WRITE_UNKNOWN: &[u8] =
     b"NOQUORUM Not enough replicas acknowledged the write in time. It may have taken effect.";
@@ -226,21 +228,6 @@ pub fn encoded(resp: RespVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> V
 /// Returns an encoded error.
 pub fn error(resp: RespVersion, line: &[u8]) -> Vec<u8> {
     encoded(resp, |reply| reply.error(line))
-}
-
-/// Defers the reply until some work is done. `write` writes it unless the work fails.
-pub fn reply_after<T: 'static, E: Into<CommandError>>(
-    call: &Control<'_, '_>,
-    work: impl Future<Output = Result<T, E>> + Send + 'static,
-    write: fn(&mut ReplyWriter<'_>, T),
-) -> Result<Deferred, CommandError> {
-    let resp = call.session.origin.resp;
-    Ok(Box::pin(async move {
-        match work.await {
-            Ok(value) => encoded(resp, |reply| write(reply, value)),
-            Err(failure) => error(resp, &failure.into().to_line()),
-        }
-    }))
 }
 
 /// Appends the error of a command that was executed, and counts the call as failed.

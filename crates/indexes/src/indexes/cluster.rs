@@ -12,7 +12,7 @@ use super::live::LiveIndex;
 use super::local::{CHANGED, Found, Task};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answers, Question};
-use super::{Search, defer, labels};
+use super::{Search, labels};
 use crate::aside::aside;
 use crate::executor::forward::scatter::everywhere_within;
 use crate::executor::forward::whole_partitions::WholePartitions;
@@ -187,7 +187,7 @@ pub fn share(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let asked = call.session.request.partitions.clone();
     let is_relayed = call.session.request.is_relayed;
     let words = Arc::new(OwnedRequest::from(call.request.skip(3)));
-    Ok(defer(call, async move {
+    Ok(call.defer_encoded(async move {
         let index = match words.request().name() {
             labels::QUESTION => labels::index_of(&node, origin.database),
             _ => index_with(&node, id).await?,

@@ -8,7 +8,7 @@ use coterie_search::{Definition, InfoValue, Source};
 use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
-use super::{defer, find, items, no_such_index, parse_stored, refusal, skipped};
+use super::{find, items, no_such_index, parse_stored, refusal, skipped};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
@@ -96,10 +96,9 @@ fn change(
     edit: fn(&mut Draft<'_>) -> CommandResult,
 ) -> Outcome {
     let (node, change) = (call.node.clone(), Change::of(call, if_done));
-    Ok(Some(defer(
-        call,
-        async move { change.make(&node, edit).await },
-    )))
+    Ok(Some(call.defer_encoded(async move {
+        change.make(&node, edit).await
+    })))
 }
 
 impl<'d> Draft<'d> {
@@ -141,7 +140,7 @@ pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     // In a replication, a restore or a transaction, older keys may arrive after the index.
     let sees_older_keys =
         if_done == IfDone::Fail && !origin.is_link && call.session.queue.is_none();
-    Ok(Some(defer(call, async move {
+    Ok(Some(call.defer_encoded(async move {
         let arguments = Vec::from_iter(change.request.request().iter().skip(1));
         let mut definition = Definition::parse(&arguments).map_err(refusal)?;
         if definition.skips_initial_scan && sees_older_keys {
@@ -252,7 +251,7 @@ fn drop_with(call: &Control<'_, '_>, if_done: IfDone, deletes: bool) -> Outcome 
         ));
     }
     let change = Change::of(call, if_done);
-    Ok(Some(defer(call, async move {
+    Ok(Some(call.defer_encoded(async move {
         // The documents go first, so that the command can be repeated if it fails. A source sends its own deletions.
         if deletes && !origin.is_link {
             delete_documents(&node, origin, &change).await?;

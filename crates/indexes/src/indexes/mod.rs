@@ -38,8 +38,7 @@ use coterie_search::{Definition, Index};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::executor::reply::error;
-use crate::executor::{CommandError, Control, Deferred};
+use crate::executor::CommandError;
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::indexes::{Catalog, Indexer, StoredIndex};
@@ -192,13 +191,4 @@ fn parse_stored(stored: &StoredIndex) -> Result<Definition, CommandError> {
 
 fn refusal(error: coterie_search::Error) -> CommandError {
     CommandError::Line(error.to_string().into())
-}
-
-/// Defers a reply, or the error that takes its place.
-fn defer(
-    call: &Control<'_, '_>,
-    reply: impl Future<Output = Result<Vec<u8>, CommandError>> + Send + 'static,
-) -> Deferred {
-    let resp = call.session.origin.resp;
-    Box::pin(async move { (reply.await).unwrap_or_else(|it| error(resp, &it.to_line())) })
 }

@@ -13,7 +13,7 @@ use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, Question, settings};
-use super::{Search, defer, find, info, refusal};
+use super::{Search, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
 use crate::executor::routing::router::SPREAD;
@@ -57,7 +57,7 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
     let ticket = WholeReplica::ticket(call.node, call.session);
-    Ok(defer(call, async move {
+    Ok(call.defer_encoded(async move {
         let began = Instant::now();
         let index = find_latest(&node, &origin, &name).await?;
         permissions.admit(&node, &index.definition, READ)?;

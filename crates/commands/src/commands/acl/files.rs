@@ -2,10 +2,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use coterie_executor::executor::reply::encoded;
-use coterie_protocol::RespVersion;
 
 use super::mounted::set_passwords;
 use super::users::{all_channels, end_clients, end_listeners};
@@ -107,7 +103,7 @@ pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
 
 /// Replaces the users of the whole cluster by those of this node's file. The default user stays as it is on each node
 /// unless the file names it.
-async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
+async fn load_everywhere(proposer: Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
     let users = try_aside(move || {
         let mut users = read(&node.config.load(), &path)?;
@@ -183,11 +179,7 @@ pub fn load_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError
         return with_file(call, load);
     }
     let path = call.node.config.load().aclfile.clone().ok_or(NO_FILE)?;
-    let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
-        let loaded = load_everywhere(&proposer, path).await;
-        proposer.reply(loaded, |reply, ()| reply.ok())
-    }))
+    Ok(call.defer_ok(load_everywhere(Proposer::of(call), path)))
 }
 
 pub fn save_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -200,22 +192,13 @@ fn with_file(
     work: fn(&Node, &Path) -> Result<(), String>,
 ) -> Result<Deferred, CommandError> {
     let path = call.node.config.load().aclfile.clone().ok_or(NO_FILE)?;
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(done(node, path, resp, work)))
-}
-
-async fn done(
-    node: Arc<Node>,
-    path: PathBuf,
-    resp: RespVersion,
-    work: fn(&Node, &Path) -> Result<(), String>,
-) -> Vec<u8> {
-    let own = node.clone();
-    let worked = try_aside(move || work(&own, &path)).await;
-    let _tried_again = edits::report(&node).await;
-    encoded(resp, |reply| match worked {
-        Ok(Ok(())) => reply.ok(),
-        Ok(Err(error)) => reply.error_display(format_args!("ERR {error}")),
-        Err(error) => reply.error_display(format_args!("ERR {error}")),
-    })
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move {
+        let own = node.clone();
+        let worked = try_aside(move || work(&own, &path)).await;
+        let _tried_again = edits::report(&node).await;
+        worked
+            .map_err(CommandError::err)?
+            .map_err(CommandError::err)
+    }))
 }

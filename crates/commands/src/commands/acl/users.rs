@@ -39,7 +39,7 @@ pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
     })?;
     if call.node.agreed.is_begun() {
         let set = set_everywhere(Proposer::of(call), name.to_vec(), rules);
-        return Ok(Some(Box::pin(set)));
+        return Ok(Some(call.defer_ok(set)));
     }
     change_user(call.node, name, |user| {
         changed(call.node, user, &rules).map(Some)
@@ -116,7 +116,7 @@ pub fn check_rollback(node: &Node, user: &User) -> CommandResult {
     }
 }
 
-async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> Vec<u8> {
+async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> CommandResult {
     let digest = agreed::digest(&rules);
     let draft = |node: &Node| {
         check_primary(node)?;
@@ -141,7 +141,7 @@ async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) 
         )?;
         Ok((Entries::from([agreed::entry(&name, &user, &digest)]), ()))
     };
-    proposer.reply(proposer.agree(draft).await, |reply, ()| reply.ok())
+    proposer.agree(draft).await
 }
 
 /// Disconnects subscribers who are logged in as this user and listen to a channel that it may no longer use.
@@ -163,7 +163,7 @@ pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
     }
     if call.node.agreed.is_begun() {
         let names = names.iter().map(<[u8]>::to_vec).collect();
-        return Ok(Some(Box::pin(delete_everywhere(Proposer::of(call), names))));
+        return Ok(Some(delete_everywhere(call, names)));
     }
     let gone: Vec<_> = names
         .iter()
@@ -175,16 +175,17 @@ pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
     Ok(None)
 }
 
-async fn delete_everywhere(proposer: Proposer, names: BTreeSet<Vec<u8>>) -> Vec<u8> {
-    let draft = |node: &Node| {
+fn delete_everywhere(call: &Control<'_, '_>, names: BTreeSet<Vec<u8>>) -> Deferred {
+    let draft = move |node: &Node| {
         check_primary(node)?;
         let existing = names.iter().filter(|name| node.acl.get(name).is_some());
         // A name that is unknown here may be in the file of another node.
         let entries = names.iter().map(|name| agreed::deletion(name));
         Ok((entries.collect(), existing.count() as i64))
     };
-    let deleted = proposer.agree(draft).await;
-    proposer.reply(deleted, |reply, count| reply.integer(count))
+    let proposer = Proposer::of(call);
+    let deleted = async move { proposer.agree(draft).await };
+    call.defer(deleted, |reply, count| reply.integer(count))
 }
 
 /// Disconnects all clients that are logged in as removed users. The client that removed them gets its reply first.

@@ -84,17 +84,15 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
         Ok((entries, ()))
     };
     let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
-        let set = proposer.agree(draft).await.and_then(|()| {
-            let own: Vec<_> = own
-                .iter()
-                .map(|(name, value)| (&name[..], &value[..]))
-                .collect();
-            proposer
-                .node
-                .change_config(|current| changed(current, &own))
-        });
-        proposer.reply(set, |reply, ()| reply.ok())
+    Ok(call.defer_ok(async move {
+        proposer.agree(draft).await?;
+        let own: Vec<_> = own
+            .iter()
+            .map(|(name, value)| (&name[..], &value[..]))
+            .collect();
+        proposer
+            .node
+            .change_config(|current| changed(current, &own))
     }))
 }
 

@@ -22,7 +22,6 @@ use crate::redis_replication::inbound::warn_of_swapdb;
 use crate::regions::control::users::note_configured;
 use crate::service;
 use crate::store::events::EventClasses;
-use coterie_executor::executor::reply::encoded;
 
 pub use table::COMMANDS;
 
@@ -206,16 +205,14 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move {
         let own = node.clone();
         let written = try_aside(move || write_file(&own)).await;
         let _tried_again = edits::report(&node).await;
-        encoded(resp, |reply| match written {
-            Ok(Ok(())) => reply.ok(),
-            Ok(Err(error)) => reply.error_display(format_args!("ERR {error}")),
-            Err(error) => reply.error_display(format_args!("ERR Rewriting config file: {error}")),
-        })
+        written
+            .map_err(|error| CommandError::err(format_args!("Rewriting config file: {error}")))?
+            .map_err(CommandError::err)
     }))
 }
 

@@ -44,9 +44,9 @@ pub fn user(call: &Control<'_, '_>, name: &[u8]) -> Result<Option<Deferred>, Com
 
 fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
     let proposer = Proposer::of(call);
-    Box::pin(async move {
+    call.defer_ok(async move {
         let node = proposer.node.clone();
-        let done = if node.agreed.is_begun() {
+        if node.agreed.is_begun() {
             let draft = |node: &Node| {
                 let (files, mut items) = (checked_files(node, &items)?, items.clone());
                 items.retain(|it| edits::may_store(node, it));
@@ -56,8 +56,7 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
         } else {
             let done = try_aside(move || reset_here(&node, &items)).await;
             done.unwrap_or_else(|error| Err(CommandError::err(error)))
-        };
-        proposer.reply(done, |reply, ()| reply.ok())
+        }
     })
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_executor::executor::reply::reply_after;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
 
@@ -350,7 +349,7 @@ fn reply(
     call: &Control<'_, '_>,
     answer: impl Future<Output = Answer> + Send + 'static,
 ) -> Result<Deferred, CommandError> {
-    reply_after(call, answer, |reply, it| write_fields(&it, reply))
+    Ok(call.defer(answer, |reply, it| write_fields(&it, reply)))
 }
 
 fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {

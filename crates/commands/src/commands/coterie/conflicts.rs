@@ -3,6 +3,7 @@
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
 
+use super::write_epoch;
 use crate::commands::agreement::Proposer;
 use crate::executor::consensus::refusal;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
@@ -79,16 +80,13 @@ pub(super) fn switch(
     if keeps {
         check_members(call.node)?;
     }
-    let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
-        let epoch = agree(&proposer, database, policy, keeps).await;
-        proposer.reply(epoch, |reply, epoch| reply.integer(epoch.0 as i64))
-    }))
+    let agreed = agree(Proposer::of(call), database, policy, keeps);
+    Ok(call.defer(agreed, write_epoch))
 }
 
 /// Makes two changes, in such an order that a database with siblings is always eventually consistent.
 async fn agree(
-    proposer: &Proposer,
+    proposer: Proposer,
     database: DatabaseId,
     policy: Policy,
     keeps: bool,

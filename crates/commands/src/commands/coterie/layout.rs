@@ -64,12 +64,12 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     // An older Raft leader may not even answer the request that precedes the draft.
     check_members(&replication)?;
     let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
+    Ok(call.defer_ok(async move {
         let set = proposer.agree(|node| draft(node, &replication, wanted));
         let set = set.await;
         let revision = proposer.node.agreed.in_force().revision;
         let _late = timeout(APPLIED_WITHIN, replication.reached_revision(revision)).await;
-        proposer.reply(set, |reply, ()| reply.ok())
+        set
     }))
 }
 

@@ -2,8 +2,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::ReplyWriter;
-
 use super::backup::{clustered, is_alone};
 use crate::aside::try_aside;
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
@@ -31,8 +29,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         return Err(CommandError::err(NotLoaded::Clustered));
     }
     let (node, file) = (call.node.clone(), call.request.arg(2).to_vec());
-    let resp = call.session.origin.resp;
-    Ok(Box::pin(async move {
+    Ok(call.defer_ok(async move {
         let for_thread = node.clone();
         let stored = try_aside(move || store(&for_thread, &file)).await;
         let (log, is_synced) = (node.engine.log(), node.has_synced(&node.config.load()));
@@ -42,13 +39,8 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             synced: stored_until.filter(|_| is_synced),
         };
         safe.reached(log).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
-        match stored.map_err(CommandError::err).flatten() {
-            Ok(()) => reply.ok(),
-            Err(error) => reply.error([&error.to_line(), PARTLY].concat()),
-        }
-        out
+        let stored = stored.map_err(CommandError::err).flatten();
+        stored.map_err(|error| CommandError::Bytes([&error.to_line(), PARTLY].concat()))
     }))
 }
 

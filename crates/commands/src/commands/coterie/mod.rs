@@ -16,8 +16,9 @@ mod tests;
 mod topology;
 mod upgrade;
 
-use coterie_executor::executor::reply::encoded;
+use coterie_protocol::{Epoch, ReplyWriter};
 
+use crate::executor::consensus::refusal;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::Proposal;
 
@@ -78,18 +79,15 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// Proposes a change of the topology. The reply is the epoch in which it was agreed on.
 fn propose(call: &Control<'_, '_>, change: Proposal) -> Result<Deferred, CommandError> {
-    let resp = call.session.origin.resp;
     let cluster = call.node.cluster().ok_or_else(|| {
         CommandError::err("This node is not part of a cluster; its settings define its policy")
     })?;
     let agreed = cluster.propose(change);
-    Ok(Box::pin(async move {
-        let answer = agreed.await;
-        encoded(resp, |reply| match answer {
-            Ok(epoch) => reply.integer(epoch.0 as i64),
-            Err(error) => reply.error_display(error),
-        })
-    }))
+    Ok(call.defer(async { agreed.await.map_err(refusal) }, write_epoch))
+}
+
+fn write_epoch(reply: &mut ReplyWriter<'_>, epoch: Epoch) {
+    reply.integer(epoch.0 as i64);
 }
 
 fn yes_or_no(value: bool) -> &'static str {

@@ -1,6 +1,8 @@
 //! `COTERIE.NODE`: the members of the cluster.
 
-use coterie_protocol::{NodeId, ReplyWriter};
+use std::future::ready;
+
+use coterie_protocol::NodeId;
 
 use super::topology::{view_for_client, write_members};
 use crate::aside::try_aside;
@@ -66,20 +68,17 @@ pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             "{needing} partitions have too few replicas without this node"
         )));
     }
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move {
         let checked = node.clone();
         let obstacle = try_aside(move || checked.restart_obstacle()).await;
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
         match obstacle.unwrap_or_else(|error| Some(error.to_string())) {
-            Some(why) => {
-                reply.error_display(format_args!("ERR The node would not start again: {why}"))
-            }
-            None if node.restart() => reply.ok(),
-            None => reply.error_display("ERR This node is already shutting down"),
+            Some(why) => Err(CommandError::err(format_args!(
+                "The node would not start again: {why}"
+            ))),
+            None if node.restart() => Ok(()),
+            None => Err(CommandError::err("This node is already shutting down")),
         }
-        out
     }))
 }
 
@@ -110,10 +109,7 @@ fn retire(
     let removed = healed.filter(|id| !view.topology.members.contains_key(id));
     match member(&view, word) {
         Err(_) if find(removed, word).is_ok() => {
-            let mut out = Vec::new();
-            ReplyWriter::new(&mut out, call.session.origin.resp)
-                .integer(view.topology.epoch.0 as i64);
-            Ok(Box::pin(async { out }))
+            Ok(call.defer(ready(Ok(view.topology.epoch)), super::write_epoch))
         }
         id => super::propose(call, step(&view, id?)?),
     }

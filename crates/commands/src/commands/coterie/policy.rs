@@ -5,7 +5,6 @@ use coterie_protocol::{DatabaseId, ReplyWriter};
 
 use super::conflicts;
 use super::consistency::quorum;
-use crate::commands::agreement::Proposer;
 use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
@@ -83,16 +82,12 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         return Ok(proposed);
     };
     // Unlike an amendment, a policy is agreed even after a seal. The standby may then take over without it.
-    let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
+    let node = call.node.clone();
+    Ok(call.defer_encoded(async move {
         let reply = proposed.await;
-        match reply.starts_with(b"-")
-            || latest(&proposer.node)
-                .await
-                .is_ok_and(|it| it.epoch == epoch)
-        {
-            true => reply,
-            false => proposer.refusal(&OVERTAKEN),
+        match reply.starts_with(b"-") || latest(&node).await.is_ok_and(|it| it.epoch == epoch) {
+            true => Ok(reply),
+            false => Err(OVERTAKEN),
         }
     }))
 }

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use coterie_executor::executor::reply::encoded;
 use coterie_protocol::{ClusterId, NodeId, ReplyWriter};
 
+use crate::executor::consensus::refusal;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::topology::{RecoveryPlan, Remains};
 
@@ -16,14 +16,8 @@ pub fn recover(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     };
     let cluster = call.node.cluster();
     let cluster = cluster.ok_or_else(|| CommandError::err("This node is not part of a cluster"))?;
-    let (planned, resp) = (cluster.recover(confirmed), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        let planned = planned.await;
-        encoded(resp, |reply| match planned {
-            Ok(plan) => write_plan(&plan, reply),
-            Err(error) => reply.error_display(error),
-        })
-    }))
+    let planned = cluster.recover(confirmed);
+    Ok(call.defer(async { planned.await.map_err(refusal) }, write_plan))
 }
 
 fn plan_id(word: &[u8]) -> Result<ClusterId, CommandError> {
@@ -35,7 +29,7 @@ fn plan_id(word: &[u8]) -> Result<ClusterId, CommandError> {
     })
 }
 
-fn write_plan(plan: &RecoveryPlan, reply: &mut ReplyWriter<'_>) {
+fn write_plan(reply: &mut ReplyWriter<'_>, plan: RecoveryPlan) {
     reply.map(4);
     reply.bulk(b"id");
     reply.bulk_display(plan.topology.cluster);

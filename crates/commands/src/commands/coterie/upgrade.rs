@@ -1,7 +1,6 @@
 //! `COTERIE.UPGRADE`: holds and finalizes an upgrade.
 
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_executor::executor::reply::reply_after;
 use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, upgrade};
 
 use super::yes_or_no;
@@ -28,10 +27,12 @@ pub fn status(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
     let work = async move {
         let surveyed = upgrade::survey(&node, false).await;
-        let version = node.engine.cluster_version();
-        surveyed.map(|it| (it, version)).map_err(CommandError::err)
+        Ok((
+            surveyed.map_err(CommandError::err)?,
+            node.engine.cluster_version(),
+        ))
     };
-    reply_after(call, work, |reply, ((progress, verdict), version)| {
+    Ok(call.defer(work, |reply, ((progress, verdict), version)| {
         reply.map(4);
         reply.bulk(b"cluster_version");
         reply.bulk_display(version);
@@ -44,17 +45,15 @@ pub fn status(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             Err(obstacle) if version < ClusterVersion::NEWEST => reply.bulk_display(obstacle),
             _ => reply.null(),
         }
-    })
+    }))
 }
 
 pub fn hold(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
-    let work = async move { upgrade::hold(&node).await };
-    reply_after(call, work, |reply, ()| reply.ok())
+    Ok(call.defer_ok(async move { upgrade::hold(&node).await }))
 }
 
 pub fn finalize(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
-    let work = async move { upgrade::finalize(&node).await };
-    reply_after(call, work, |reply, ()| reply.ok())
+    Ok(call.defer_ok(async move { upgrade::finalize(&node).await }))
 }

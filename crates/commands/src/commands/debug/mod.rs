@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
 use xxhash_rust::xxh3::Xxh3;
@@ -21,6 +20,7 @@ use crate::clock::Clock;
 use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
 use crate::executor::cold::unreadable;
+use crate::executor::reply::encoded;
 use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
@@ -286,49 +286,38 @@ fn reload(call: &mut Control<'_, '_>) -> Outcome {
             ));
         }
     }
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    let node = call.node.clone();
     let directory = node.config.load().dir.clone();
-    Ok(Box::pin(async move {
-        if save && let Err(error) = make_checkpoint_in_turn(&node).await {
-            return error_reply(resp, &error.to_string());
+    Ok(call.defer_ok(async move {
+        if save {
+            make_checkpoint_in_turn(&node)
+                .await
+                .map_err(CommandError::err)?;
         }
         let verify = move || match Checkpoint::open_latest(&directory)? {
             Some(checkpoint) => checkpoint.verify(),
             None => Ok(0),
         };
-        match try_aside(verify).await {
-            Ok(Ok(_)) => ok(resp).await,
-            Ok(Err(error)) => error_reply(resp, &error.to_string()),
-            Err(error) => error_reply(resp, &error.to_string()),
-        }
+        let verified = try_aside(verify).await.map_err(CommandError::err)?;
+        verified.map(drop).map_err(CommandError::err)
     }))
 }
 
 /// `DEBUG SPILL`: moves all values or one to disk. In a transaction, that happens after its end.
 fn spill(call: &mut Control<'_, '_>) -> Outcome {
-    let (engine, origin) = (call.node.engine.clone(), &call.session.origin);
+    let (engine, database) = (call.node.engine.clone(), call.session.origin.database);
     if !engine.tiering().is_on() {
         return Err(CommandError::line("ERR DEBUG SPILL needs disk-tier yes"));
     }
-    let (database, resp) = (origin.database, origin.resp);
     let key = call.request.get(2).map(<[u8]>::to_vec);
     let work = move || match key {
         Some(key) => engine.spill_key(database, &key),
         None => engine.spill_all(),
     };
-    Ok(Box::pin(async move {
-        match try_aside(work).await {
-            Ok(Ok(())) => ok(resp).await,
-            Ok(Err(error)) => error_reply(resp, &format!("values can't be moved to disk: {error}")),
-            Err(error) => error_reply(resp, &error.to_string()),
-        }
+    Ok(call.defer_ok(async move {
+        let spilled = try_aside(work).await.map_err(CommandError::err)?;
+        spilled.map_err(|it| CommandError::err(format_args!("values can't be moved to disk: {it}")))
     }))
-}
-
-fn error_reply(resp: RespVersion, text: &str) -> Vec<u8> {
-    encoded(resp, |reply| {
-        reply.error_display(format_args!("ERR {text}"))
-    })
 }
 
 fn error(call: &mut Control<'_, '_>) -> CommandError {

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
-use super::{Outcome, answer};
+use super::Outcome;
 use crate::engine::Scope;
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
@@ -43,13 +43,8 @@ pub(super) fn populate(call: &mut Control<'_, '_>) -> Outcome {
         size: size.map(|size| size as usize),
         database: call.session.origin.database,
     };
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        match make(&node, &order).await {
-            Ok(()) => answer(resp, |reply| reply.ok()).await,
-            Err(error) => answer(resp, |reply| reply.error_display(&error)).await,
-        }
-    }))
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move { make(&node, &order).await }))
 }
 
 /// Creates the missing keys, and waits until the writes may be acknowledged.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::reply::{bulk, encoded};
+use coterie_executor::executor::reply::bulk;
 use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, Request, RespVersion, frame};
@@ -90,7 +90,6 @@ pub fn migrate(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             "MIGRATE can't be part of a transaction or a script",
         ));
     }
-    let resp = call.session.origin.resp;
     let mut migration = Migration {
         node: call.node.clone(),
         session: Session::of(Origin {
@@ -102,13 +101,10 @@ pub fn migrate(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         limit: Duration::from_millis(if limit_ms > 0 { limit_ms as u64 } else { 1000 }),
         target: None,
     };
-    Ok(Box::pin(async move {
-        let outcome = migration.run().await;
-        encoded(resp, |reply| match outcome {
-            Ok(true) => reply.ok(),
-            Ok(false) => reply.simple("NOKEY"),
-            Err(error) => reply.error(error.to_line()),
-        })
+    let moved = async move { migration.run().await };
+    Ok(call.defer(moved, |reply, has_keys| match has_keys {
+        true => reply.ok(),
+        false => reply.simple("NOKEY"),
     }))
 }
 

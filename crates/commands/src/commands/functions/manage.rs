@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use coterie_executor::executor::reply::encoded;
-
 use super::library::{LOADED_WITHIN, compile, libraries_of};
 use super::{agreed, spread};
 use crate::commands::agreement::Proposer;
 use crate::commands::help::wrong_subcommand;
 use crate::executor::admission::region::check_primary;
+use crate::executor::reply::{OK, encoded};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::lua::functions::{Change, Conflict, Libraries, Library};
 use crate::node::Node;
@@ -31,7 +30,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }
     let code = request.arg(last);
     let library = Arc::new(compile(code, LOADED_WITHIN)?);
-    let reply = encoded(call.session.origin.resp, |reply| reply.bulk(&library.name));
+    let reply = encoded(call.session.origin.resp, |it| it.bulk(&library.name));
     change(call, reply, move |node, libraries| {
         match libraries.get(&library.name) {
             Some(there) if is_one_of_masters(node) && there.code == library.code => Ok(()),
@@ -47,8 +46,7 @@ pub fn delete(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let name = call.request.arg(2).to_vec();
     let is_done = is_one_of_masters(call.node) && call.node.functions.is_gone(&name);
     let was_there = call.node.functions.libraries().get(&name).is_some();
-    let reply = ok(call);
-    change(call, reply, move |node, libraries| {
+    change(call, OK.into(), move |node, libraries| {
         match libraries.remove(&name) {
             // Another master may have deleted it since the command arrived.
             Err(Conflict::NoLibrary) if is_done || was_there && is_one_of_masters(node) => Ok(()),
@@ -71,8 +69,7 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         }
         _ => return Err(wrong_subcommand("FUNCTION", call.request.arg(1))),
     }
-    let reply = ok(call);
-    change(call, reply, |_, libraries| {
+    change(call, OK.into(), |_, libraries| {
         libraries.clear();
         Ok(())
     })
@@ -98,12 +95,7 @@ pub fn change(
         Ok((agreed::entries(changes), ()))
     };
     let proposer = Proposer::of(call);
-    Ok(Box::pin(async move {
-        match proposer.agree(draft).await {
-            Ok(()) => reply,
-            Err(error) => proposer.refusal(&error),
-        }
-    }))
+    Ok(call.defer_encoded(async move { proposer.agree(draft).await.map(|()| reply) }))
 }
 
 /// What happens to existing libraries when others are restored.
@@ -131,8 +123,7 @@ pub fn restore(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     };
     let restored = libraries_of(request.arg(2))?;
     let restored: Vec<Arc<Library>> = restored.into_iter().map(Arc::new).collect();
-    let reply = ok(call);
-    change(call, reply, move |_, libraries| {
+    change(call, OK.into(), move |_, libraries| {
         if policy == Policy::Flush {
             libraries.clear();
         }
@@ -148,23 +139,16 @@ fn conflict_line(conflict: &Conflict) -> String {
     format!("ERR {}", conflict.to_string().replace('\'', ""))
 }
 
-fn ok(call: &Control<'_, '_>) -> Vec<u8> {
-    encoded(call.session.origin.resp, |reply| reply.ok())
-}
-
 /// Replies once the libraries are saved and the other nodes were told.
 fn kept_everywhere(call: &mut Control<'_, '_>, changes: Vec<Change>, reply: Vec<u8>) -> Deferred {
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Box::pin(async move {
+    let node = call.node.clone();
+    call.defer_encoded(async move {
         let told = spread::tell_all(node.clone(), changes);
         let (kept, ()) = tokio::join!(spread::keep(node), told);
-        match kept {
-            Ok(()) => reply,
-            Err(text) => {
-                let text =
-                    format!("ERR the libraries were changed, but could not be saved: {text}");
-                encoded(resp, |reply| reply.error(text))
-            }
-        }
+        kept.map(|()| reply).map_err(|text| {
+            CommandError::err(format_args!(
+                "the libraries were changed, but could not be saved: {text}"
+            ))
+        })
     })
 }

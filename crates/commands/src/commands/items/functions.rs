@@ -9,6 +9,7 @@ use super::quoted;
 use crate::commands::functions::{LOADED_WITHIN, change_libraries, compile_library};
 use crate::commands::help;
 use crate::commands::scripts::with_interpreter;
+use crate::executor::reply::OK;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::lua::functions::{Libraries, Library};
 use crate::lua::is_name;
@@ -17,7 +18,6 @@ const PREFIX: &[u8] = b"coterie_compute_";
 const NAME_BYTES_MAX: usize = 128;
 /// Even with every byte escaped, the library fits into one change that a cluster agrees on.
 const SCRIPT_BYTES_MAX: usize = 256 << 10;
-const OK: &[u8] = b"+OK\r\n";
 
 fn library_name(name: &[u8]) -> Vec<u8> {
     [PREFIX, name].concat()

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coterie_executor::executor::reply::reply_after;
 use coterie_protocol::DatabaseId;
 
 use crate::acl::Dialect;
@@ -26,8 +25,7 @@ const AMENDMENT_BYTES: usize = 1 << 20;
 
 pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (epoch, metadata) = postcard::from_bytes(call.request.arg(1)).map_err(CommandError::err)?;
-    let node = call.node.clone();
-    reply_after(call, adopt_all(node, epoch, metadata), super::ok)
+    Ok(call.defer_ok(adopt_all(call.node.clone(), epoch, metadata)))
 }
 
 async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> CommandResult {

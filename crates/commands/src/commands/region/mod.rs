@@ -6,8 +6,6 @@ mod table;
 
 use std::net::SocketAddr;
 
-use coterie_executor::executor::reply::reply_after;
-use coterie_protocol::ReplyWriter;
 use tokio::time::timeout_at;
 
 use super::acl::admit_copy;
@@ -55,10 +53,6 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-fn ok(reply: &mut ReplyWriter<'_>, (): ()) {
-    reply.ok();
-}
-
 fn follow(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let words: Result<Vec<_>, _> = call.request.iter().skip(2).map(str::from_utf8).collect();
     let (host, port, user, password) = match words.map_err(|_| CommandError::Syntax)?[..] {
@@ -76,30 +70,23 @@ fn follow(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         "ERR Invalid host or port of the primary",
     ))?;
     let (node, user, password) = (call.node.clone(), user.to_owned(), password.to_owned());
-    reply_after(
-        call,
-        async move { operations::follow(&node, address, (&user, &password)).await },
-        ok,
-    )
+    let linked = async move { Ok(operations::follow(&node, address, (&user, &password)).await?) };
+    Ok(call.defer_ok(linked))
 }
 
 fn switchover(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
-    reply_after(
-        call,
-        async move { operations::switch_over(&node).await },
-        ok,
-    )
+    Ok(call.defer_ok(async move { Ok(operations::switch_over(&node).await?) }))
 }
 
 fn abort(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
-    reply_after(call, async move { operations::abort(&node).await }, ok)
+    Ok(call.defer_ok(async move { Ok(operations::abort(&node).await?) }))
 }
 
 fn promote(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
-    reply_after(call, async move { operations::promote(&node).await }, ok)
+    Ok(call.defer_ok(async move { Ok(operations::promote(&node).await?) }))
 }
 
 fn unlink(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -109,11 +96,7 @@ fn unlink(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         _ => return Err(CommandError::Syntax),
     };
     let node = call.node.clone();
-    reply_after(
-        call,
-        async move { operations::unlink(&node, is_forced).await },
-        ok,
-    )
+    Ok(call.defer_ok(async move { Ok(operations::unlink(&node, is_forced).await?) }))
 }
 
 fn peer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -136,24 +119,20 @@ fn peer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         ));
     }
     let node = call.node.clone();
-    reply_after(
-        call,
-        async move { request.answer(&node).await },
-        |reply, answer: Vec<u8>| reply.bulk(&answer),
-    )
+    let answer = async move { Ok(request.answer(&node).await?) };
+    Ok(call.defer(answer, |reply, answer: Vec<u8>| reply.bulk(&answer)))
 }
 
 fn wait_for_standby(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, deadline) = (call.node.clone(), super::wait::deadline(call, 1)?);
     let waited = async move {
-        match deadline {
+        let has_all = match deadline {
             Some(deadline) => timeout_at(deadline, wait::wait(&node))
                 .await
                 .unwrap_or(Ok(false)),
             None => wait::wait(&node).await,
-        }
+        };
+        Ok(has_all?)
     };
-    reply_after(call, waited, |reply, has_all: bool| {
-        reply.integer(has_all.into())
-    })
+    Ok(call.defer(waited, |reply, has_all: bool| reply.integer(has_all.into())))
 }

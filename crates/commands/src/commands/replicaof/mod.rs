@@ -6,7 +6,6 @@ mod table;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::reply::reply_after;
 use coterie_protocol::OwnedRequest;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -55,7 +54,7 @@ fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             Order::End { is_forced } => end(&node, is_forced, is_forwarded).await.map(|()| "OK"),
         }
     };
-    reply_after(call, work, |reply, text| reply.simple(text))
+    Ok(call.defer(work, |reply, text| reply.simple(text)))
 }
 
 async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, CommandError> {

@@ -2,9 +2,9 @@
 
 use super::run::compile;
 use crate::commands::help;
+use crate::executor::reply::{OK, encoded};
 use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
 use crate::lua::{Digest, digest_of};
-use coterie_executor::executor::reply::encoded;
 use coterie_protocol::OwnedRequest;
 
 /// `SCRIPT LOAD`: stores a script on every node of a cluster.
@@ -13,9 +13,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let name = digest_of(text);
     compile(text, name)?;
     call.node.scripts.add(name, text, true);
-    let out = encoded(call.session.origin.resp, |reply| {
-        reply.bulk(name.as_bytes())
-    });
+    let out = encoded(call.session.origin.resp, |it| it.bulk(name.as_bytes()));
     everywhere(call, out)
 }
 
@@ -29,8 +27,7 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         ));
     }
     call.node.scripts.clear();
-    let out = encoded(call.session.origin.resp, |reply| reply.ok());
-    everywhere(call, out)
+    everywhere(call, OK.into())
 }
 
 /// Has the other nodes execute the same command, and replies after that.
@@ -65,14 +62,15 @@ pub fn show(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// `SCRIPT KILL`, `FUNCTION KILL`: stops scripts on every node of a cluster, since a client's script may run on any.
 pub fn kill(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (is_killed, resp) = (call.node.scripts.kill(), call.session.origin.resp);
+    let is_killed = call.node.scripts.kill();
     let others = forward::on_other_nodes(call.node, call.session, &call.request.into());
-    Ok(Box::pin(async move {
-        let is_killed = is_killed || others.await.iter().any(|it| it.starts_with(b"+"));
-        encoded(resp, |reply| match is_killed {
-            true => reply.ok(),
-            false => reply.error("NOTBUSY No scripts in execution right now."),
-        })
+    Ok(call.defer_ok(async move {
+        match is_killed || others.await.iter().any(|it| it.starts_with(b"+")) {
+            true => Ok(()),
+            false => Err(CommandError::line(
+                "NOTBUSY No scripts in execution right now.",
+            )),
+        }
     }))
 }
 

@@ -6,7 +6,6 @@ mod table;
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_executor::executor::reply::encoded;
 use coterie_protocol::text::parse_i64;
 
 use super::sentinel::replica::ReplicaRole;
@@ -33,13 +32,11 @@ fn last_save(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn save(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        let made = make_checkpoint(&node).await;
-        encoded(resp, |reply| match made {
-            Ok(()) => reply.ok(),
-            Err(CheckpointError::UnderWay) => reply.error(SAVE_UNDER_WAY),
-            Err(error) => reply.error_display(format_args!("ERR {error}")),
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move {
+        make_checkpoint(&node).await.map_err(|error| match error {
+            CheckpointError::UnderWay => CommandError::line(SAVE_UNDER_WAY),
+            error => CommandError::err(error),
         })
     }))
 }

@@ -1,6 +1,6 @@
 //! `SHUTDOWN`: stops the server.
 
-use coterie_protocol::{ReplyWriter, Request};
+use coterie_protocol::Request;
 
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::checkpoints::make_checkpoint_in_turn;
@@ -22,30 +22,27 @@ enum Order {
 /// decides how long replicas are waited for.
 pub(super) fn shutdown(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let order = parse(call.request)?;
-    let (node, resp) = (call.node.clone(), call.session.origin.resp);
-    Ok(Box::pin(async move {
-        let mut out = Vec::new();
-        let mut reply = ReplyWriter::new(&mut out, resp);
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move {
         match order {
-            Order::Abort if node.shutdowns.abort() => reply.ok(),
-            Order::Abort => reply.error("ERR No shutdown in progress."),
+            Order::Abort if node.shutdowns.abort() => Ok(()),
+            Order::Abort => Err(CommandError::err("No shutdown in progress.")),
             Order::Stop | Order::SaveOrNot => {
                 node.stop(order == Order::SaveOrNot);
                 // This never returns: the server ends first.
-                std::future::pending::<()>().await;
+                std::future::pending().await
             }
             Order::Save => {
                 let checkpoint = make_checkpoint_in_turn(&node);
                 match node.shutdowns.wait_for(checkpoint).await {
                     Some(Ok(())) => {
                         node.stop(false);
-                        std::future::pending::<()>().await;
+                        std::future::pending().await
                     }
-                    _ => reply.error("ERR Errors trying to SHUTDOWN. Check logs."),
+                    _ => Err(CommandError::err("Errors trying to SHUTDOWN. Check logs.")),
                 }
             }
         }
-        out
     }))
 }
 

@@ -9,14 +9,13 @@ use tokio::time::Instant;
 
 use super::courier::Courier;
 use super::message::{
-    ABORTED, Action, GROW, Handle, LOG, Message, NO_TOKEN, OK, Output, STAGE, Step, Stepped,
-    TOO_MUCH,
+    ABORTED, Action, GROW, Handle, LOG, Message, NO_TOKEN, Output, STAGE, Step, Stepped, TOO_MUCH,
 };
 use crate::executor::CommandError;
 use crate::executor::forward::linearizable::execute_again;
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
-use crate::executor::reply::{Reply, Status, WRITE_UNKNOWN, error, error_line};
+use crate::executor::reply::{OK, Reply, Status, WRITE_UNKNOWN, error, error_line};
 use crate::node::distributed::{Breakpoint, Running};
 use crate::replication::Operation;
 use crate::store::Half;

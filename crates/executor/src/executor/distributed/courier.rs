@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
 
-use super::message::{LOG, Message, OK};
-use crate::executor::reply::{Replies, decode};
+use super::message::{LOG, Message};
+use crate::executor::reply::{OK, Replies, decode};
 use crate::executor::session::{Origin, Session};
 use crate::executor::{Pipeline, execute};
 use crate::node::Node;

@@ -25,7 +25,6 @@ pub const GROW: &str = "coterie.grow";
 /// The command that blocks until a key may have data: key, kind, and the client's request for that key.
 pub const AWAIT: &str = "coterie.await";
 
-pub(super) const OK: &[u8] = b"+OK\r\n";
 /// Reply of a participant that has no active intent with the quoted token. The attempt can never commit.
 pub(super) const ABORTED: &str = "ABORTED The transaction has lost its locks";
 pub(super) const MALFORMED: CommandError =

@@ -10,11 +10,11 @@ use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use coterie_search::Index;
 use coterie_series::query::{Kind, Query};
 
+use super::Search;
 use super::access::Permissions;
 use super::live::LiveIndex;
 use super::query::{ask_under_locks, prepare};
 use super::question::Question;
-use super::{Search, defer};
 use crate::aside::aside;
 use crate::executor::interruption::refusal;
 use crate::executor::routing::whole_replica::WholeReplica;
@@ -78,7 +78,7 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
     }
     // Later rounds must not see an earlier state, as they could at a follower after the leader has answered one.
     let mut ticket = WholeReplica::ticket(call.node, call.session);
-    Ok(defer(call, async move {
+    Ok(call.defer_encoded(async move {
         loop {
             let inquiry = prepare(&node, index.clone(), asked.words(&round)).await?;
             let mut answers = inquiry

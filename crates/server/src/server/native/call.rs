@@ -6,13 +6,13 @@ use coterie_protocol::internal::client::{ClientCall, executed, read_call};
 use coterie_protocol::internal::execute::{ExecuteHead, Malformed};
 use coterie_protocol::internal::login::{SignedBlock, split_signed};
 use coterie_protocol::internal::request_id::{RequestId, issued, read_issue_call, split_tags};
-use coterie_protocol::{Epoch, OwnedRequest, ReplyWriter, RespVersion};
+use coterie_protocol::{Epoch, OwnedRequest, RespVersion};
 use tokio::sync::oneshot;
 
 use super::{topology, user};
 use crate::executor::reply_limit::Held;
 use crate::executor::session::{Consistency, Origin, Session};
-use crate::executor::{CommandError, Pipeline, execute};
+use crate::executor::{CommandError, Pipeline, execute, reply};
 use crate::node::Node;
 
 /// Size of the header before the replies in the body of an answer, at most.
@@ -107,9 +107,7 @@ impl Call {
 
 /// Returns the same error for each of several requests.
 pub(super) fn errors(error: &CommandError, count: usize) -> Vec<u8> {
-    let mut reply = Vec::new();
-    ReplyWriter::new(&mut reply, RespVersion::Resp3).error(error.to_line());
-    reply.repeat(count)
+    reply::error(RespVersion::Resp3, &error.to_line()).repeat(count)
 }
 
 fn session(origin: Origin, head: &ExecuteHead) -> Session {
