@@ -111,12 +111,12 @@ impl<'c> Context<'c> {
 
     /// Continues if a request is admitted. A refusal is logged, counted and answered here.
     #[inline(always)]
-    pub(super) fn admit(&mut self, call @ (command, _): Found<'_>) -> ControlFlow<Outcome> {
-        self.session.last_command = command.spec.name;
-        match admit(self.node, self.session, call, self.batch, Source::Request) {
+    pub(super) fn admit(&mut self, call: Found<'_>, source: Source) -> ControlFlow<Outcome> {
+        self.session.last_command = call.0.spec.name;
+        match admit(self.node, self.session, call, self.batch, source) {
             Ok(None) => Continue(()),
             Ok(Some(delay)) => Break(Outcome::Later(delay)),
-            Err(error) => Break(self.reborrow().reject(Some(command), &error)),
+            Err(error) => Break(self.reborrow().reject(Some(call.0), &error)),
         }
     }
 

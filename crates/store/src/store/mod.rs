@@ -300,9 +300,8 @@ impl Store {
         mut halves: MutexGuard<'a, Halves>,
     ) -> PartitionGuard<'a> {
         let noted = self.departed.noted();
-        for half in halves.all_mut() {
-            half.observers.noted = noted;
-        }
+        // Unlike `for`, this compiles to no loop.
+        (halves.all_mut()).for_each(|half| half.observers.noted = noted);
         let before = measure(&halves);
         PartitionGuard {
             halves,

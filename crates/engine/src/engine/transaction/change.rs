@@ -217,8 +217,8 @@ impl Transaction<'_> {
         });
     }
 
-    /// Records the request that made the changes, an [`Effect::Operation`]. Only in ordered partitions, after the last
-    /// change.
+    /// Records the request that made the changes, an [`Effect::Operation`]. Only in ordered partitions, after the request's
+    /// last change.
     pub fn note_operation(&mut self, database: DatabaseId, operation: &impl AsEffect) {
         let operation = &operation.as_effect();
         debug_assert!(!self.is_replicated());

@@ -16,7 +16,7 @@ impl Transaction<'_> {
     /// Returns whether a distributed transaction has locked keys of the locked partitions.
     #[inline(always)]
     pub fn has_key_locks(&self) -> bool {
-        self.guards.iter().any(|guard| guard.has_key_locks())
+        self.any_partition(|guard| guard.has_key_locks())
     }
 
     /// Returns the intents of its first partition; `None` unless that has a leader.

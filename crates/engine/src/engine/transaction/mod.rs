@@ -112,7 +112,7 @@ impl<'a> Transaction<'a> {
         payload: &'a mut Vec<u8>,
     ) -> Self {
         let store = &engine.store;
-        let undo = matches!(scope, Scope::Keys(_)).then(Vec::new);
+        let can_undo = matches!(scope, Scope::Keys(_));
         let is_narrow = beside.is_some();
         let mut guards = match (beside, scope) {
             (Some(Beside(guards)), _) => guards.into(),
@@ -124,6 +124,7 @@ impl<'a> Transaction<'a> {
             (_, Scope::All) => lock_all(store, &mut store.ids()),
         };
         let kept = adapt(engine, &mut guards, moment);
+        let undo = can_undo.then(Vec::new);
         Self::of(engine, guards, (undo, is_narrow), kept, payload)
     }
 
@@ -227,6 +228,15 @@ impl<'a> Transaction<'a> {
         self.undo.is_some() || self.payload.len() == self.settled_bytes
     }
 
+    /// Tests the locked partitions, without a loop for the usual single one.
+    #[inline(always)]
+    fn any_partition(&self, test: impl Fn(&PartitionGuard<'a>) -> bool) -> bool {
+        match &self.guards[..] {
+            [only] => test(only),
+            all => all.iter().any(test),
+        }
+    }
+
     /// Returns whether a key is locked.
     pub fn covers(&self, key: &[u8]) -> bool {
         let id = self.engine.store.partition_of(key);
@@ -290,7 +300,7 @@ impl<'a> Transaction<'a> {
     #[inline(always)]
     pub fn is_led(&self) -> bool {
         crate::seams::plant!(FollowerWrites, return true);
-        self.guards.iter().all(|guard| guard.is_led())
+        !self.any_partition(|guard| !guard.is_led())
             && (!self.is_replicated() || self.takes_writes(self.moment.database))
     }
 

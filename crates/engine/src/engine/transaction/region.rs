@@ -11,9 +11,7 @@ impl Transaction<'_> {
     /// Returns whether any of the locked partitions refuses clients' writes.
     #[inline(always)]
     pub fn is_sealed(&self) -> bool {
-        self.guards
-            .iter()
-            .any(|guard| guard.region().access() != Access::Open)
+        self.any_partition(|guard| guard.region().access() != Access::Open)
     }
 
     /// Returns whether any of them is a standby's incomplete copy.

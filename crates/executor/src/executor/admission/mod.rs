@@ -33,6 +33,8 @@ use resources::{check_resources, is_log_full, surely_fits};
 pub enum Source {
     /// A client or another node has just sent it.
     Request,
+    /// The same, right behind a request with this command, so the state of the connection is known to allow it.
+    Repeated,
     /// It was blocked, and there may be data for it now.
     Unblocked,
     /// `EXEC` executes it, and was admitted with the flags of all queued commands.
@@ -44,7 +46,7 @@ pub enum Source {
 impl Source {
     #[inline(always)]
     fn is_new(self) -> bool {
-        matches!(self, Source::Request)
+        matches!(self, Source::Request | Source::Repeated)
     }
 }
 
@@ -122,14 +124,14 @@ fn check(
     {
         return Err(Verdict::Delayed(delay));
     }
-    if source.is_new() {
+    if let Source::Request = source {
         state::check_client(node, session, spec)?;
     }
     permissions::check_from(node, session, (command, request), source).map_err(Verdict::Denied)?;
     match source {
         Source::Request => state::check_role(node, session, spec)?,
         Source::Queued => return Ok(()),
-        Source::Unblocked | Source::Script => {}
+        Source::Repeated | Source::Unblocked | Source::Script => {}
     }
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;

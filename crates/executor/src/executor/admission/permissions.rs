@@ -45,7 +45,7 @@ pub(super) fn check_from(
     };
     match source {
         // Other nodes have checked their clients' requests.
-        Source::Request | Source::Queued | Source::Unblocked if session.origin.internal => Ok(()),
+        _ if session.origin.internal && !matches!(source, Source::Script) => Ok(()),
         // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
         Source::Unblocked if session.request.operation.is_some() => Ok(()),
         Source::Unblocked if dialect(node) == Dialect::Redis7 => Ok(()),

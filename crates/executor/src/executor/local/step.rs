@@ -59,6 +59,7 @@ impl Step<'_> {
         prepare: impl FnOnce(&mut Context<'_>, &mut Transaction<'_>),
     ) -> CommandResult {
         let (Data { spec, request, .. }, mut once) = (self.data, None);
+        let identity;
         if let Some((_, levels)) = self.data.here {
             if let Some(freshness) = levels.follower
                 && let Some(replication) = self.cx.node.replication()
@@ -71,9 +72,10 @@ impl Step<'_> {
             }
             if self.cx.session.request.operation.is_some() {
                 let keys = spec.keys.of(request).chain([NO_KEY]);
-                once = Once::of(self.cx.session, levels, keys);
+                identity = Once::of(self.cx.session, levels, keys);
+                once = identity.as_ref();
             }
-            if let Some(once) = &once
+            if let Some(once) = once
                 && let Some(reply) = once.reply(transaction)?
             {
                 cold_path();
@@ -91,7 +93,7 @@ impl Step<'_> {
 
     /// Calls the handler, notes what it has read, and records the request's id. A failure with an id is committed at once.
     #[inline(always)]
-    fn call(&mut self, transaction: &mut Transaction<'_>, once: Option<Once>) -> CommandResult {
+    fn call(&mut self, transaction: &mut Transaction<'_>, once: Option<&Once>) -> CommandResult {
         let (cx, changed_before) = (&mut self.cx, transaction.changed_bytes());
         let (origin, start) = (&cx.session.origin, cx.out.len());
         let (caller, database) = ((origin, &cx.session.haste), origin.database);

@@ -8,12 +8,14 @@ use coterie_protocol::{PartitionId, Request};
 use coterie_store::store::{PREFETCH_KEYS, Prefetch};
 use smallvec::SmallVec;
 
+use super::admission::Source;
 use super::attempt::{Context, Outcome};
 use super::forward::batching;
 use super::prefetch::{Prepared, locate, prepare};
 use super::routing::reroute;
 use super::routing::router::Levels;
 use super::session::Session;
+use super::table::Command;
 use neighbours::{Keyed, may_share};
 
 /// Requests whose data was prefetched together.
@@ -94,6 +96,8 @@ struct Run<'a, F: ?Sized, const CLUSTERED: bool> {
     /// The number of requests at the start.
     count: usize,
     may_share: bool,
+    /// The command that was admitted last, unless the session may have changed since.
+    admitted: Option<&'static Command>,
 }
 
 impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
@@ -109,6 +113,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             front_end,
             rest,
             count: rest.len(),
+            admitted: None,
         };
         let (mut route, mut payload, mut last) = (None, None, Outcome::Replied);
         while !run.rest.is_empty() {
@@ -128,7 +133,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             if !run.front_end.goes_on(run.cx.reborrow()) {
                 break;
             }
-            (route, run.may_share) = (None, may_share(run.cx.session));
+            (route, run.admitted, run.may_share) = (None, None, may_share(run.cx.session));
         }
         if let Some(payload) = payload {
             run.cx.session.payload = payload;
@@ -149,7 +154,11 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             Some(command) => command,
             None => cx.reborrow().find(*request)?,
         };
-        cx.admit((command, *request))?;
+        let source = match self.admitted.replace(command) {
+            Some(last) if std::ptr::eq(last, command) => Source::Repeated,
+            _ => Source::Request,
+        };
+        cx.admit((command, *request), source)?;
         let keyed = Keyed::of(next).filter(|_| self.may_share && !cx.node.long_commands.is_any());
         let rerouted = match (keyed, route.as_mut()) {
             (Some(keyed), Some((partition, levels))) if CLUSTERED => {

@@ -65,18 +65,6 @@ impl<'r> Keyed<'r> {
     fn call(self) -> Found<'r> {
         (self.command, *self.request)
     }
-
-    /// Returns whether it adds little to the time for which a lock is held. Redis lists additions to sketches and time series
-    /// as slow, but they announce their work, and are offloaded if that is long.
-    #[inline(always)]
-    fn is_brief(self) -> bool {
-        let spec = self.command.spec;
-        let filters = Categories::BLOOM | Categories::CUCKOO;
-        let sketches = filters | Categories::CMS | Categories::TOPK | Categories::TDIGEST;
-        spec.flags.contains(Flags::FAST)
-            || spec.flags.contains(Flags::DENYOOM)
-                && (spec.categories).intersects(sketches | Categories::TIMESERIES)
-    }
 }
 
 impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
@@ -159,9 +147,9 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         transaction: &Transaction<'_>,
     ) -> Option<Keyed<'a>> {
         let next = (self.rest.get(1)).filter(|(_, it)| it.partition == Some(done.partition))?;
+        next.1.command.filter(|it| is_brief(it))?;
         let (next, node, cx) = (Keyed::of(next)?, self.cx.node, &mut self.cx);
-        let shares = next.is_brief()
-            && transaction.changed_bytes() < SHARED_BYTES_MAX
+        let shares = transaction.changed_bytes() < SHARED_BYTES_MAX
             // Memory is counted at the unlock, which is early enough for spilling.
             && (cx.batch.config.maxmemory == 0 || node.engine.tiering().keeps_limit())
             && transaction.is_unobserved()
@@ -209,4 +197,16 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
 fn is_waited_for(node: &Node, (command, request): Found<'_>) -> bool {
     let mut keys = command.spec.keys.of(request);
     keys.any(|key| node.engine.waited_keys().is_waited_for(key))
+}
+
+/// Returns whether a command adds little to the time for which a lock is held. Redis lists additions to sketches and time series
+/// as slow, but they announce their work, and are offloaded if that is long.
+#[inline(always)]
+fn is_brief(command: &Command) -> bool {
+    let spec = command.spec;
+    let filters = Categories::BLOOM | Categories::CUCKOO;
+    let sketches = filters | Categories::CMS | Categories::TOPK | Categories::TDIGEST;
+    spec.flags.contains(Flags::FAST)
+        || spec.flags.contains(Flags::DENYOOM)
+            && (spec.categories).intersects(sketches | Categories::TIMESERIES)
 }
