@@ -11,37 +11,37 @@ use coterie_protocol::OwnedRequest;
 use super::{acl, config, functions};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
-use crate::executor::catalog::IndexCatalog;
+use crate::executor::catalog::CATALOG;
 use crate::executor::consensus::{Drafted, amend, catch_up};
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::agreed_value::Registered;
 use crate::node::clients::Client;
-use crate::node::last_backup::LastBackup;
-use crate::node::version::AgreedVersion;
-use crate::redis_replication::inbound::plan::FollowPlan;
-use crate::regions::control::storage::RegionState;
-use crate::topology::{Common, Entries};
+use crate::node::last_backup::LAST_BACKUP;
+use crate::node::version::VERSION;
+use crate::redis_replication::inbound::plan::PLAN;
+use crate::regions::control::storage::REGION;
+use crate::topology::{Common, Entries, Topic};
 
 /// All agreed values, in the order in which they are loaded and applied.
-const VALUES: &[Registered] = &[
-    Registered::of::<AgreedVersion>(),
-    Registered::of::<LastBackup>(),
-    Registered::of::<IndexCatalog>(),
-    Registered::of::<FollowPlan>(),
-    Registered::of::<RegionState>(),
-    Registered::of::<config::edits::FileHistory>(),
+const VALUES: &[&dyn Registered] = &[
+    &VERSION,
+    &LAST_BACKUP,
+    &CATALOG,
+    &PLAN,
+    &REGION,
+    &config::edits::FILE_HISTORY,
 ];
 
 /// Loads the agreed values that a starting node has in files. Blocks on the disk.
 pub fn load_values(node: &Node) -> io::Result<()> {
-    VALUES.iter().try_for_each(|it| (it.load)(node))
+    VALUES.iter().try_for_each(|it| it.load(node))
 }
 
 /// Returns whether an entry among the cluster's settings is an agreed value.
 pub(super) fn is_value(name: &[u8]) -> bool {
-    VALUES.iter().any(|it| it.name.as_bytes() == name)
+    VALUES.iter().any(|it| it.name().as_bytes() == name)
 }
 
 /// A client that changes something for the whole cluster.
@@ -112,7 +112,11 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
         for value in VALUES {
-            (value.put_in_force)(node, &common, &earlier);
+            let [new, old] =
+                [&common, &earlier].map(|it| it.get(Topic::Setting, value.name().as_bytes()));
+            if let Some(entry) = new.filter(|_| new != old) {
+                value.put_in_force(node, entry);
+            }
         }
         node.engine
             .set_sibling_databases(common.sibling_databases());
@@ -131,7 +135,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
-    entries.extend(VALUES.iter().flat_map(|it| (it.unagreed)(node, common)));
+    entries.extend(VALUES.iter().flat_map(|it| it.unagreed(node, common)));
     entries
 }
 

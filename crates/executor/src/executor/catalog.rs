@@ -10,37 +10,23 @@ use super::session::Session;
 use super::spec::{CommandSpec, Parts};
 use super::{CommandError, CommandResult, Deferred, consensus, execute_one};
 use crate::node::Node;
-use crate::node::agreed_value::AgreedValue;
+use crate::node::agreed_value::{AgreedValue, Importance};
 use crate::node::indexes::Catalog;
 
 /// Largest size of the catalog, which must fit in one amendment.
 const BYTES_MAX: usize = 1 << 20;
 
-pub struct IndexCatalog;
-
-impl AgreedValue for IndexCatalog {
-    type Value = Catalog;
-
-    const NAME: &str = "indexes";
-    const IF_DAMAGED: &str =
-        "Delete it and create the indexes again; the documents are not affected";
-
-    fn encode(catalog: &Catalog) -> Vec<u8> {
-        catalog.encode()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Catalog> {
-        Catalog::decode(bytes)
-    }
-
-    fn current(node: &Node) -> Catalog {
-        Catalog::clone(&node.indexes.catalog())
-    }
-
-    fn apply(node: &Node, catalog: Catalog) {
-        node.put_catalog(catalog);
-    }
-}
+pub const CATALOG: AgreedValue<Catalog> = AgreedValue {
+    name: "indexes",
+    importance: Importance::Needed,
+    if_damaged: "Delete it and create the indexes again; the documents are not affected",
+    predates_checksum: false,
+    side_file: None,
+    encode: Catalog::encode,
+    decode: Catalog::decode,
+    current: |node| Catalog::clone(&node.indexes.catalog()),
+    apply: Node::put_catalog,
+};
 
 /// Changes the catalog as [`consensus::change`] does, unless it would grow too large.
 pub async fn change(
@@ -57,7 +43,7 @@ pub async fn change(
             ))),
         }
     };
-    consensus::change::<IndexCatalog, _>(node, edit).await?;
+    consensus::change(node, &CATALOG, edit).await?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::SemaphorePermit;
 use super::CommandError;
 use crate::aside::try_aside;
 use crate::node::Node;
-use crate::node::agreed_value::{self, AgreedValue};
+use crate::node::agreed_value::AgreedValue;
 use crate::node::cluster_view::ProposalError;
 use crate::topology::{Amendment, Entries};
 
@@ -31,12 +31,13 @@ pub fn refusal(error: ProposalError) -> CommandError {
 
 /// Changes an agreed value, and returns it. `edit` is called again whenever another change came first. Afterwards, all
 /// nodes that can be reached have the result in force, or a later one.
-pub async fn change<A: AgreedValue, E: From<CommandError>>(
+pub async fn change<T: Clone + Default + PartialEq + Send, E: From<CommandError>>(
     node: &Arc<Node>,
-    edit: impl Fn(&mut A::Value) -> Result<(), E>,
-) -> Result<A::Value, E> {
+    agreed: &'static AgreedValue<T>,
+    edit: impl Fn(&mut T) -> Result<(), E>,
+) -> Result<T, E> {
     let edited = || {
-        let before = A::current(node);
+        let before = (agreed.current)(node);
         let mut value = before.clone();
         edit(&mut value).map(|()| (value != before, value))
     };
@@ -44,16 +45,16 @@ pub async fn change<A: AgreedValue, E: From<CommandError>>(
         let (is_changed, value) = edited()?;
         if is_changed {
             let new = value.clone();
-            let saved = turn.run(move |node| agreed_value::save::<A>(node, new));
+            let saved = turn.run(move |node| agreed.save(node, new));
             saved.await?.map_err(|error| {
-                CommandError::err(format_args!("Can't write the file '{}': {error}", A::NAME))
+                CommandError::err(format!("Can't write the file '{}': {error}", agreed.name))
             })?;
         }
         return Ok(value);
     }
     // A refusal is an empty amendment, so that it too is drafted again if it rests on an outdated value.
     let draft = |_: &Node| match edited() {
-        Ok((true, value)) => Ok((agreed_value::entry::<A>(&value), Ok(value))),
+        Ok((true, value)) => Ok((agreed.entry(&value), Ok(value))),
         other => Ok((Entries::new(), other.map(|(_, value)| value))),
     };
     agree_for_node(node, draft).await?

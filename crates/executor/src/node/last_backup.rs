@@ -3,19 +3,19 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Node;
-use super::agreed_value::AgreedValue;
+use super::agreed_value::{AgreedValue, Importance};
 
 /// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
 pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;
 
 /// The times at which a backup was last good, and last running.
 #[derive(Default)]
-pub struct LastBackup {
+struct Times {
     good_ms: AtomicU64,
     running_ms: AtomicU64,
 }
 
-fn times(node: &Node) -> &LastBackup {
+fn times(node: &Node) -> &Times {
     node.extensions.get()
 }
 
@@ -45,27 +45,14 @@ pub fn time_ms(node: &Node) -> u64 {
     times(node).good_ms.load(Relaxed)
 }
 
-impl AgreedValue for LastBackup {
-    type Value = u64;
-
-    const NAME: &str = "last-backup";
-    const IF_DAMAGED: &str = "The time of the last backup is unknown until the next one";
-    const IS_EXPENDABLE: bool = true;
-    const PREDATES_CHECKSUM: bool = true;
-
-    fn encode(time_ms: &u64) -> Vec<u8> {
-        time_ms.to_string().into()
-    }
-
-    fn decode(text: &[u8]) -> Option<u64> {
-        str::from_utf8(text).ok()?.parse().ok()
-    }
-
-    fn current(node: &Node) -> u64 {
-        time_ms(node)
-    }
-
-    fn apply(node: &Node, time_ms: u64) {
-        times(node).good_ms.store(time_ms, Relaxed);
-    }
-}
+pub const LAST_BACKUP: AgreedValue<u64> = AgreedValue {
+    name: "last-backup",
+    importance: Importance::Expendable,
+    if_damaged: "The time of the last backup is unknown until the next one",
+    predates_checksum: true,
+    side_file: None,
+    encode: |time_ms| time_ms.to_string().into(),
+    decode: |text| str::from_utf8(text).ok()?.parse().ok(),
+    current: time_ms,
+    apply: |node, time_ms| times(node).good_ms.store(time_ms, Relaxed),
+};

@@ -7,52 +7,38 @@ use coterie_cluster::topology::version::{self, Finalized};
 use coterie_protocol::internal::Capability;
 
 use super::Node;
-use super::agreed_value::AgreedValue;
+use super::agreed_value::{AgreedValue, Importance};
 
 #[derive(Default)]
-pub struct AgreedVersion(Mutex<Option<Finalized>>);
+struct InForce(Mutex<Option<Finalized>>);
 
-impl AgreedValue for AgreedVersion {
-    type Value = Option<Finalized>;
+pub const VERSION: AgreedValue<Option<Finalized>> = AgreedValue {
+    name: version::NAME,
+    importance: Importance::Vital,
+    if_damaged: "Delete it, and it is written again from the file FORMAT",
+    predates_checksum: false,
+    side_file: None,
+    encode: |value| value.map(Finalized::encode).unwrap_or_default(),
+    decode: |bytes| Finalized::decode(bytes).map(Some),
+    current: |node| *node.extensions.get::<InForce>().0.lock(),
+    apply,
+};
 
-    const NAME: &str = version::NAME;
-    const IF_DAMAGED: &str = "It is written again from the file FORMAT";
-    const IS_EXPENDABLE: bool = true;
-
-    fn encode(value: &Self::Value) -> Vec<u8> {
-        value.map(Finalized::encode).unwrap_or_default()
+fn apply(node: &Node, value: Option<Finalized>) {
+    *node.extensions.get::<InForce>().0.lock() = value;
+    let Some(Finalized { version, created }) = value else {
+        return;
+    };
+    if let Err(error) = node.engine.raise_cluster_version(version) {
+        node.fail(format!(
+            "can't record the cluster version {version}: {error}"
+        ));
     }
-
-    fn decode(bytes: &[u8]) -> Option<Self::Value> {
-        Finalized::decode(bytes).map(Some)
-    }
-
-    fn current(node: &Node) -> Self::Value {
-        *node.extensions.get::<Self>().0.lock()
-    }
-
-    fn apply(node: &Node, value: Self::Value) {
-        *node.extensions.get::<Self>().0.lock() = value;
-        let Some(Finalized { version, created }) = value else {
-            return;
-        };
-        if let Err(error) = node.engine.raise_cluster_version(version) {
-            node.fail(format!(
-                "can't record the cluster version {version}: {error}"
-            ));
-        }
-        let Ok(()) = node.change_config::<Infallible>(|current| {
-            let mut config = current.clone();
-            config.keep_redis_version(created.redis_version());
-            Ok(config)
-        });
-    }
-
-    fn report_unreadable(node: &Node, _: String) {
-        node.fail(
-            "the cluster has finalized an upgrade to a later version; upgrade this node".to_owned(),
-        );
-    }
+    let Ok(()) = node.change_config::<Infallible>(|current| {
+        let mut config = current.clone();
+        config.keep_redis_version(created.redis_version());
+        Ok(config)
+    });
 }
 
 impl Node {

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use coterie_cluster::topology::{Common, Entries, Topic};
+use coterie_cluster::transport::endpoint::encode;
 use coterie_config::acl::User;
 use coterie_config::config::Config;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::executor::{CommandError, CommandResult};
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::{self, AgreedValue};
+use coterie_executor::node::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::cluster_view::own_id;
 use coterie_executor::node::configured::Configured;
 use coterie_feeds::regions::control;
@@ -22,31 +23,23 @@ use super::item::{Item, Part, all_stated, by_user, merged};
 use crate::commands::acl;
 
 /// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs none.
-pub(crate) struct FileHistory;
+pub(crate) const FILE_HISTORY: AgreedValue<History<Item>> = AgreedValue {
+    name: "file-history",
+    importance: Importance::Expendable,
+    if_damaged: "It is ignored",
+    predates_checksum: false,
+    side_file: None,
+    encode,
+    decode: |bytes| postcard::from_bytes(bytes).ok(),
+    current: stored_history,
+    // The edits themselves are further entries of the same amendment.
+    apply: |_, _| (),
+};
 
-impl AgreedValue for FileHistory {
-    type Value = History<Item>;
-
-    const NAME: &str = "file-history";
-    const IF_DAMAGED: &str = "It is ignored";
-    const IS_EXPENDABLE: bool = true;
-
-    fn encode(value: &Self::Value) -> Vec<u8> {
-        postcard::to_stdvec(value).expect("a vector takes everything")
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self::Value> {
-        postcard::from_bytes(bytes).ok()
-    }
-
-    fn current(node: &Node) -> Self::Value {
-        let common = node.agreed.in_force();
-        let entry = common.get(Topic::Setting, Self::NAME.as_bytes());
-        entry.and_then(Self::decode).unwrap_or_default()
-    }
-
-    /// The edits themselves are further entries of the same amendment.
-    fn apply(_: &Node, _: Self::Value) {}
+pub(super) fn stored_history(node: &Node) -> History<Item> {
+    let common = node.agreed.in_force();
+    let entry = common.get(Topic::Setting, FILE_HISTORY.name.as_bytes());
+    entry.and_then(FILE_HISTORY.decode).unwrap_or_default()
 }
 
 /// Returns the node's present settings and users.
@@ -144,7 +137,7 @@ pub(super) fn check_peers(node: &Node) -> CommandResult {
 
 /// Returns whether the node's files differ from those that it has last reported.
 pub fn is_edited(node: &Node) -> bool {
-    FileHistory::current(node).is_edited(own_id(node.engine.log().id()), &all_stated(&files(node)))
+    stored_history(node).is_edited(own_id(node.engine.log().id()), &all_stated(&files(node)))
 }
 
 /// Reports the node's files to its cluster, if that changes anything.
@@ -219,7 +212,7 @@ pub(super) fn may_store(node: &Node, item: &Item) -> bool {
 
 /// Returns the history. It begins anew after a command that 0.1.11 has executed, whose order among the edits is unknown.
 fn history(node: &Node) -> History<Item> {
-    let history = FileHistory::current(node);
+    let history = stored_history(node);
     match history.entries {
         Some(digest) if digest != digest_with(node, &Entries::new()) => History::default(),
         _ => history,
@@ -230,8 +223,8 @@ fn history(node: &Node) -> History<Item> {
 fn add_history(node: &Node, mut history: History<Item>, entries: &mut Entries) {
     let may_go_back = !node.may_write(Capability::ClusterVersion) && history != History::default();
     history.entries = may_go_back.then(|| digest_with(node, entries));
-    if history != FileHistory::current(node) {
-        entries.extend(agreed_value::entry::<FileHistory>(&history));
+    if history != stored_history(node) {
+        entries.extend(FILE_HISTORY.entry(&history));
     }
 }
 
@@ -253,7 +246,7 @@ fn digest_with(node: &Node, draft: &Entries) -> Digest {
     all.retain(|(topic, name), _| {
         *topic == Topic::User || *topic == Topic::Setting && entry_name(name).is_some()
     });
-    xxh3_64(&postcard::to_stdvec(&all).expect("a vector takes everything")).to_le_bytes()
+    xxh3_64(&encode(&all)).to_le_bytes()
 }
 
 /// Adds to the draft of a command that it supersedes the edits that still wait for some members.

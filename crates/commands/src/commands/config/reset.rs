@@ -6,11 +6,10 @@ use coterie_config::config::Config;
 use coterie_executor::executor::admission::region::check_primary;
 use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::AgreedValue as _;
 use coterie_executor::node::configured::Configured;
 
 use super::agreed::{PASSWORD, entry_name};
-use super::edits::{self, FileHistory};
+use super::edits::{self, stored_history};
 use super::item::{Item, Part, by_user, merged};
 use crate::commands::acl::check_rollback;
 use crate::commands::agreement::Proposer;
@@ -73,7 +72,7 @@ fn reset_here(node: &Node, items: &[Item]) -> CommandResult {
 /// Returns the node's files, if it is safe to take these items from them.
 fn checked_files(node: &Node, items: &[Item]) -> Result<Configured, CommandError> {
     edits::check_peers(node)?;
-    let (files, history) = (edits::files(node), FileHistory::current(node));
+    let (files, history) = (edits::files(node), stored_history(node));
     for item in items {
         if history.is_outdated(item, item.stated(&files)) {
             return Err(CommandError::err(

@@ -6,12 +6,11 @@ use coterie_cluster::doctor::sources::{OTHER_NODE, PRIMARY, Sourced};
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
 use coterie_config::config::{Config, Durability, Secret, Source, log_durability};
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::AgreedValue as _;
 use coterie_executor::node::cluster_view::{is_cluster, own_id};
 use coterie_executor::node::configured::Configured;
 
 use super::agreed::{PASSWORD, entry_name};
-use super::edits::{self, FileHistory};
+use super::edits::{self, stored_history};
 use super::item::{Item, Part};
 
 /// The source of a value that follows from the topology, from another setting or from the machine.
@@ -61,7 +60,7 @@ pub fn all(node: &Node) -> Vec<Sourced> {
     let (files, set, history) = (
         edits::files(node),
         edits::present(node),
-        FileHistory::current(node),
+        stored_history(node),
     );
     let now = Configured {
         config: in_force(node),

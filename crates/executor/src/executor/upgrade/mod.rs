@@ -17,9 +17,9 @@ use coterie_cluster::topology::version::Finalized;
 use tokio::time::{Instant, sleep};
 
 use super::{CommandError, CommandResult, consensus};
+use crate::node::Node;
 use crate::node::region::Role;
-use crate::node::version::AgreedVersion;
-use crate::node::{Node, agreed_value};
+use crate::node::version::VERSION;
 pub use member::{HOLD_FILE, register};
 use member::{Step, others, take_everywhere, take_here};
 use rule::Linked;
@@ -90,7 +90,7 @@ pub fn begin_cluster(node: &Node) -> io::Result<()> {
     }
     member::take(node, Step::Prepare(DATA_FORMAT))?;
     let (version, created) = (NEWEST, NEWEST);
-    agreed_value::save::<AgreedVersion>(node, Some(Finalized { version, created }))
+    VERSION.save(node, Some(Finalized { version, created }))
 }
 
 /// Asks all members. Returns the state of those that answer, and whether the upgrade may be finalized.
@@ -184,7 +184,7 @@ async fn prepare_and_commit(node: &Arc<Node>) -> CommandResult {
         });
         Ok(())
     };
-    consensus::change::<AgreedVersion, _>(node, raise).await?;
+    consensus::change(node, &VERSION, raise).await?;
     tracing::info!("the upgrade to {NEWEST} is finalized, and can no longer be rolled back");
     Ok(())
 }

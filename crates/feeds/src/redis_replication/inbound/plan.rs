@@ -8,7 +8,7 @@ use crate::clock::now_ns;
 use crate::config::{Address, Config};
 use crate::executor::{CommandError, CommandResult, consensus};
 use crate::node::Node;
-use crate::node::agreed_value::{self, AgreedValue};
+use crate::node::agreed_value::{AgreedValue, Importance};
 use crate::node::cluster_view::ClusterView;
 use crate::node::following::{Plan, Progress, Stage};
 use crate::topology::joins_others;
@@ -47,9 +47,9 @@ pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
         ..new(node, source, kept.as_ref())
     });
     match plan {
-        Some(_) => agreed_value::save::<FollowPlan>(node, plan)?,
+        Some(_) => PLAN.save(node, plan)?,
         // The file stays, since a start with a mistaken `join` is refused later.
-        None => FollowPlan::apply(node, None),
+        None => apply(node, None),
     }
     Ok(())
 }
@@ -60,7 +60,7 @@ pub async fn change(
     draft: impl Fn(Option<Plan>) -> Result<Option<Plan>, CommandError>,
 ) -> CommandResult {
     let edit = |plan: &mut Option<Plan>| draft(plan.take()).map(|next| *plan = next);
-    consensus::change::<FollowPlan, _>(node, edit).await?;
+    consensus::change(node, &PLAN, edit).await?;
     Ok(())
 }
 
@@ -78,47 +78,37 @@ pub async fn change_turn(
 pub const OVERTAKEN: CommandError =
     CommandError::line("TRYAGAIN A concurrent REPLICAOF superseded this one");
 
-pub struct FollowPlan;
+pub const PLAN: AgreedValue<Option<Plan>> = AgreedValue {
+    name: "following",
+    importance: Importance::Needed,
+    if_damaged: "If you delete it, the node stops replicating and may hold the data of an incomplete full sync",
+    predates_checksum: true,
+    side_file: None,
+    encode: |plan| serde_json::to_vec(plan).unwrap_or_default(),
+    decode: |bytes| serde_json::from_slice(bytes).ok(),
+    current: |node| node.following.plan(),
+    apply,
+};
 
-impl AgreedValue for FollowPlan {
-    type Value = Option<Plan>;
-
-    const NAME: &str = "following";
-    const IF_DAMAGED: &str = "If you delete it, the node stops replicating and may hold the data of an incomplete full sync";
-    const PREDATES_CHECKSUM: bool = true;
-
-    fn encode(plan: &Option<Plan>) -> Vec<u8> {
-        serde_json::to_vec(plan).unwrap_or_default()
+fn apply(node: &Node, plan: Option<Plan>) {
+    let turn = plan.as_ref().map(|it| it.turn);
+    if turn != node.following.plan().map(|it| it.turn) {
+        node.following.lease_ns.store(0, Relaxed);
+        *node.following.progress.lock() = Progress {
+            turn: turn.unwrap_or(0),
+            told_ns: now_ns(),
+            ..Progress::default()
+        };
+        node.engine.hold_time(plan.as_ref().map(|it| it.since_ms));
     }
-
-    fn decode(bytes: &[u8]) -> Option<Option<Plan>> {
-        serde_json::from_slice(bytes).ok()
+    // `CONFIG GET` and `CONFIG REWRITE` tell what is in force.
+    let source = plan.as_ref().map(|it| it.source.clone());
+    if source != node.config.load().replicaof {
+        let Ok(()) = node.change_config(|current| {
+            let mut config = Config::clone(current);
+            config.replicaof = source;
+            Ok::<_, std::convert::Infallible>(config)
+        });
     }
-
-    fn current(node: &Node) -> Option<Plan> {
-        node.following.plan()
-    }
-
-    fn apply(node: &Node, plan: Option<Plan>) {
-        let turn = plan.as_ref().map(|it| it.turn);
-        if turn != node.following.plan().map(|it| it.turn) {
-            node.following.lease_ns.store(0, Relaxed);
-            *node.following.progress.lock() = Progress {
-                turn: turn.unwrap_or(0),
-                told_ns: now_ns(),
-                ..Progress::default()
-            };
-            node.engine.hold_time(plan.as_ref().map(|it| it.since_ms));
-        }
-        // `CONFIG GET` and `CONFIG REWRITE` tell what is in force.
-        let source = plan.as_ref().map(|it| it.source.clone());
-        if source != node.config.load().replicaof {
-            let Ok(()) = node.change_config(|current| {
-                let mut config = Config::clone(current);
-                config.replicaof = source;
-                Ok::<_, std::convert::Infallible>(config)
-            });
-        }
-        node.following.set_plan(plan);
-    }
+    node.following.set_plan(plan);
 }

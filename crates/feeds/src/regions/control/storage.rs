@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::executor::admission::region::unblock_writers;
 use crate::executor::consensus;
 use crate::node::Node;
-use crate::node::agreed_value::{self, AgreedValue};
+use crate::node::agreed_value::{AgreedValue, Importance};
 use crate::node::region::{Region, Role};
 use crate::topology::{joins_others, region};
 
@@ -29,7 +29,7 @@ pub fn prepare_start(config: &mut Config) -> io::Result<()> {
     if !config.dir.join(region::NAME).exists() {
         return Ok(());
     }
-    let region = agreed_value::read::<RegionState>(&config.dir)?.unwrap_or_default();
+    let region = REGION.read(&config.dir)?.unwrap_or_default();
     if joins_others(config) {
         return Err(io::Error::other(
             "this server was linked to another region, so it can join a cluster only with an empty data directory",
@@ -60,58 +60,37 @@ pub(crate) async fn change(node: &Arc<Node>, step: Step) -> Result<Region, Contr
         *region = region.after(&step)?;
         Ok(())
     };
-    consensus::change::<RegionState, ControlError>(node, take).await
+    consensus::change(node, &REGION, take).await
 }
 
-pub struct RegionState;
+pub const REGION: AgreedValue<Region> = AgreedValue {
+    name: region::NAME,
+    // A node that does not know its role might accept writes as a second primary.
+    importance: Importance::Vital,
+    if_damaged: "This server can't tell whether it is a primary or a standby",
+    predates_checksum: true,
+    side_file: Some((users::FILE, |node, it| users::prepare_for(node, it.role))),
+    encode: |region| serde_json::to_vec(region).unwrap_or_default(),
+    decode: |bytes| serde_json::from_slice(bytes).ok(),
+    current: |node| Region::clone(&current(node)),
+    apply,
+};
 
-impl AgreedValue for RegionState {
-    type Value = Region;
-
-    const NAME: &str = region::NAME;
-    const IF_DAMAGED: &str = "This server can't tell whether it is a primary or a standby";
-    const PREDATES_CHECKSUM: bool = true;
-    const SIDE_FILES: &[&str] = &[users::FILE];
-
-    fn encode(region: &Region) -> Vec<u8> {
-        serde_json::to_vec(region).unwrap_or_default()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Region> {
-        serde_json::from_slice(bytes).ok()
-    }
-
-    fn current(node: &Node) -> Region {
-        Region::clone(&current(node))
-    }
-
-    fn apply(node: &Node, region: Region) {
-        let (role, generation) = (region.role, region.generation);
-        match role {
-            _ if role == node.region.role() => {}
-            Role::Fenced => {
-                tracing::warn!(
-                    "the standby region was promoted, so this one accepts no more writes"
-                )
-            }
-            _ => tracing::info!(
-                role = role.name(),
-                generation,
-                "the role of this region has changed"
-            ),
+fn apply(node: &Node, region: Region) {
+    let (role, generation) = (region.role, region.generation);
+    match role {
+        _ if role == node.region.role() => {}
+        Role::Fenced => {
+            tracing::warn!("the standby region was promoted, so this one accepts no more writes")
         }
-        node.region.set_state(region);
-        if role != Role::Primary {
-            unblock_writers(node);
-        }
+        _ => tracing::info!(
+            role = role.name(),
+            generation,
+            "the role of this region has changed"
+        ),
     }
-
-    fn save_side_files(node: &Node, region: &Region) -> io::Result<()> {
-        users::prepare_for(node, region.role)
-    }
-
-    /// A node that does not know its role might accept writes as a second primary.
-    fn report_unreadable(node: &Node, message: String) {
-        node.fail(message);
+    node.region.set_state(region);
+    if role != Role::Primary {
+        unblock_writers(node);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Field, Outcome, number, reply};
 use crate::executor::{CommandResult, Control, consensus};
-use crate::node::last_backup::LastBackup;
+use crate::node::last_backup::LAST_BACKUP;
 
 pub fn done(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
@@ -13,7 +13,7 @@ pub fn done(call: &mut Control<'_, '_>) -> Outcome {
             *last_ms = time_ms;
             Ok(())
         };
-        consensus::change::<LastBackup, _>(&node, record).await?;
+        consensus::change(&node, &LAST_BACKUP, record).await?;
         Ok(vec![("time", Field::Number(time_ms))])
     })
 }
