@@ -62,12 +62,6 @@ impl Transaction<'_> {
         events
     }
 
-    #[doc(hidden)]
-    #[deprecated = "a rollback leaves none; `end_tentatively` returns their events"]
-    pub fn take_undone_expiries(&mut self) -> Vec<Event> {
-        Vec::new()
-    }
-
     /// Lets a working copy stand in for a key that is still unchanged, until the rollback. Returns whether it could.
     pub fn attach(&mut self, database: DatabaseId, key: &[u8], copy: Option<Entry>) -> bool {
         debug_assert!(self.is_tentative);

@@ -85,7 +85,4 @@ impl Partition {
         }
         self.change(database, |it, _| it.subscribers.mark(key, &|_| true));
     }
-
-    #[deprecated = "the rollback of a transaction has already done this"]
-    pub fn forget_tentative(&mut self, _is_own: &dyn Fn(&[u8]) -> bool) {}
 }
