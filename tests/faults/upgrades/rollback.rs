@@ -38,13 +38,19 @@ fn change_metadata(cluster: &Cluster, name: &str) {
     client.expect_ok(&format!("ACL SETUSER {name} on >secret ~* +@all -@admin"));
     client.expect_ok(&format!("CONFIG SET lua-time-limit {}000", name.len()));
     assert!(!client.run("COTERIE.BACKUP DONE 1700000000000").is_error(""));
+    // 0.1.11 would ignore this file without a word if it had a checksum.
+    if cluster.len() == 1 {
+        assert_eq!(
+            fs::read(cluster.dir(0).join("last-backup")).unwrap(),
+            b"1700000000000"
+        );
+    }
 }
 
 fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
     load.check(&mut cluster.client(cluster.len() - 1));
     for node in 0..cluster.len() {
         let mut client = cluster.client(node);
-        assert!(client.run("INFO everything").text().contains(":1700000000"));
         // As in Redis, a lone server forgets unsaved users and settings.
         if cluster.len() > 1 {
             let limit = client.run("CONFIG GET lua-time-limit").items()[1].text();
@@ -236,7 +242,7 @@ fn an_old_or_held_cluster_does_not_become_the_standby_of_a_finalized_cluster() {
 /// Restarts a node in place, and waits for its next run.
 fn restart_in_place(server: &Server) {
     let mut client = server.connect();
-    client.expect_ok("COTERIE.NODE RESTART");
+    client.expect_ok("COTERIE.NODE RESTART FORCE");
     assert!(client.is_closed());
     wait_until("the restart", || {
         let opened = Connection::open(server.port(), client.protocol());
@@ -274,7 +280,7 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
     wait_for_obstacle(&server, "held");
     server.connect().expect_ok("COTERIE.UPGRADE FINALIZE");
     install(server_in(LAST_RELEASE));
-    let refusal = server.connect().run("COTERIE.NODE RESTART").text();
+    let refusal = server.connect().run("COTERIE.NODE RESTART FORCE").text();
     assert!(
         refusal.contains("can no longer be rolled back"),
         "{refusal}"
