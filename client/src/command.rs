@@ -113,6 +113,7 @@ const KEYLESS: &[&str] = &[
     "COMMANDLOG",
     "CONFIG",
     "COTERIE",
+    "COTERIE.CONFIG",
     "COTERIE.LAYOUT",
     "COTERIE.NODE",
     "COTERIE.POLICY",
