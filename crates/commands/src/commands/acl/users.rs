@@ -101,7 +101,7 @@ pub fn check_rollback(node: &Node, user: &User) -> CommandResult {
         ("coterie.upgrade", Capability::ClusterVersion),
     ];
     let is_named = |name: &str| {
-        let rules = user.permissions();
+        let rules = user.permissions().to_ascii_lowercase();
         let mut rules = rules.split(|byte| b" (".contains(byte));
         rules.any(|it| matches!(it, [b'+' | b'-', rest @ ..] if rest.starts_with(name.as_bytes())))
     };
