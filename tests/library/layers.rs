@@ -42,6 +42,7 @@ const LAYERS: &[&str] = &[
     "tier",
     "wal",
     "version",
+    "cluster_version",
     "redis_version",
     "compaction",
     "events",

@@ -72,9 +72,10 @@ impl fmt::Display for ClusterVersion {
 
 #[cfg(test)]
 mod tests {
+    use coterie_protocol::internal::NEWEST_VERSION;
+
     use super::*;
     use crate::redis_version::REDIS_VERSION;
-    use crate::version::PROTOCOL;
 
     /// Nodes know each other's version only by the protocol.
     #[test]
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn the_last_row_describes_this_build() {
         assert_eq!(
-            ClusterVersion::of_protocol(PROTOCOL),
+            ClusterVersion::of_protocol(NEWEST_VERSION),
             Some(ClusterVersion::NEWEST)
         );
         assert_eq!(
