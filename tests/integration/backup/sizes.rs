@@ -108,14 +108,20 @@ fn a_full_server_fits_into_an_equal_one_and_a_smaller_cache_evicts() {
         .count();
     run(client, &["ACL SETUSER app on >secret"]);
     backup.run("backup", original.port());
-    // The overhead of two servers is never quite the same.
-    let equal = start("31mb");
+    // The overhead of two servers is never quite the same. This leaves most of the restore's tolerance for that.
+    let equal = start("32512kb");
     assert_eq!(
         number(&backup.run("restore", equal.port()), "keys"),
         keys as u64
     );
     wait_until("maxmemory holds again", || {
-        equal.connect().run("SET more 1").is_error("OOM")
+        // These take far less than the headroom.
+        let mut client = equal.connect();
+        (0..100).any(|key| {
+            client
+                .call(&["SET", &format!("more {key}"), &value])
+                .is_error("OOM")
+        })
     });
 
     // This one holds all keys only while the headroom lasts.
