@@ -59,6 +59,7 @@ mod tests {
 
     /// Lines that only other commands get, or that a script can get only from a command that it calls.
     const ELSEWHERE: &[&str] = &[
+        "NOQUORUM Some nodes may no longer",
         "NOQUORUM The keys were deleted",
         "TRYAGAIN Cluster-wide settings",
         "TRYAGAIN The change kept conflicting",
