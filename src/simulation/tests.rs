@@ -357,7 +357,7 @@ fn planted_counts_copy_apart() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, 30, &["lost", "miscounted"]);
+    is_found(Flaw::IgnoresHigherTerm, 3, &["lost", "miscounted"]);
 }
 
 #[test]

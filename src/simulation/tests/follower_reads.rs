@@ -21,7 +21,7 @@ fn a_follower_reads_every_acknowledged_write_by_itself() {
         |seed, flaw| in_a_layout(seed, flaw, World::run_reads_at_followers),
         few_seeds(),
     );
-    is_found(Flaw::ReusesReadIndex, 7, &["stale"]);
+    is_found(Flaw::ReusesReadIndex, 0, &["stale"]);
 }
 
 #[test]
