@@ -36,6 +36,8 @@ const REFUSALS: &[&str] = &[
     "TRYAGAIN The forwarded request arrived too late",
     "TRYAGAIN The leader has changed",
     "TRYAGAIN The partition is migrating",
+    // The same from a node of data format 4, during an upgrade.
+    "TRYAGAIN The partition is moving",
     "TRYAGAIN The transaction lost its locks",
     "TRYAGAIN This node can't confirm",
     "TRYAGAIN This node has not applied",
