@@ -50,6 +50,7 @@ const LAYERS: &[&str] = &[
     "aside",
     "lasting",
     "wakeups",
+    "working_memory",
     "lock",
     "clock",
     "histogram",

@@ -37,6 +37,8 @@ pub mod text;
 pub mod version;
 #[doc(hidden)]
 pub mod wakeups;
+#[doc(hidden)]
+pub mod working_memory;
 
 #[cfg(test)]
 crate::unit_tests!();

@@ -67,6 +67,7 @@ use crate::config::{Config, log_durability};
 use crate::lock::{Mutex, place};
 use crate::order::group::PriorVotes;
 use arc_swap::ArcSwap;
+use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use crate::store::access::LfuSettings;
@@ -196,6 +197,7 @@ pub struct Engine {
     backup_log_bytes: std::sync::atomic::AtomicU64,
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,
+    working_memory: Arc<MemoryPool>,
     backlogs: backlog::Backlogs,
     appliers: parallel::Appliers,
     precopier: OnceLock<Weak<dyn Precopier>>,
@@ -374,6 +376,12 @@ impl Engine {
     /// Commands and backlogs that hold partitions for long.
     pub fn long_commands(&self) -> &Arc<long_commands::LongCommands> {
         &self.long_commands
+    }
+
+    /// Returns the pool in which everything but data reserves its memory.
+    #[doc(hidden)]
+    pub fn working_memory(&self) -> &Arc<MemoryPool> {
+        &self.working_memory
     }
 
     /// Returns how many large values and databases wait to be freed, and how many were freed since the start.

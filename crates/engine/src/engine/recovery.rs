@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
@@ -167,6 +168,7 @@ pub(super) fn open(
         log: log.into(),
         waited_keys: Arc::default(),
         long_commands: Arc::default(),
+        working_memory: MemoryPool::unlimited(),
         backlogs: Default::default(),
         appliers: super::parallel::Appliers::new(options.threads),
         precopier: Default::default(),
