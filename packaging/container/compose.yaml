@@ -19,7 +19,7 @@ x-environment: &environment
   COTERIE_HTTP_PORT: "9121"
 
 x-node: &node
-  image: coterie:0.1.12
+  image: coterie:0.1.13
   restart: unless-stopped
   mem_limit: 2g
   stop_grace_period: 1m

@@ -20,6 +20,7 @@ const FORMATS: &[(u16, &str)] = &[
     (12, "8.2.3"),
     (14, "8.8.0"),
     (15, "8.8.0"),
+    (16, "8.8.0"),
 ];
 
 /// A version of Coterie that this build knows. Version 0.1.N has data format N.

@@ -80,6 +80,8 @@ capabilities! {
     TypedCalls = 15,
     /// Everything that data format 12 stores, beginning with the cluster version itself.
     ClusterVersion = 15,
+    /// The effects of data format 13, which refer to values instead of repeating them.
+    CompactRecords = 16,
 }
 
 impl Capability {
