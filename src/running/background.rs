@@ -137,7 +137,10 @@ pub async fn sample(node: Arc<Node>) {
 pub(crate) async fn sample_resources(node: Arc<Node>) {
     loop {
         let reader = node.clone();
-        let read = move || Resources::read(reader.engine.log());
+        let read = move || {
+            reader.sample_usable_memory();
+            Resources::read(reader.engine.log())
+        };
         let resources = aside(read).await;
         *node.resources.lock() = resources;
         clock::next_tick(Duration::from_secs(1)).await;
@@ -165,6 +168,7 @@ pub async fn evict(node: Arc<Node>) {
     let (mut overhead, mut polls) = (Overhead::default(), MemoryPolls::default());
     loop {
         let config = node.config.load_full();
+        node.resize_working_memory();
         node.update_headroom(&config);
         node.share_eviction(&config);
         if config.maxmemory == 0 {

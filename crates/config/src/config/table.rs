@@ -439,8 +439,12 @@ parameters! {
         region_max_lag_ms: u32 = "0", natural(), ClusterWide;
     }
     "Memory" {
-        /// Memory of the whole process, in bytes, at which maxmemory-policy applies; 0 is no limit.
+        /// Memory of keys, indexes and a fixed reserve, in bytes, at which maxmemory-policy applies; 0 is no limit. In
+        /// a cluster, the smallest limit among the replicas applies.
         maxmemory: u64 = "0", memory(0, u64::MAX), Live;
+        /// Memory that requests, replies and transfers may use besides maxmemory, in bytes. A request that does not fit
+        /// fails with OOM. With 0, it is about half of what maxmemory leaves of the machine or container.
+        max_working_memory: u64 = "0", memory(0, LARGEST), Live;
         /// Which keys to evict at maxmemory. The candidates are keys with an expiry (volatile) or all keys. Among them,
         /// the node picks the least recently used (lru), the least frequently used (lfu), random ones, or those that
         /// expire soonest (ttl). With noeviction, writes that need memory fail with OOM.

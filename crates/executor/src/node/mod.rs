@@ -49,6 +49,7 @@ pub mod tiering;
 pub mod tracking;
 pub(crate) mod turns;
 pub mod version;
+mod working_memory;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -307,6 +308,7 @@ impl Node {
             clock,
         });
         notify::attach(&node);
+        node.resize_working_memory();
         node
     }
 

@@ -1,5 +1,7 @@
 //! Disk space and the memory limit of the node's container, which are sampled because reading them does I/O.
 
+use rustix::process::{Resource, getrlimit};
+
 use super::memory::total_system_bytes;
 use crate::system::calls;
 use crate::wal::Log;
@@ -27,9 +29,14 @@ impl Resources {
     }
 }
 
-/// Returns the memory of the process' container, or else of the machine, in bytes.
+/// Returns the memory that the process can get from its machine, its container and its resource limits, in bytes.
 pub fn usable_memory() -> u64 {
-    container_memory().unwrap_or_else(total_system_bytes)
+    // Both limits count pages that are never touched: those of stacks, and in the address space also mapped files.
+    const STACK_BYTES: u64 = 128 << 20;
+    let data = (getrlimit(Resource::Data).current).map(|it| it - STACK_BYTES.min(it / 2));
+    let address_space = getrlimit(Resource::As).current.map(|it| it / 2);
+    let limits = [container_memory(), data, address_space];
+    (limits.into_iter().flatten()).fold(total_system_bytes(), u64::min)
 }
 
 /// Returns the memory limit of the process' cgroup, if that is below the memory of the machine.

@@ -92,6 +92,7 @@ impl Node {
             tiering.configure(settings);
         }
         self.config.store(Arc::new(config));
+        self.resize_working_memory();
         tiering.configure(settings);
         self.refresh_watch();
         self.note_metadata();

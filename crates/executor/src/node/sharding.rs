@@ -77,6 +77,7 @@ impl Node {
         self.sharding.cleared_commands.fetch_max(commands, Relaxed);
         self.sharding.cleared_spanning.fetch_max(spanning, Relaxed);
         self.statistics.reset(baseline);
+        self.engine.working_memory().reset_peak();
     }
 
     /// Begins a period, and forgets the one before the last.

@@ -1,5 +1,7 @@
 //! Use of memory.
 
+use coterie_base::working_memory::{Consumer, MemoryPool};
+
 use super::clients::Buffers;
 use super::scripts::scripts;
 use super::totals::Totals;
@@ -184,8 +186,28 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         ),
     ];
     fields.retain(|field| MemoryFigures::is_known(field.name));
+    fields.extend(working_memory(node.engine.working_memory()));
     fields.extend(scripts(node));
     fields
+}
+
+fn working_memory(pool: &MemoryPool) -> impl Iterator<Item = Field> {
+    let totals = [
+        Field::new("working_memory_limit", Value::count(pool.limit())),
+        Field::new("working_memory_used", Value::count(pool.used())),
+        Field::new("working_memory_peak", Value::count(pool.peak())),
+        Field::new("working_memory_refusals", Value::count(pool.refusals())),
+    ];
+    let name = |consumer| match consumer {
+        Consumer::Command => "working_memory_command",
+        Consumer::Reply => "working_memory_reply",
+        Consumer::Query => "working_memory_query",
+        Consumer::Transfer => "working_memory_transfer",
+        Consumer::Replication => "working_memory_replication",
+        Consumer::Client => "working_memory_client",
+    };
+    let parts = Consumer::ALL.map(|it| Field::new(name(it), Value::count(pool.used_by(it))));
+    totals.into_iter().chain(parts)
 }
 
 /// Returns the number of bytes waiting to be sent to other nodes.
