@@ -36,16 +36,25 @@ const REFUSALS: &[&str] = &[
     "TRYAGAIN The forwarded request arrived too late",
     "TRYAGAIN The leader has changed",
     "TRYAGAIN The partition is migrating",
-    // The same from a node of data format 4, during an upgrade.
-    "TRYAGAIN The partition is moving",
     "TRYAGAIN The transaction lost its locks",
     "TRYAGAIN This node can't confirm",
     "TRYAGAIN This node has not applied",
 ];
 
+/// The same as nodes up to data format 4 word them, during an upgrade.
+const FORMER_REFUSALS: &[&str] = &[
+    "LOADING The copy from the source is not whole",
+    "MISCONF Errors writing to the log",
+    "TRYAGAIN The partition is moving",
+    "TRYAGAIN The request came too late",
+];
+
 /// Returns whether the error that a script's request got is one of the server's.
 pub fn is_refusal(line: &[u8]) -> bool {
-    REFUSALS.iter().any(|it| line.starts_with(it.as_bytes()))
+    REFUSALS
+        .iter()
+        .chain(FORMER_REFUSALS)
+        .any(|it| line.starts_with(it.as_bytes()))
 }
 
 /// Returns whether a request runs a user's code.
