@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use coterie_protocol::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::join::encode;
+use crate::transport::endpoint::encode;
 
 /// Start of both messages. Earlier versions read it as a request to join in a version that they refuse.
 const PREFIX: &[u8] = crate::transport::endpoint::released::BOOTSTRAP.prefix;

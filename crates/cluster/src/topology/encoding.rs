@@ -79,9 +79,9 @@ fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T
 mod tests {
     use coterie_protocol::Epoch;
 
-    use super::super::join::encode;
     use super::super::{Amendment, Change, Entries, Topic};
     use super::*;
+    use crate::transport::endpoint::encode;
 
     #[test]
     fn the_bytes_are_those_of_earlier_versions_until_the_first_amendment() {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Description;
 use super::state::Topology;
+use crate::transport::endpoint::encode;
 
 /// Version of the messages here and of the topology's serialized state.
 pub const JOIN_VERSION: u16 = 2;
@@ -126,12 +127,5 @@ fn check_version(theirs: u16) -> Result<(), JoinError> {
     Err(JoinError::Version {
         ours: JOIN_VERSION,
         theirs,
-    })
-}
-
-/// Serializes values for which this can't fail: plain values, no maps of unknown length.
-pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).unwrap_or_else(|error| {
-        unreachable!("plain values are encoded into memory: {error}");
     })
 }

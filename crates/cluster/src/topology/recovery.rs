@@ -10,9 +10,9 @@ use coterie_protocol::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::join::encode;
 use super::state::{MemberState, Placement, Step, Topology};
 use crate::order::{Choice, NodeSet, Sets, Standing, choose};
+use crate::transport::endpoint::encode;
 
 /// Number of epochs that a recovery skips. Clients may know epochs that the survivors never heard of.
 const SKIPPED_EPOCHS: u64 = 1_000_000;

@@ -206,7 +206,7 @@ pub struct Node {
     phase: watch::Sender<Phase>,
     /// Set if the program around this node can start it again.
     restart_check: OnceLock<NodeCheck>,
-    /// What the files said when the node last read or wrote them; `None` until it has started.
+    /// The contents of the files when the node last read or wrote them; `None` until it has started.
     pub configured: Mutex<Option<configured::Configured>>,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,

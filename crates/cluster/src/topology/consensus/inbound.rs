@@ -6,8 +6,9 @@ use coterie_protocol::{Epoch, NodeId};
 
 use super::proposals::{Core, ProposeError};
 use super::types::{Report, TopologyAnswer, TopologyRequest};
-use crate::topology::join::{JoinError, JoinRequest, Joined, encode, encode_answer};
+use crate::topology::join::{JoinError, JoinRequest, Joined, encode_answer};
 use crate::topology::{Change, Refusal, Topology};
+use crate::transport::endpoint::encode;
 
 /// Time limit for the leader to have another node's proposal agreed. Shorter than that node waits.
 const WITHIN: Duration = Duration::from_millis(2500);

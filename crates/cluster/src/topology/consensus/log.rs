@@ -24,7 +24,7 @@ use super::files;
 use super::patience::Patience;
 use super::types::{LogId, RaftEntry, StorageError, TypeConfig, Vote};
 use super::writer::{Done, Job, Writer, WriterThread};
-use crate::topology::join::encode;
+use crate::transport::endpoint::encode;
 
 pub(super) const NAME: &str = "log";
 const HEAD: &[u8; 8] = b"COTTOPL\x02";

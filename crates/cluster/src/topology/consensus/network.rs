@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use super::types::{
     Channel, LogId, Raft, RaftRequest, RaftTransport, Snapshot, TransportError, TypeConfig, Vote,
 };
-use crate::topology::join::encode;
+use crate::transport::endpoint::encode;
 
 /// Pause before a node that was not reached is called again.
 const PAUSE: Duration = Duration::from_millis(200);

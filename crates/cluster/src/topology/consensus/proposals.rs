@@ -12,11 +12,11 @@ use super::handle::Liveness;
 use super::machine::Published;
 use super::patience::Patience;
 use super::types::{Channel, Fetch, Raft, RaftTransport, Report, TopologyAnswer, TopologyRequest};
-use crate::topology::join::encode;
 use crate::topology::moves::mover::Mover;
 use crate::topology::moves::participant::Reporter;
 use crate::topology::plane::BoxFuture;
 use crate::topology::{Change, Refusal};
+use crate::transport::endpoint::encode;
 
 /// Time limit for one attempt to have a change agreed.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(3);

@@ -11,7 +11,7 @@ use super::salvage::Salvage;
 use super::{files, standing};
 use crate::lock::Mutex;
 use crate::topology::RecoveryPlan;
-use crate::topology::join::encode;
+use crate::transport::endpoint::encode;
 
 const PREPARED: &str = "recovery-prepared";
 const COMMITTED: &str = "recovery-committed";

@@ -13,7 +13,7 @@ use super::patience::Patience;
 use super::types::{Snapshot, SnapshotMeta};
 use super::{files, standing};
 use crate::topology::Topology;
-use crate::topology::join::encode;
+use crate::transport::endpoint::encode;
 
 pub(super) const NAME: &str = "snapshot";
 const HEAD: &[u8; 8] = b"COTTOPS\x02";

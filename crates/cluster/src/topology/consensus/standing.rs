@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files;
 use crate::topology::Topology;
-use crate::topology::join::encode;
+use crate::transport::endpoint::encode;
 
 /// File with the topology that this node began with. If it exists, the node is part of a cluster.
 pub(super) const KNOWN: &str = "known";
