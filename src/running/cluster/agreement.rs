@@ -64,9 +64,8 @@ pub(super) async fn begin(upkeep: Upkeep) {
     let cluster = upkeep.cluster;
     upkeep.replication.joined().await;
     loop {
-        // Commands that found it not begun have ended after the pause.
-        let was_begun = cluster.node().agreed.is_begun();
         sleep(PAUSE).await;
+        let was_begun = cluster.node().agreed.is_begun();
         if cluster.share().await && was_begun {
             return;
         }
@@ -86,7 +85,11 @@ impl ClusterNode {
     /// amendment is made even if it is empty: it records that they do. Returns whether nothing is left to propose.
     pub(super) async fn share(&self) -> bool {
         let common = self.node().agreed.in_force();
-        if !common.is_begun() && !self.all_understand() {
+        // Catching up may bring a member that this node did not know of.
+        let may_begin = async {
+            self.all_understand() && self.catch_up().await.is_ok() && self.all_understand()
+        };
+        if !common.is_begun() && !may_begin.await {
             return false;
         }
         let node = self.node();
@@ -95,6 +98,7 @@ impl ClusterNode {
             true => None,
             false => Some(node.agreed.turn.acquire().await),
         };
+        node.agreed.end_lone_changes().await;
         let unshared = agreement::unshared(&node, &common);
         let (amendment, is_all) = as_many_as_fit(&common, unshared);
         if common.is_begun() && amendment.entries.is_empty() {
@@ -106,11 +110,8 @@ impl ClusterNode {
             }
             return true;
         }
-        // Catching up may bring a member that this node did not know of.
-        if self.catch_up().await.is_err() || !common.is_begun() && !self.all_understand() {
-            return false;
-        }
-        self.amend(amendment).await == Ok(true) && is_all
+        let is_current = !common.is_begun() || self.catch_up().await.is_ok();
+        is_current && self.amend(amendment).await == Ok(true) && is_all
     }
 
     fn all_understand(&self) -> bool {

@@ -240,6 +240,28 @@ fn a_saved_file_is_no_edit_and_a_mounted_one_is_reloaded() {
     assert_in_force(&cluster, "new", "5000");
 }
 
+#[test]
+fn no_command_is_lost_while_a_second_node_joins() {
+    let mut cluster = Cluster::start(setup(1));
+    let mut client = cluster.client(0);
+    std::thread::scope(|scope| {
+        let joining = scope.spawn(|| {
+            let second = cluster.add();
+            wait_until("the user arrives", || {
+                cluster.client(second).run("ACL USERS").items().len() == 2
+            });
+        });
+        client.expect_ok("ACL SETUSER app >0");
+        let mut last = 0;
+        while !joining.is_finished() {
+            // The removal fails unless the user has the last acknowledged password.
+            let reply = client.run(&format!("ACL SETUSER app <{last} >{}", last + 1));
+            assert!(reply.is_ok() || reply.is_error("TRYAGAIN"), "{reply}");
+            last += u64::from(reply.is_ok());
+        }
+    });
+}
+
 /// Runs the lines of a guide against the first node.
 fn run_guide(cluster: &Cluster, folder: &Path, lines: &[String]) {
     let mut shell = Command::new("sh");

@@ -12,7 +12,7 @@ use super::{acl, config, functions};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
 use crate::executor::catalog::CATALOG;
-use crate::executor::consensus::{Drafted, amend, catch_up};
+use crate::executor::consensus::{Drafted, amend, begun, catch_up};
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
@@ -71,6 +71,7 @@ impl Proposer {
     ) -> Result<T, CommandError> {
         let node = &*self.node;
         let was_on = self.account.as_ref().is_some_and(|it| it.user().is_on);
+        begun(node).await?;
         // Without a majority, clients would otherwise wait for each other's refusals.
         catch_up(node).await?;
         // The semaphore is never closed.

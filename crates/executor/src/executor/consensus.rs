@@ -80,8 +80,7 @@ impl LoneTurn {
                 return Ok(Some(turn));
             }
         }
-        let begun = tokio::time::timeout(BEGUN_WITHIN, node.agreed.reached(1)).await;
-        begun.map(|()| None).map_err(|_| NOT_BEGUN)
+        begun(node).await.map(|()| None)
     }
 
     /// Does blocking work, which keeps the turn until it ends even if the caller is dropped.
@@ -101,6 +100,12 @@ impl Drop for LoneTurn {
     fn drop(&mut self) {
         self.0.agreed.turn.add_permits(1);
     }
+}
+
+/// Waits for a new cluster's first amendment.
+pub async fn begun(node: &Node) -> Result<(), CommandError> {
+    let begun = tokio::time::timeout(BEGUN_WITHIN, node.agreed.reached(1)).await;
+    begun.map_err(|_| NOT_BEGUN)
 }
 
 /// Has the cluster agree on a change that needs no client's rights.

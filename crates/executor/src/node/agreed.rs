@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, RwLockReadGuard, Semaphore, watch};
 
 use super::metadata_lease::MetadataLease;
 use crate::acl::{Acl, User};
@@ -23,6 +23,8 @@ pub struct Own {
 pub struct Agreed {
     in_force: watch::Sender<Arc<Common>>,
     own: OnceLock<Own>,
+    /// Whether the node has begun to share its users and settings with a cluster.
+    is_sharing: RwLock<bool>,
     /// Lets one client of this node amend at a time: all drafts from one revision but the first would be in vain.
     pub turn: Semaphore,
     /// Id of the client that has the turn. If it deletes its own user, it gets its reply before it is disconnected.
@@ -36,6 +38,7 @@ impl Default for Agreed {
         Agreed {
             in_force: watch::Sender::default(),
             own: OnceLock::new(),
+            is_sharing: RwLock::new(false),
             turn: Semaphore::new(1),
             amending: AtomicU64::new(Agreed::NOBODY),
             lease: MetadataLease::default(),
@@ -50,6 +53,19 @@ impl Agreed {
     /// Whether commands change users, libraries and settings through the consensus, and not on this node alone.
     pub fn is_begun(&self) -> bool {
         self.in_force.borrow().is_begun()
+    }
+
+    /// Lets a command change users or settings on this node alone while the guard lives; `None` if it needs the consensus.
+    #[doc(hidden)]
+    pub fn lone_change(&self) -> Option<RwLockReadGuard<'_, bool>> {
+        let guard = self.is_sharing.try_read().ok();
+        guard.filter(|is_sharing| !**is_sharing && !self.is_begun())
+    }
+
+    /// Waits for such changes, and allows no more. An amendment that was drafted before one would undo it.
+    #[doc(hidden)]
+    pub async fn end_lone_changes(&self) {
+        *self.is_sharing.write().await = true;
     }
 
     /// Returns the entries in force.

@@ -66,6 +66,8 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
 
 /// Replaces all users by those of the file, or changes nothing if it has errors. Blocks on the disk.
 fn load(node: &Node, _: &Path) -> Result<(), String> {
+    let _alone = (node.agreed.lone_change())
+        .ok_or("Another node has just joined. Nothing was done, so repeat the command")?;
     replace_users(node, configured_users(&node.config.load())?, dialect(node));
     note_aclfile(node);
     Ok(())
@@ -175,7 +177,7 @@ fn save(node: &Node, path: &Path) -> Result<(), String> {
 
 pub fn load_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     check_primary(call.node)?;
-    if !call.node.agreed.is_begun() {
+    if call.node.agreed.lone_change().is_some() {
         return with_file(call, load);
     }
     let path = call.node.config.load().aclfile.clone().ok_or(NO_FILE)?;

@@ -37,10 +37,10 @@ pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
         let before = "ERR Unmatched parenthesis in acl selector starting at '";
         CommandError::quoting(before, words[index], "'.")
     })?;
-    if call.node.agreed.is_begun() {
+    let Some(_alone) = call.node.agreed.lone_change() else {
         let set = set_everywhere(Proposer::of(call), name.to_vec(), rules);
         return Ok(Some(call.defer_ok(set)));
-    }
+    };
     change_user(call.node, name, |user| {
         changed(call.node, user, &rules).map(Some)
     })?;
@@ -161,10 +161,10 @@ pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
     if names.iter().any(|name| name == DEFAULT_USER) {
         return Err(CommandError::err("The 'default' user cannot be removed"));
     }
-    if call.node.agreed.is_begun() {
+    let Some(_alone) = call.node.agreed.lone_change() else {
         let names = names.iter().map(<[u8]>::to_vec).collect();
         return Ok(Some(delete_everywhere(call, names)));
-    }
+    };
     let gone: Vec<_> = names
         .iter()
         .filter_map(|name| call.node.acl.remove(name))

@@ -86,7 +86,8 @@ fn set_pairs(
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));
     let renewal = call.node.certificates.get().zip(tls_setting);
     let is_cluster_wide = |(name, _): &(&[u8], _)| Config::cluster_wide(name).is_some();
-    if call.node.agreed.is_begun() && pairs.iter().any(is_cluster_wide) {
+    let alone = call.node.agreed.lone_change();
+    if alone.is_none() && pairs.iter().any(is_cluster_wide) {
         if renewal.is_some() {
             // Certificates are checked as they take effect, which is too late to undo an agreement.
             return Err(CommandError::line(

@@ -4,6 +4,7 @@ use coterie_base::aside::try_aside;
 use coterie_config::acl::DEFAULT_USER;
 use coterie_config::config::Config;
 use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::consensus::NOT_BEGUN;
 use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_executor::node::Node;
 use coterie_executor::node::configured::Configured;
@@ -45,7 +46,7 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
     let proposer = Proposer::of(call);
     call.defer_ok(async move {
         let node = proposer.node.clone();
-        if node.agreed.is_begun() {
+        if node.agreed.lone_change().is_none() {
             let draft = |node: &Node| {
                 let (files, mut items) = (checked_files(node, &items)?, items.clone());
                 items.retain(|it| edits::may_store(node, it));
@@ -60,6 +61,7 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
 }
 
 fn reset_here(node: &Node, items: &[Item]) -> CommandResult {
+    let _alone = node.agreed.lone_change().ok_or(NOT_BEGUN)?;
     let files = checked_files(node, items)?;
     if let [Item::Setting(name)] = items {
         let reset = |config: &Config| config.with_entry(name.as_bytes(), &files.config.entry(name));

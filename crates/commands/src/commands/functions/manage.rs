@@ -85,7 +85,7 @@ pub fn change(
     let change = move |node: &Node, all: &mut Libraries| {
         check_primary(node).and_then(|()| change(node, all))
     };
-    if !node.agreed.is_begun() {
+    if let Some(_alone) = node.agreed.lone_change() {
         let changes = (node.functions).change(node.now_ms(), |all| change(node, all))?;
         node.note_metadata();
         return Ok(kept_everywhere(call, changes, reply));

@@ -36,7 +36,7 @@ pub fn exec(
     let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
     if opening.batch.routes.is_some()
         || early_change.is_some()
-        || opening.node.agreed.is_begun() && cluster::may_need_change(&queue)
+        || cluster::may_need_change(&queue) && opening.node.agreed.lone_change().is_none()
     {
         return cluster::exec(opening, &queue, early_change).map(Some);
     }
