@@ -160,6 +160,12 @@ pub fn start(
     if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
         wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
     }
+    // The start itself reports a topology that can't be read.
+    if TopologyHandle::exists(&directory)
+        && let Ok(stored) = stored_topology(&directory)
+    {
+        commands::config::edits::note_stored(node, &stored.common);
+    }
     let former = TopologyHandle::removal_in(&directory).map_err(topology::StartError::from)?;
     if let Some(topology) = former {
         node.set_removed();

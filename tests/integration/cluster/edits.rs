@@ -262,6 +262,31 @@ fn no_command_is_lost_while_a_second_node_joins() {
     });
 }
 
+#[test]
+fn a_file_that_was_saved_without_a_majority_undoes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("users.acl");
+    fs::write(&file, "").unwrap();
+    let setup = setup(3).node_flag(2, "aclfile", file.to_str().unwrap());
+    let mut cluster = Cluster::start(setup);
+    wait_for_reports(&cluster);
+    cluster.client(2).expect_ok("ACL SETUSER app on >leaked");
+    let users = cluster.client(2).run("ACL LIST");
+    cluster.terminate(2);
+    // As `ACL SAVE` leaves it when its report fails.
+    let lines = Vec::from_iter(users.items().iter().map(|it| it.text()));
+    fs::write(&file, lines.join("\n")).unwrap();
+    wait_until("a majority", || {
+        cluster
+            .client(0)
+            .run("ACL SETUSER app resetpass >new")
+            .is_ok()
+    });
+    cluster.restart(2);
+    wait_for_reports(&cluster);
+    assert_in_force(&cluster, "new", "5000");
+}
+
 /// Runs the lines of a guide against the first node.
 fn run_guide(cluster: &Cluster, folder: &Path, lines: &[String]) {
     let mut shell = Command::new("sh");

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::AtomicBool;
 
-use coterie_base::lock::Mutex;
 use tokio::sync::Notify;
 
 use crate::acl::file::Users;
@@ -20,8 +19,6 @@ pub struct Configured {
 pub struct FileReports {
     /// Notified when the node has read or written its files.
     pub due: Notify,
-    /// The values in force when a command last saved or loaded a file. In the next report, they are no edits.
-    pub saved: Mutex<Option<Configured>>,
     /// Whether the node has started with edited files, and its cluster does not know yet.
     pub delays_readiness: AtomicBool,
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
+use coterie_base::lock::Mutex;
 use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_cluster::transport::endpoint::encode;
 use coterie_config::acl::User;
@@ -19,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::agreed::entry_name;
 use super::history::{Digest, History};
-use super::item::{Item, Part, all_stated, by_user, merged};
+use super::item::{Item, Part, all_items, all_stated, by_user, merged};
 use crate::commands::acl;
 
 /// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs none.
@@ -35,6 +36,14 @@ pub(crate) const FILE_HISTORY: AgreedValue<History<Item>> = AgreedValue {
     // The edits themselves are further entries of the same amendment.
     apply: |_, _| (),
 };
+
+/// The items whose value in the node's files stands for a command, so that it is no edit.
+#[derive(Default)]
+struct Saved(Mutex<BTreeSet<Item>>);
+
+fn saved_items(node: &Node) -> &Mutex<BTreeSet<Item>> {
+    &node.extensions.get::<Saved>().0
+}
 
 pub(super) fn stored_history(node: &Node) -> History<Item> {
     let common = node.agreed.in_force();
@@ -61,22 +70,37 @@ pub(crate) fn files(node: &Node) -> Configured {
 /// them. Blocks on the disk.
 pub(crate) fn note_files(node: &Node, next: Configured, saved: Option<Configured>) {
     let base = files(node);
-    let names = BTreeSet::from_iter(base.users.keys().chain(next.users.keys()));
-    let mut items = Vec::from_iter(names.into_iter().flat_map(|name| Item::of_user(name)));
-    items.retain(|it| it.text(&base) != it.text(&next) && !is_saved(it, &next, saved.as_ref()));
+    let is_saved =
+        |item: &Item| (saved.as_ref()).is_some_and(|it| item.text(it) == item.text(&next));
+    let items = BTreeSet::from_iter(all_items(&base).chain(all_items(&next)));
+    let (saved, mut edited): (Vec<_>, Vec<_>) = items.into_iter().partition(is_saved);
+    edited.retain(|it| it.text(&base) != it.text(&next));
     if !node.region.is_read_only() {
-        apply_to_own_users(node, &next, &items);
+        apply_to_own_users(node, &next, &edited);
     }
-    // An earlier save matters only until it is reported.
-    if saved.is_some() || !is_edited(node) {
-        *node.file_reports().saved.lock() = saved;
-    }
+    let mut all_saved = saved_items(node).lock();
+    all_saved.retain(|it| edited.binary_search(it).is_err());
+    all_saved.extend(saved);
+    drop(all_saved);
     *node.configured.lock() = Some(next);
     node.file_reports().due.notify_one();
 }
 
-fn is_saved(item: &Item, files: &Configured, saved: Option<&Configured>) -> bool {
-    saved.is_some_and(|it| item.text(it) == item.text(files))
+/// Compares a starting member's files with the entries that it had when it stopped. It may have saved them while it had no
+/// majority to report to, and they must not undo the commands that it has missed since.
+pub fn note_stored(node: &Node, stored: &Common) {
+    let (files, nothing, mut saved) = (files(node), Common::default(), BTreeSet::new());
+    for (name, value) in stored.since(&nothing, Topic::User) {
+        let user = acl::agreed::decode(node, name, value);
+        let changed = Part::changed(user.as_ref(), files.users.get(name));
+        let equal = Part::ALL.into_iter().filter(|it| !changed.contains(it));
+        saved.extend(equal.map(|part| Item::User(name.to_vec(), part)));
+    }
+    for (name, value) in stored.since(&nothing, Topic::Setting) {
+        let equal = entry_name(name).filter(|name| files.config.entry(name) == value);
+        saved.extend(equal.map(|name| Item::Setting(name.to_owned())));
+    }
+    *saved_items(node).lock() = saved;
 }
 
 /// Gives parts of users their values in the files, unless the cluster has an entry for the user. Blocks on the disk.
@@ -166,12 +190,12 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
         return Default::default();
     };
     let (files, mut history) = (files(node), history(node));
-    let saved = node.file_reports().saved.lock().clone();
+    let saved = saved_items(node).lock().clone();
     let (stated, members) = (
         all_stated(&files),
         topology.members.keys().copied().collect(),
     );
-    let is_saved = |item: &Item| is_saved(item, &files, saved.as_ref());
+    let is_saved = |item: &Item| saved.contains(item);
     let mut unhindered = history.clone();
     unhindered.report(own, &stated, &members, is_saved, |_| false);
     let must_wait = |item: &Item| match item {

@@ -107,14 +107,18 @@ impl fmt::Display for Item {
     }
 }
 
-/// Returns all that files state about users and cluster-wide settings.
-pub fn all_stated(files: &Configured) -> BTreeMap<Item, Digest> {
+/// Returns the cluster-wide settings, and the parts of the users in files.
+pub fn all_items(files: &Configured) -> impl Iterator<Item = Item> {
     let settings = Config::names().filter_map(|name| entry_name(name.as_bytes()));
     let users = files.users.keys().flat_map(|name| Item::of_user(name));
-    let items = settings
+    settings
         .map(|name| Item::Setting(name.to_owned()))
-        .chain(users);
-    items
+        .chain(users)
+}
+
+/// Returns all that files state about users and cluster-wide settings.
+pub fn all_stated(files: &Configured) -> BTreeMap<Item, Digest> {
+    all_items(files)
         .filter_map(|item| item.stated(files).map(|it| (item, it)))
         .collect()
 }
