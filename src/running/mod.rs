@@ -157,6 +157,7 @@ impl Prepared {
         if !unsaved.is_handed_over {
             control::users::load(&node)?;
         }
+        commands::config::edits::report_alone(&node);
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
         node.checkpoint_scheduled.store(has_spilled, Relaxed);

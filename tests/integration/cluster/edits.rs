@@ -287,6 +287,23 @@ fn a_file_that_was_saved_without_a_majority_undoes_nothing() {
     assert_in_force(&cluster, "new", "5000");
 }
 
+#[test]
+fn an_edit_wins_over_the_users_of_a_former_primary() {
+    let with = |word: &str| setup(1).flag("user", &format!("app on >{word} ~* +@all"));
+    let [mut primary, mut standby] = [(); 2].map(|()| Cluster::start(with("leaked")));
+    primary.client(0).expect_ok("ACL SETUSER app -flushall");
+    crate::regions::follow(&standby, &primary);
+    wait_until("the users arrive", || {
+        standby.client(0).run("ACL LIST") == primary.client(0).run("ACL LIST")
+    });
+    primary.kill(0);
+    standby.client(0).expect_ok("COTERIE.REGION PROMOTE");
+    for word in ["leaked", "new", "new"] {
+        restart(&mut standby, 0, with(word));
+        assert_in_force(&standby, word, "5000");
+    }
+}
+
 /// Runs the lines of a guide against the first node.
 fn run_guide(cluster: &Cluster, folder: &Path, lines: &[String]) {
     let mut shell = Command::new("sh");

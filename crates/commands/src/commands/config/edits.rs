@@ -23,7 +23,8 @@ use super::history::{Digest, History};
 use super::item::{Item, Part, all_items, all_stated, by_user, merged};
 use crate::commands::acl;
 
-/// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs none.
+/// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs one only
+/// beside the users of a primary.
 pub(crate) const FILE_HISTORY: AgreedValue<History<Item>> = AgreedValue {
     name: "file-history",
     importance: Importance::Expendable,
@@ -84,6 +85,7 @@ pub(crate) fn note_files(node: &Node, next: Configured, saved: Option<Configured
     drop(all_saved);
     *node.configured.lock() = Some(next);
     node.file_reports().due.notify_one();
+    report_alone(node);
 }
 
 /// Compares a starting member's files with the entries that it had when it stopped. It may have saved them while it had no
@@ -180,6 +182,32 @@ pub async fn report(node: &Node) -> CommandResult {
         );
     }
     Ok(())
+}
+
+/// Lets edits replace the users that a standalone server has kept from its former primary. Blocks on the disk.
+pub fn report_alone(node: &Node) {
+    if !control::users::are_stored(node) {
+        return;
+    }
+    let (own, files) = (own_id(node.engine.log().id()), files(node));
+    let stored = FILE_HISTORY.read(&node.config.load_full().dir);
+    let stored = stored.ok().flatten().unwrap_or_default();
+    let mut history = stored.clone();
+    let items = history.report(
+        own,
+        &all_stated(&files),
+        &[own].into(),
+        |_| false,
+        |_| false,
+    );
+    if !node.region.is_read_only() {
+        apply_to_own_users(node, &files, &items);
+    }
+    if history != stored
+        && let Err(error) = FILE_HISTORY.save(node, history)
+    {
+        tracing::error!(%error, "could not write the file '{}', by which edits of users are noticed", FILE_HISTORY.name);
+    }
 }
 
 /// Drafts a report. Returns the items that it changes, too.

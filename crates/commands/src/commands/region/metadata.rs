@@ -9,7 +9,7 @@ use crate::acl::Dialect;
 use crate::acl::file::Users;
 use crate::aside::try_aside;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
-use crate::commands::{acl, functions};
+use crate::commands::{acl, config, functions};
 use crate::executor::consensus::{Drafted, LoneTurn, agree_for_node, refusal};
 use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
 use crate::lua::functions::Libraries;
@@ -114,6 +114,7 @@ impl Wanted {
             .change(node.now_ms(), |all| self.replace(node, all))?;
         acl::replace_users(node, self.users, Dialect::Redis8);
         let saved = node.functions.keep().and_then(|()| users::save(node));
+        config::edits::report_alone(node);
         saved.map_err(|error| {
             CommandError::err(format_args!(
                 "Can't save the primary's users and functions: {error}"

@@ -36,7 +36,7 @@ pub fn load(node: &Node) -> io::Result<()> {
     node.acl.replace(users);
     if !node.region.is_read_only() {
         tracing::warn!(
-            "the former primary's users in {} override the configured ones, until ACL SAVE, ACL LOAD or CONFIG REWRITE",
+            "the former primary's users in {} override the configured ones, until an edit, ACL SAVE, ACL LOAD or CONFIG REWRITE",
             path.display()
         );
     }
@@ -47,9 +47,13 @@ pub fn save(node: &Node) -> io::Result<()> {
     replace_file(&node.config.load().dir.join(FILE), &node.acl.text())
 }
 
+pub fn are_stored(node: &Node) -> bool {
+    node.config.load().dir.join(FILE).exists()
+}
+
 /// Updates the file, if the server has it.
 pub fn refresh(node: &Node) -> io::Result<()> {
-    match node.config.load().dir.join(FILE).exists() {
+    match are_stored(node) {
         true => save(node),
         false => Ok(()),
     }
