@@ -184,8 +184,8 @@ fn a_follower_with_many_threads_applies_a_batch_in_parallel() {
     let (leader, followers) = roles(&cluster);
     let mut client = cluster.client(leader);
     let resyncs = client.info("resync_full");
-    // It then gets large batches.
-    cluster.stop(followers[0]);
+    // A connected follower would get batches as small as the leader happens to read the pipeline.
+    cluster.kill(followers[0]);
     for round in 0..10 {
         let write = |n: usize| match n % 5 {
             0 => format!("MSET left:{n} {round} right:{n} {round}"),
@@ -197,7 +197,7 @@ fn a_follower_with_many_threads_applies_a_batch_in_parallel() {
         let replies = client.pipeline(&lines((0..1000).map(write)));
         assert!(!replies.iter().any(|it| it.is_error("")));
     }
-    cluster.cont(followers[0]);
+    cluster.restart(followers[0]);
     cluster.wait_until_replicas_agree(3);
     assert!(
         cluster
