@@ -15,6 +15,7 @@ use coterie_base::clock::{Clock, Steady};
 use coterie_base::lasting::lasting;
 use coterie_commands::commands;
 use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_config::acl::DEFAULT_USER;
 use coterie_config::config::{Config, descriptors, redis_files};
 use coterie_config::tls::{CertificateError, Certificates};
 use coterie_disk::wal;
@@ -113,7 +114,7 @@ impl Prepared {
         if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
-        for warning in warnings(&configured.config) {
+        for warning in warnings(&configured) {
             tracing::warn!("{warning}");
         }
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
@@ -439,7 +440,7 @@ fn settle_repair(engine: &Engine) {
 }
 
 /// Returns warnings about variables and settings that have no effect.
-fn warnings(config: &Config) -> Vec<String> {
+fn warnings(Configured { config, users }: &Configured) -> Vec<String> {
     let (mut found, mut names) = (config.warnings().to_vec(), config.without_effect());
     names.retain(|name| !redis_files::SETTINGS.contains(name));
     if !names.is_empty() {
@@ -451,6 +452,13 @@ fn warnings(config: &Config) -> Vec<String> {
     } else if config.aclfile.is_some() && !config.requirepass.is_empty() {
         found.push(
             "requirepass is ignored because aclfile is set, unless it is changed later".to_owned(),
+        );
+    } else if let Some(user) = users.get(DEFAULT_USER)
+        && !config.requirepass.is_empty()
+        && !commands::config::sources::has_password(user, &config.requirepass)
+    {
+        found.push(
+            "requirepass is ignored because the setting 'user' defines the default user".to_owned(),
         );
     }
     found.extend(config.substitutes());

@@ -33,7 +33,7 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
 pub fn check_config(config: Config) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let configured = configured(config)?;
     preflight::check_start(&configured)?;
-    Ok(super::warnings(&configured.config))
+    Ok(super::warnings(&configured))
 }
 
 fn handed_over(config: &Config) -> io::Result<Unsaved> {

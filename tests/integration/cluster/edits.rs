@@ -304,6 +304,22 @@ fn an_edit_wins_over_the_users_of_a_former_primary() {
     }
 }
 
+#[test]
+fn a_rewritten_file_leaves_the_password_to_requirepass() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("coterie.toml");
+    fs::write(&file, "").unwrap();
+    let mut cluster = Cluster::start(setup(1).flag("config", file.to_str().unwrap()));
+    cluster.client(0).expect_ok("ACL SETUSER app on >own");
+    cluster.client(0).expect_ok("CONFIG REWRITE");
+    cluster.kill(0);
+    fs::write(&file, format!("requirepass = 'new'\n{}", text(&file))).unwrap();
+    cluster.spawn_prepared(0);
+    wait_until("the start", || login(&cluster, 0, "app own").is_some());
+    let is_admitted = |words| login(&cluster, 0, words).is_some();
+    assert_eq!(["default any", "new"].map(is_admitted), [false, true]);
+}
+
 /// Runs the lines of a guide against the first node.
 fn run_guide(cluster: &Cluster, folder: &Path, lines: &[String]) {
     let mut shell = Command::new("sh");

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_config::acl::User;
+
 use super::{Node, uses_counted};
 use crate::config::logging::LogControl;
 use crate::config::{Config, RewriteError};
@@ -49,6 +51,14 @@ impl Node {
             let password = config.requirepass.expose().as_bytes();
             let lines = self.acl.lines_beside(password);
             config.user = lines.map_err(|_| RewriteError::Structure("user"))?;
+            let mut plain = User::everyone(self.acl.known());
+            plain.set_password(password);
+            let is_configured = (self.configured.lock().as_ref())
+                .is_some_and(|it| it.config.requirepass == config.requirepass);
+            // The line would override a later edit of `requirepass`.
+            if is_configured && *self.acl.default_account().user() == plain {
+                config.user.retain(|line| !line.starts_with("default "));
+            }
         }
         Ok(config)
     }

@@ -50,7 +50,7 @@ pub fn in_force(node: &Node) -> Config {
     config
 }
 
-pub(super) fn has_password(user: &User, password: &Secret) -> bool {
+pub fn has_password(user: &User, password: &Secret) -> bool {
     let hash = PasswordHash::of(password.expose().as_bytes());
     user.passwords().any(|it| it.matches(&hash))
 }
