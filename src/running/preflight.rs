@@ -12,14 +12,12 @@ use coterie_config::config::doors::{self, Door};
 use coterie_config::config::logging::{self, LoggingError};
 use coterie_config::config::{Config, ConfigError};
 use coterie_config::service;
-use coterie_disk::wal::checkpoint::Checkpoint;
-use coterie_disk::wal::{self, LogOffset};
 use coterie_engine::engine::tiering::TierRefusal;
-use coterie_engine::engine::{LAYOUT, RecoveryError, check_databases, check_layout};
+use coterie_engine::engine::{RecoveryError, check_databases, check_stored};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, internal_port};
 use coterie_executor::node::configured::Configured;
-use coterie_protocol::Partitions;
+use coterie_protocol::DatabaseId;
 use rustix::fs::{Access, access};
 
 use super::cluster::{self, ClusterError};
@@ -52,6 +50,10 @@ pub(super) enum Obstacle {
         "'dir' is {0} now, which is not the data directory in use. Stop the node to move its data"
     )]
     Directory(PathBuf),
+    #[error(
+        "database {0} has had keys since the last checkpoint, and only {1} databases are configured. If it is empty now, run SAVE"
+    )]
+    Database(DatabaseId, u32),
     #[error("can't write to 'dir' {0}: {1}")]
     Unwritable(PathBuf, io::Error),
     #[error("can't listen on {0}: {1}")]
@@ -83,49 +85,30 @@ pub(super) fn check_start(files: &Configured) -> Result<(), Obstacle> {
     check_directory(&config.dir)
         .map_err(|error| Obstacle::Unwritable(config.dir.clone(), error))?;
     FirstStart::source(&config).map_err(NodeError::from)?;
-    let is_running = match check_stored(&config.dir, engine_options(&config)?.partitions) {
-        Err(error) if damage::may_heal(&error, &config) => false,
+    coterie_commands::commands::module_values::register_types();
+    let stored = match check_stored(&engine_options(&config)?) {
+        Err(error) if damage::may_heal(&error, &config) => Default::default(),
         checked => checked?,
     };
+    if let Some(database) = stored
+        .last_database
+        .filter(|it| u32::from(it.0) >= config.databases)
+    {
+        return Err(Obstacle::Database(database, config.databases));
+    }
+    coterie_commands::commands::agreement::check_values(&config.dir).map_err(NodeError::from)?;
     let directory = topology::directory(&config.dir);
     if topology::TopologyHandle::exists(&directory)
         && cluster::stored_topology(&directory).is_ok_and(|it| cluster::is_occupied(&config, &it))
     {
         return Err(ClusterError::Occupied(config.dir).into());
     }
-    let held = if is_running {
+    let held = if stored.is_in_use {
         addresses(&config)?
     } else {
         Vec::new()
     };
     check_outputs(&config, &held)
-}
-
-/// Checks the format and partitions of a data directory, and its WAL. Returns whether a node is running there.
-fn check_stored(directory: &Path, partitions: Partitions) -> Result<bool, RecoveryError> {
-    if wal::is_unused(directory) {
-        return Ok(false);
-    }
-    let checkpoint = Checkpoint::list(directory)?
-        .last()
-        .map(|it| Checkpoint::open(it))
-        .transpose()?;
-    let log = wal::inspect(
-        directory,
-        checkpoint
-            .as_ref()
-            .map_or(LogOffset::ZERO, Checkpoint::log_start),
-    )?;
-    let first = log.segments.first().and_then(|it| it.records().next());
-    let logged = first.filter(|it| it.kind == LAYOUT).map(|it| it.payload);
-    if let Some(layout) = checkpoint.as_ref().map(Checkpoint::metadata).or(logged) {
-        check_layout(partitions, layout)?;
-    }
-    // The end of a WAL that is being written may look damaged.
-    if !log.in_use {
-        log.end?;
-    }
-    Ok(log.in_use)
 }
 
 /// Checks that files can be created in a directory, which itself may have to be created first.

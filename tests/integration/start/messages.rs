@@ -114,8 +114,28 @@ fn check_config_reads_the_data_directory_even_of_a_running_node() {
     refuses("--dir other", "in use");
     refuses("--join 127.0.0.1:{port}", "must join with an empty one");
     refuses("--partitions 8", "created with 4");
-    running.connect().expect("it answers").expect_ok("SAVE");
+    let mut client = running.connect().expect("it answers");
+    client.expect_ok("SET key 1");
+    client.run("COPY key key DB 3");
+    refuses("--databases 3", "database 3 has had keys");
+    client.expect_ok("SAVE");
     refuses("--partitions 8", "created with 4");
+    refuses("--databases 3", "database 3 has had keys");
+    for line in ["FLUSHALL", "SET key intact", "SAVE"] {
+        client.expect_ok(line);
+    }
+    let mut lowered = Process::spawn(&format!("{same} --databases 1"), &[], "");
+    assert!(lowered.wait().success(), "{}", lowered.log());
+
+    std::fs::write(data.join("following"), "damaged").expect("a file");
+    refuses("", "following is damaged");
+    let checkpoints = coterie::wal::checkpoint::Checkpoint::list(&data).expect("a directory");
+    let checkpoint = checkpoints.last().expect("a checkpoint");
+    let mut bytes = std::fs::read(checkpoint).expect("a file");
+    let value = bytes.windows(6).position(|it| it == b"intact");
+    bytes[value.expect("the value")] ^= 1;
+    std::fs::write(checkpoint, bytes).expect("a file");
+    refuses("", checkpoint.to_str().expect("a path"));
     std::fs::write(data.join("FORMAT"), "coterie log\nversion 999\n").expect("a file");
     refuses("", "999");
 }

@@ -3,6 +3,7 @@
 //! Each family has a file `agreed.rs` with the encoding of its entries.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -37,6 +38,11 @@ const VALUES: &[&dyn Registered] = &[
 /// Loads the agreed values that a starting node has in files. Blocks on the disk.
 pub fn load_values(node: &Node) -> io::Result<()> {
     VALUES.iter().try_for_each(|it| it.load(node))
+}
+
+/// Checks that a start could load them.
+pub fn check_values(directory: &Path) -> io::Result<()> {
+    VALUES.iter().try_for_each(|it| it.check(directory))
 }
 
 /// Returns whether an entry among the cluster's settings is an agreed value.

@@ -92,7 +92,7 @@ pub use records::{
     START, effects_of,
 };
 pub use recovery::{RecoveryError, RecoverySummary};
-pub use recovery::{check_databases, check_layout};
+pub use recovery::{check::check_stored, check_databases};
 pub use report::{Basis, Report, Role};
 pub use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction, links};

@@ -4,6 +4,7 @@
 //! which its walk began. Everything up to that version is in the checkpoint, so the log is replayed only from there. An
 //! effect is skipped if the entry that it would change already has its version or a later one.
 
+pub(super) mod check;
 mod followed;
 pub(super) mod rebuilt;
 mod replay;
@@ -242,7 +243,7 @@ fn checkpoint_start(directory: &Path) -> Result<LogOffset, RecoveryError> {
 }
 
 /// Checks the number of partitions and the format that log or checkpoint was created with; see [`layout_payload`].
-pub fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryError> {
+fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryError> {
     let number = |at: usize| {
         let bytes = payload.get(at..).and_then(|bytes| bytes.first_chunk());
         bytes.map_or(1, |bytes| u16::from_le_bytes(*bytes))

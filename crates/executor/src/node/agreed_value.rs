@@ -51,6 +51,8 @@ pub trait Registered {
     fn name(&self) -> &str;
     /// Puts the file's value in force at the start. The cluster's entry overrides it later.
     fn load(&self, node: &Node) -> io::Result<()>;
+    /// Returns the error that `load` would.
+    fn check(&self, directory: &Path) -> io::Result<()>;
     /// Applies a new entry of the cluster, and removes the files that it overrides.
     fn put_in_force(&self, node: &Node, entry: &[u8]);
     /// Returns the entry for a value that this node has had since it was alone.
@@ -119,6 +121,13 @@ impl<T: Default + PartialEq> Registered for AgreedValue<T> {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    fn check(&self, directory: &Path) -> io::Result<()> {
+        match self.importance {
+            Importance::Expendable => Ok(()),
+            Importance::Needed | Importance::Vital => self.read(directory).map(drop),
+        }
     }
 
     fn put_in_force(&self, node: &Node, entry: &[u8]) {

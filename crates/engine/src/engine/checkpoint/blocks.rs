@@ -54,6 +54,22 @@ const PROGRESS: u8 = 11;
 /// Size of the largest block that is compressed.
 const COMPRESSED_BYTES_MAX: usize = 16 << 20;
 
+/// Returns the database of a block that has keys.
+pub(in crate::engine) fn database_of(block: &[u8]) -> Option<DatabaseId> {
+    let of_plain = |block: &[u8]| match *block {
+        [PLAIN | STAMPED | STUBS | STAMPED_STUBS, low, high, _, ..] => {
+            Some(DatabaseId(u16::from_le_bytes([low, high])))
+        }
+        _ => None,
+    };
+    match block {
+        [COMPRESSED, frame @ ..] => {
+            of_plain(&compression::decompress(frame, COMPRESSED_BYTES_MAX).ok()?)
+        }
+        _ => of_plain(block),
+    }
+}
+
 /// Begins a block for stubs of a database.
 pub(super) fn begin_stubs(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
     block.push(if partition.is_replicated() {

@@ -38,6 +38,7 @@ pub(super) const LAYOUT_BYTES: usize = 4;
 const MARK_BYTES: usize = 10;
 const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
 
+pub(super) use blocks::database_of;
 pub(super) use blocks::{
     DAMAGED, Saved, begin_plain, encode_entry, entries_of, has_shelves, into_effects,
     restore_block, restore_plain,

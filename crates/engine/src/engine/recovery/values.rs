@@ -44,18 +44,7 @@ pub(super) fn recover(
 ) -> io::Result<()> {
     let files = tiering.tier().files();
     let present = BTreeMap::from_iter(files.iter().map(|file| (file.id, file.bytes)));
-    let mut missing = latest
-        .files
-        .keys()
-        .filter(|file| !present.contains_key(file));
-    if let Some(&first) = missing.next() {
-        return Err(lacking(
-            directory,
-            latest.is_local,
-            first,
-            missing.count() + 1,
-        ));
-    }
+    check_present(directory, &latest, |file| present.contains_key(&file))?;
     // After a crash at the end of a checkpoint, a power loss or a repair can still lead back to the one before it.
     let mut kept: Vec<(FileId, u32)> = Vec::new();
     for path in Checkpoint::list(directory)?.iter().rev().skip(1) {
@@ -86,8 +75,18 @@ pub(super) fn recover(
     Ok(())
 }
 
-fn lacking(directory: &Path, is_local: bool, first: FileId, count: usize) -> io::Error {
-    let message = match is_local {
+/// Checks that all files of a checkpoint exist.
+pub(super) fn check_present(
+    directory: &Path,
+    manifest: &Manifest,
+    exists: impl Fn(FileId) -> bool,
+) -> io::Result<()> {
+    let mut missing = manifest.files.keys().filter(|file| !exists(**file));
+    let Some(&first) = missing.next() else {
+        return Ok(());
+    };
+    let count = missing.count() + 1;
+    let message = match manifest.is_local {
         true => format!(
             "the value file {} is missing ({count} in all). Nothing was deleted. Restore the files, or give up their \
              values with `coterie-ctl wal repair DIR`",
@@ -98,5 +97,5 @@ fn lacking(directory: &Path, is_local: bool, first: FileId, count: usize) -> io:
              the files, or give up their values by creating them there with any content"
         ),
     };
-    io::Error::new(io::ErrorKind::NotFound, message)
+    Err(io::Error::new(io::ErrorKind::NotFound, message))
 }
