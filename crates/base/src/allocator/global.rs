@@ -8,6 +8,8 @@ use std::alloc::{GlobalAlloc, Layout};
 
 use tikv_jemallocator::Jemalloc;
 
+use super::peak;
+
 struct Allocator;
 
 #[global_allocator]
@@ -32,24 +34,28 @@ unsafe fn rounded(size: usize, align: usize) -> Layout {
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        peak::count(0, layout.size());
         // SAFETY: see above.
         unsafe { Jemalloc.alloc(rounded(layout.size(), layout.align())) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        peak::count(0, layout.size());
         // SAFETY: see above.
         unsafe { Jemalloc.alloc_zeroed(rounded(layout.size(), layout.align())) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, start: *mut u8, layout: Layout) {
+        peak::count(layout.size(), 0);
         // SAFETY: see above.
         unsafe { Jemalloc.dealloc(start, rounded(layout.size(), layout.align())) }
     }
 
     #[inline]
     unsafe fn realloc(&self, start: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        peak::count(layout.size(), size);
         // SAFETY: see above.
         unsafe {
             let new = rounded(size, layout.align());

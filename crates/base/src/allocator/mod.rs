@@ -6,6 +6,7 @@ pub mod arena;
 mod global;
 #[cfg(feature = "jemalloc")]
 mod jemalloc;
+pub mod peak;
 mod size_class;
 
 use std::io;

@@ -471,6 +471,12 @@ impl Transport {
         self.shared.datagrams.send(&self.shared, to, payload)
     }
 
+    /// Returns the number of frames received over TCP since the start.
+    #[doc(hidden)]
+    pub fn frames_received(&self) -> u64 {
+        self.shared.traffic.frames_received()
+    }
+
     /// Returns the traffic counters since the start.
     pub fn counters(&self) -> Counters {
         Counters::read(&self.shared.traffic, &self.shared.counts)

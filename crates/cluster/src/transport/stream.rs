@@ -83,6 +83,7 @@ impl FrameReader {
                     tell(missing);
                 }
                 Event::Frame(frame, body) => {
+                    traffic.add_frame();
                     if is_told {
                         tell(0);
                     }

@@ -17,6 +17,8 @@ pub fn sending_time(bytes: usize) -> Duration {
 pub(super) struct Traffic {
     received: AtomicU64,
     sent: AtomicU64,
+    /// Counted only in the total.
+    frames_received: AtomicU64,
     total: Option<Arc<Traffic>>,
 }
 
@@ -41,6 +43,14 @@ impl Traffic {
         if let Some(total) = &self.total {
             total.add_sent(bytes);
         }
+    }
+
+    pub(super) fn add_frame(&self) {
+        Counts::one(&self.total.as_deref().unwrap_or(self).frames_received);
+    }
+
+    pub(super) fn frames_received(&self) -> u64 {
+        self.frames_received.load(Relaxed)
     }
 
     pub(super) fn received(&self) -> u64 {

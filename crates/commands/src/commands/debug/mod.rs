@@ -1,5 +1,6 @@
 //! `DEBUG`: tools for tests. `enable-debug-command` sets who may use them.
 
+mod costs;
 mod digest;
 mod populate;
 mod protocol;
@@ -74,6 +75,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
         (b"sleep", 3) => sleep(call),
         (b"object", 3) => object(call),
         (b"set-active-expire", 3) => set_active_expire(call),
+        (b"costs", 2) => costs::costs(call),
         (b"digest", 2) => digest::digest(call),
         (b"digest-value", 2..) => digest::digest_values(call),
         (b"reload", 2..) => reload(call),
@@ -343,6 +345,8 @@ fn write_help(reply: &mut ReplyWriter<'_>) {
             "    Shift the system time that this node sees, by a day at most.",
             "CLUSTER-DIGEST [<partition>]",
             "    A checksum of what this node replicates, or of one partition: the same on its replicas.",
+            "COSTS",
+            "    Counters of memory, log and traffic. Peaks are those since the last call.",
             "DIGEST",
             "    A checksum of all keys and values, the same after a restart.",
             "DIGEST-VALUE <key> [<key> ...]",
