@@ -51,6 +51,35 @@ pub fn number(cell: &str) -> f64 {
 }
 
 #[test]
+fn the_sweep_prints_the_worst_ratios_first_and_skips_what_redis_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = [
+        "--sweep",
+        "RESTORE",
+        "--sweep-elements",
+        "200",
+        "--markdown",
+    ];
+    let mut command = bench(dir.path(), &args);
+    command.args([
+        "--coterie-arg=--partitions=16",
+        "--coterie-arg=--failure-timeout-ms=20000",
+    ]);
+    let output = command.output().unwrap();
+    let text = text(&output);
+    assert!(
+        output.status.success() && text.contains("skipped items"),
+        "{text}"
+    );
+    let ratios = Vec::from_iter(rows(&text)[1..].iter().map(|row| number(row[1])));
+    assert!(
+        ratios.len() >= 5 && ratios.iter().rev().is_sorted(),
+        "{text}"
+    );
+    assert!(is_empty(dir.path()));
+}
+
+#[test]
 fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = bench(dir.path(), &["--subject", "redis", "--markdown"]);

@@ -5,6 +5,7 @@ mod backup;
 mod changes;
 mod cluster;
 mod conformance;
+mod costs;
 mod crash;
 mod ctl_data;
 mod disk_tier;

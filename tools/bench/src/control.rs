@@ -9,7 +9,7 @@ use std::{
 use crate::{
     error::{Context, Error, Result},
     interrupt,
-    resp::{Reply, flatten, scan, write_command},
+    resp::{Reply, element, elements_of, flatten, scan, write_command},
 };
 
 /// Time without an answer after which a server is considered dead.
@@ -75,6 +75,39 @@ impl Control {
             }
         }
         replies.into_iter().collect()
+    }
+
+    /// Sends commands together, and returns the last string or number in each reply. Replies may be large and binary.
+    pub fn last_scalars(&mut self, commands: &[Vec<Vec<u8>>]) -> Result<Vec<Vec<u8>>> {
+        let mut requests = Vec::new();
+        for command in commands {
+            write_command(
+                &mut requests,
+                &Vec::from_iter(command.iter().map(Vec::as_slice)),
+            );
+        }
+        self.stream.write_all(&requests).context("sending")?;
+        self.buffer.clear();
+        let (mut scalars, mut at, mut refusal) = (vec![Vec::new(); commands.len()], 0, None);
+        for last in &mut scalars {
+            let mut missing = 1;
+            while missing > 0 {
+                let Some((part, len)) = element(&self.buffer[at..])? else {
+                    self.receive()?;
+                    continue;
+                };
+                (at, missing) = (at + len, missing - 1 + elements_of(&part));
+                match part {
+                    Reply::Error(text) if refusal.is_none() => {
+                        refusal = Some(Error::Refused(String::from_utf8_lossy(text).into()));
+                    }
+                    Reply::Status(bytes) | Reply::Bulk(bytes) => bytes.clone_into(last),
+                    Reply::Integer(n) => *last = n.to_string().into(),
+                    _ => {}
+                }
+            }
+        }
+        refusal.map_or(Ok(scalars), Err)
     }
 
     /// Sends a command without waiting for its reply.

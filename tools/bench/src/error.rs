@@ -62,6 +62,8 @@ pub enum Error {
     Tls(#[from] rustls::Error),
     #[error("no case is named {0:?}; --list shows the names")]
     UnknownCase(String),
+    #[error("no example that Redis can run contains {0:?}; tools/sweep/examples.txt lists them")]
+    NoExample(String),
     #[error("case {case}: {source}")]
     Case { case: String, source: Box<Error> },
     #[error("cannot write the page: {0}")]

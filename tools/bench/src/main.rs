@@ -16,6 +16,7 @@ mod resp;
 mod server;
 mod sites;
 mod sockets;
+mod sweep;
 mod timeline;
 mod tls;
 mod wire;
@@ -65,6 +66,20 @@ struct Args {
     #[arg(long, value_name = "DIR")]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page", "write_search"])]
     write_types: Option<PathBuf>,
+    /// Compare the leader's CPU time for an example of every data command, or for those that contain this text, and
+    /// print the worst ratios first.
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    #[arg(conflicts_with_all = ["cases", "list", "write_page", "write_search", "write_types"])]
+    sweep: Option<String>,
+    /// Elements of each value in the sweep.
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 10_000,
+        requires = "sweep"
+    )]
+    #[arg(value_parser = clap::value_parser!(u32).range(200..=200_000))]
+    sweep_elements: u32,
     /// Leave a section out of the page (repeat as needed).
     #[arg(long, value_name = "SECTION", requires = "write_page")]
     without: Vec<page::Section>,
@@ -187,6 +202,9 @@ fn run(args: &Args) -> Result<()> {
     }
     interrupt::install()?;
     let settings = settings(args)?;
+    if let Some(filter) = &args.sweep {
+        return print_sweep(args, &settings, filter);
+    }
     if let Some(root) = &args.write_page {
         page::check(root, &settings, &args.without, is_trial(args))?;
         return page::write(root, &measure_for_page(args, &settings, &cases)?);
@@ -206,6 +224,25 @@ fn run(args: &Args) -> Result<()> {
     if args.markdown {
         print_markdown(&facts, &outcomes);
     }
+    Ok(())
+}
+
+fn print_sweep(args: &Args, settings: &Settings, filter: &str) -> Result<()> {
+    println!(
+        "redis-server: {}",
+        settings.launcher.version(Product::Redis)?
+    );
+    for (name, value) in facts(args, settings, &[])? {
+        println!("{name}: {value}");
+    }
+    let pinned = (!args.no_pin).then_some(&*args.client_cpu);
+    let run = || sweep::run(settings, filter, args.sweep_elements as usize);
+    let (table, summary) = proc::on_cpus(pinned, run)??;
+    let table = match args.markdown {
+        true => table.to_markdown(),
+        false => table.to_text(),
+    };
+    println!("\n{table}\n{summary}");
     Ok(())
 }
 

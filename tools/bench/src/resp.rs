@@ -70,14 +70,15 @@ pub fn flatten(mut reply: &[u8]) -> Result<Vec<String>> {
     Ok(parts)
 }
 
-fn elements_of(reply: &Reply<'_>) -> usize {
+pub fn elements_of(reply: &Reply<'_>) -> usize {
     match reply {
         Reply::Array(n) => *n,
         _ => 0,
     }
 }
 
-fn element(buf: &[u8]) -> Result<Option<(Reply<'_>, usize)>> {
+/// Returns the scalar or head of an array at the start of `buf`, and its length; `None` while it is incomplete.
+pub fn element(buf: &[u8]) -> Result<Option<(Reply<'_>, usize)>> {
     let Some(cr) = buf.iter().position(|&b| b == b'\r') else {
         return Ok(None);
     };
