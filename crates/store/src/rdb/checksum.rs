@@ -6,9 +6,10 @@ use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::long::Pass;
-use super::{Backlen, CHECKSUM, VERSION, encode_exact, kinds, put_number};
+use super::{CHECKSUM, VERSION, encode_exact, kinds, put_number};
 use crate::store::checksum::{Checksum, hash_of_name};
-use crate::store::cold::{ColdError, UnreadableKey};
+use crate::store::cold::UnreadableKey;
+use crate::store::reader::{Origin, ReadError};
 use crate::store::{Entry, Kind};
 
 impl Checksum {
@@ -39,26 +40,26 @@ impl Checksum {
                 hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
                 add_stream(&mut hash, entry).map(|()| Checksum::of(&hash))
             }
-            _ => Checksum::try_of_entry(database, entry, now_ms),
+            _ => Checksum::try_of_entry(database, entry, now_ms).map_err(ReadError::Cold),
         };
-        checksum
-            .map(Some)
-            .map_err(|error| io::Error::other(UnreadableKey::new(database, entry.key(), error)))
+        checksum.map(Some).map_err(|error| {
+            io::Error::other(UnreadableKey::of_reader(database, entry.key(), error))
+        })
     }
 }
 
 /// Hashes the bytes of [`encode_exact`], without holding all of them.
-fn add_stream(hash: &mut Xxh3, entry: &Entry) -> Result<(), ColdError> {
-    let cold = Some(entry).filter(|it| it.has_cold_shelves());
-    let begin = || Pass::over(cold?, Backlen::Padded);
-    let (Some(mut counting), Some(mut pass)) = (begin(), begin()) else {
+fn add_stream(hash: &mut Xxh3, entry: &Entry) -> Result<(), ReadError> {
+    let begin = || entry.is_large().then(|| Pass::over(entry))?;
+    let (Some((mut counting, mut counter)), Some((mut pass, mut reader))) = (begin(), begin())
+    else {
         hash.update(&encode_exact(entry));
         return Ok(());
     };
-    while counting.advance(None)? {}
+    while counting.advance(&mut counter, Origin::Entry(entry), None)? {}
     let (mut crc, mut bytes) = (CHECKSUM.digest(), vec![kinds::STREAM_LISTPACKS_3]);
     put_number(counting.encoded.strings, &mut bytes);
-    while pass.advance(Some(&mut bytes))? {
+    while pass.advance(&mut reader, Origin::Entry(entry), Some(&mut bytes))? {
         crc.update(&bytes);
         hash.update(&bytes);
         bytes.clear();

@@ -89,8 +89,6 @@ pub struct Style {
     pub now_ms: u64,
 }
 
-type Field = (Vec<u8>, Vec<u8>, Option<u64>);
-
 impl Style {
     /// Appends a key with its expiry, its hint for eviction and its value.
     pub fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) {
@@ -141,38 +139,83 @@ impl Style {
 
 /// Appends the type and the value of a hash with fields that expire. Returns how many expiries the format has no room for.
 pub(super) fn put_expiring(entry: &Entry, format: Format, now_ms: u64, out: &mut Vec<u8>) -> u64 {
-    let mut fields: Vec<Field> = Vec::new();
+    let (mut hash, mut dropped) = (ExpiringHash::new(format, now_ms), 0);
+    entry.for_each_element(|_, _, until| hash.count(until));
+    out.push(hash.kind());
+    hash.put_head(out);
     entry.for_each_element(|field, value, until| {
-        if until.is_none_or(|at| at >= now_ms) {
-            let until = until.map(|at| at.min(FIELD_EXPIRY_MAX));
-            fields.push((field.to_vec(), value.to_vec(), until));
-        }
+        dropped += hash.put_field((field, value, until), out)
     });
-    let earliest = fields.iter().filter_map(|field| field.2).min();
-    let (format, earliest) = earliest.map_or((Format::Redis7, 0), |at| (format, at));
-    match format {
-        Format::Redis7 => out.push(kinds::HASH),
-        Format::Redis8 => {
-            out.push(kinds::HASH_UNTIL);
+    dropped
+}
+
+/// Encodes such a hash in two passes, of which the first counts its fields.
+pub(super) struct ExpiringHash {
+    format: Format,
+    now_ms: u64,
+    fields: u64,
+    earliest: Option<u64>,
+}
+
+impl ExpiringHash {
+    pub fn new(format: Format, now_ms: u64) -> Self {
+        ExpiringHash {
+            format,
+            now_ms,
+            fields: 0,
+            earliest: None,
+        }
+    }
+
+    pub fn count(&mut self, until: Option<u64>) {
+        if until.is_none_or(|at| at >= self.now_ms) {
+            self.fields += 1;
+            let until = until.map(|at| at.min(FIELD_EXPIRY_MAX));
+            self.earliest = self.earliest.into_iter().chain(until).min();
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.fields == 0
+    }
+
+    /// Returns the RDB type.
+    pub fn kind(&self) -> u8 {
+        match (self.format, self.earliest) {
+            (Format::Redis7, _) | (_, None) => kinds::HASH,
+            (Format::Redis8, _) => kinds::HASH_UNTIL,
+            (Format::Valkey9, _) => kinds::VALKEY_HASH_UNTIL,
+        }
+    }
+
+    /// Appends the value up to its first field.
+    pub fn put_head(&self, out: &mut Vec<u8>) {
+        if let (Format::Redis8, Some(earliest)) = (self.format, self.earliest) {
             out.extend_from_slice(&earliest.to_le_bytes());
         }
-        Format::Valkey9 => out.push(kinds::VALKEY_HASH_UNTIL),
+        put_number(self.fields, out);
     }
-    put_number(fields.len() as u64, out);
-    let mut dropped = 0;
-    for (field, value, until) in fields {
-        if format == Format::Redis8 {
+
+    /// Appends a field unless it has expired. Returns the number of dropped expiries.
+    pub fn put_field(
+        &self,
+        (field, value, until): (&[u8], &[u8], Option<u64>),
+        out: &mut Vec<u8>,
+    ) -> u64 {
+        if until.is_some_and(|at| at < self.now_ms) {
+            return 0;
+        }
+        let until = until.map(|at| at.min(FIELD_EXPIRY_MAX));
+        if let (Format::Redis8, Some(earliest)) = (self.format, self.earliest) {
             put_number(until.map_or(0, |at| at - earliest + 1), out);
         }
-        put_string(&field, out);
-        put_string(&value, out);
-        match format {
-            Format::Redis7 => dropped += u64::from(until.is_some()),
-            Format::Redis8 => {}
-            Format::Valkey9 => out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes()),
+        put_string(field, out);
+        put_string(value, out);
+        if self.kind() == kinds::VALKEY_HASH_UNTIL {
+            out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes());
         }
+        u64::from(self.format == Format::Redis7 && until.is_some())
     }
-    dropped
 }
 
 /// Appends that the next keys are of this database. A file may come back to a database any number of times.

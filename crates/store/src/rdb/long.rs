@@ -6,8 +6,9 @@ use std::panic::AssertUnwindSafe;
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen};
 use super::stream::{Node, put_groups, put_state};
 use super::{encode_exact, exact, kinds, put_number, sign};
-use crate::store::cold::ColdError;
-use crate::store::{Entry, Fields, Kind, Shelves, StreamId, StreamMark};
+use crate::store::module::Derived;
+use crate::store::reader::{Origin, ReadError, ValueReader};
+use crate::store::{Entry, Fields, Kind, StreamId, StreamMark};
 
 /// Facts about the encoded elements, which the format has before or after them.
 #[derive(Clone, Copy, Default)]
@@ -51,7 +52,6 @@ impl Encoded {
 
 /// One pass over the elements. A stream needs two, since the number of its listpacks precedes them.
 pub(super) struct Pass {
-    shelves: Shelves,
     /// Number of elements that are not read yet.
     pub unread: usize,
     /// `None` for a list.
@@ -61,22 +61,32 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    /// Returns `None` unless the value is in shelves.
-    pub fn over(entry: &Entry, backlen: Backlen) -> Option<Pass> {
-        let shelves = entry.shelves()?;
-        Some(Pass {
-            unread: shelves.len(),
-            shelves,
-            node: (entry.kind() == Kind::Stream).then(Node::default),
+    pub fn new(kind: Kind, len: usize, backlen: Backlen) -> Pass {
+        Pass {
+            unread: len,
+            node: (kind == Kind::Stream).then(Node::default),
             backlen,
             encoded: Encoded::default(),
+        }
+    }
+
+    /// Begins a pass over an entry that does not change; `None` unless its value is in shelves.
+    pub fn over(entry: &Entry) -> Option<(Pass, ValueReader)> {
+        entry.own_blocks().map(|blocks| {
+            let pass = Pass::new(blocks.kind(), blocks.len(), Backlen::Padded);
+            (pass, ValueReader::of_unchanging(entry, Derived::Omitted))
         })
     }
 
-    /// Appends the next shelf, or only counts it. Returns whether there are more. Blocks.
-    pub fn advance(&mut self, mut out: Option<&mut Vec<u8>>) -> Result<bool, ColdError> {
+    /// Appends a reader's next part, or only counts it. Returns whether there are more elements. Blocks.
+    pub fn advance(
+        &mut self,
+        reader: &mut ValueReader,
+        origin: Origin<'_>,
+        mut out: Option<&mut Vec<u8>>,
+    ) -> Result<bool, ReadError> {
         let encoded = &mut self.encoded;
-        self.shelves.visit_next(|element: &[u8], value: &[u8]| {
+        let mut add = |element: &[u8], value: &[u8], _: Option<u64>| {
             self.unread -= 1;
             encoded.bytes += element.len() + value.len();
             let Some(node) = &mut self.node else {
@@ -101,7 +111,8 @@ impl Pass {
                 encoded.strings += 1;
                 encoded.last = id;
             }
-        })?;
+        };
+        reader.read_next(origin, &mut |item| item.for_each_element(&mut add))?;
         Ok(self.unread > 0)
     }
 }
@@ -111,7 +122,7 @@ impl Pass {
 pub struct Payloads<'a> {
     /// `None` after the last one.
     entry: Option<&'a Entry>,
-    pass: Option<Pass>,
+    pass: Option<(Pass, ValueReader)>,
     module: Option<AssertUnwindSafe<exact::Values>>,
     part_bytes: usize,
     index: usize,
@@ -121,9 +132,7 @@ impl<'a> Payloads<'a> {
     /// Splits a long list, stream or module value into parts of about this size. Any other value has one, as from [`encode_exact`].
     pub fn of(entry: &'a Entry, part_bytes: usize) -> Self {
         let is_long = entry.has_cold_shelves() || entry.is_collection_above(part_bytes);
-        let pass = is_long
-            .then(|| Pass::over(entry, Backlen::Padded))
-            .flatten();
+        let pass = is_long.then(|| Pass::over(entry)).flatten();
         Payloads {
             entry: Some(entry),
             pass,
@@ -135,12 +144,12 @@ impl<'a> Payloads<'a> {
         }
     }
 
-    fn encode(&mut self, entry: &'a Entry) -> Result<Vec<u8>, ColdError> {
-        let Some(pass) = &mut self.pass else {
+    fn encode(&mut self, entry: &'a Entry) -> Result<Vec<u8>, ReadError> {
+        let Some((pass, reader)) = &mut self.pass else {
             return Ok(encode_exact(entry));
         };
         let mut strings = Vec::new();
-        while pass.advance(Some(&mut strings))?
+        while pass.advance(reader, Origin::Entry(entry), Some(&mut strings))?
             && (strings.is_empty() || pass.encoded.bytes <= self.part_bytes)
         {}
         let (encoded, is_stream) = (std::mem::take(&mut pass.encoded), pass.node.is_some());

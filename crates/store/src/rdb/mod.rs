@@ -15,6 +15,7 @@ pub mod dump;
 pub mod exact;
 pub mod export;
 pub mod file;
+mod large;
 mod listpack;
 mod long;
 mod lzf;

@@ -238,9 +238,6 @@ impl Store {
                 has_tables = true;
                 let buckets = elements(same).filter_map(|hash| collection.bucket_address(hash));
                 buckets.for_each(|address| burst.add(address));
-                if let Some(saved) = collection.saved_elements() {
-                    elements(same).for_each(|hash| burst.add(saved.bucket_address(hash)));
-                }
             } else if entry.is_packed() {
                 burst.add_packed(entry);
             }
@@ -253,8 +250,7 @@ impl Store {
             else {
                 return;
             };
-            let tables = [collection.hash_table(), collection.saved_elements()];
-            for table in tables.into_iter().flatten() {
+            if let Some(table) = collection.hash_table() {
                 elements(same).for_each(|hash| burst.add_entry(table, hash));
             }
         });

@@ -1,6 +1,6 @@
 //! Reads a snapshot of a list's or stream's elements one shelf at a time, without a lock.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::shelf::Shelf;
 use super::{BlockView, Blocks, ColdShelf};
@@ -8,7 +8,12 @@ use crate::store::cold::{ColdError, Wait};
 use crate::store::element_effect;
 
 /// The shelves that are still to be read. Their files stay until then.
-pub struct Shelves(VecDeque<Shelf>);
+pub struct Shelves {
+    unread: VecDeque<Shelf>,
+    /// The first names of those that a writer has copied or removed, and their memory.
+    saved: BTreeSet<u128>,
+    saved_bytes: usize,
+}
 
 impl Shelf {
     /// Visits the blocks. A cold shelf is read with a blocking call, and does not stay loaded.
@@ -23,7 +28,7 @@ impl Shelf {
 
 impl Blocks {
     pub(crate) fn snapshot(&self) -> Shelves {
-        Shelves(self.shelves.clone().into())
+        Shelves::of(self.shelves.iter().cloned())
     }
 
     /// Visits all blocks, with only one cold shelf in memory at a time. Blocks for those.
@@ -36,20 +41,62 @@ impl Blocks {
 }
 
 impl Shelves {
+    fn of(shelves: impl IntoIterator<Item = Shelf>) -> Self {
+        Shelves {
+            unread: shelves.into_iter().collect(),
+            saved: BTreeSet::new(),
+            saved_bytes: 0,
+        }
+    }
+
+    pub(in crate::store) fn has_more(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Memory that is no longer shared with the list or stream, in bytes.
+    pub(in crate::store) fn saved_bytes(&self) -> usize {
+        self.saved_bytes
+    }
+
+    /// Counts the shelves that a change from one name to another stops sharing. A name between two belongs to the earlier one.
+    pub(in crate::store) fn note_change(&mut self, first: u128, last: u128) {
+        let [from, to] =
+            [first, last].map(|name| self.unread.partition_point(|it| it.first() <= name));
+        for shelf in self.unread.range(from.saturating_sub(1).min(to)..to) {
+            if self.saved.insert(shelf.first()) {
+                self.saved_bytes += shelf.bytes;
+            }
+        }
+    }
+
+    /// Splits off the next shelf.
+    pub(in crate::store) fn take_next(&mut self) -> Option<Shelves> {
+        let shelf = self.unread.pop_front()?;
+        if self.saved.remove(&shelf.first()) {
+            self.saved_bytes -= shelf.bytes;
+        }
+        Some(Shelves::of([shelf]))
+    }
+
+    pub(in crate::store) fn first_cold(&self, count: usize) -> Shelves {
+        let first = self.unread.iter().take(count);
+        Shelves::of(first.filter(|it| it.cold().is_some()).cloned())
+    }
+
     /// Number of elements.
     #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
-        self.0.iter().map(|shelf| shelf.len).sum()
+        self.unread.iter().map(|shelf| shelf.len).sum()
     }
 
     /// The next shelf, if it is cold.
     pub fn next_cold(&self) -> Option<&ColdShelf> {
-        self.0.front()?.cold()
+        self.unread.front()?.cold()
     }
 
     /// Checks that the first shelves can be read. Blocks.
     pub fn verify(&self, count: usize) -> Result<(), ColdError> {
-        self.0
+        self.unread
             .iter()
             .take(count)
             .try_for_each(|shelf| shelf.visit(&mut |_| {}))
@@ -57,12 +104,18 @@ impl Shelves {
 
     /// Drops the next shelf. Returns whether there are more.
     pub fn skip(&mut self) -> bool {
-        self.0.pop_front();
-        !self.0.is_empty()
+        self.take_next();
+        self.has_more()
     }
 
-    fn read_next(&mut self, visit: &mut dyn FnMut(BlockView<'_>)) -> Result<bool, ColdError> {
-        self.0.front().map(|shelf| shelf.visit(visit)).transpose()?;
+    pub(in crate::store) fn read_next(
+        &mut self,
+        visit: &mut dyn FnMut(BlockView<'_>),
+    ) -> Result<bool, ColdError> {
+        self.unread
+            .front()
+            .map(|shelf| shelf.visit(visit))
+            .transpose()?;
         Ok(self.skip())
     }
 

@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::{ColdError, Wait};
 use crate::seams::Limit;
+use crate::store::reader::ReadError;
 use crate::store::{Entry, Partition, PartitionGuard, Store, View};
 use crate::tier::{FilePin, Loaded};
 
@@ -32,19 +33,41 @@ pub struct UnreadableKey {
 #[derive(Debug, thiserror::Error)]
 enum Reason {
     #[error(transparent)]
-    Cold(ColdError),
+    Read(ReadError),
     #[error("encoding it needs {0} bytes of free memory")]
     Memory(usize),
+    #[error("encoding it needs {0} bytes of working memory (max-working-memory)")]
+    WorkingMemory(usize),
 }
 
 impl UnreadableKey {
     /// Returns whether another read would fail too.
     pub fn is_damaged(&self) -> bool {
-        matches!(self.reason, Reason::Cold(ColdError::Damaged))
+        matches!(
+            self.reason,
+            Reason::Read(ReadError::Cold(ColdError::Damaged))
+        )
+    }
+
+    /// Returns whether only its snapshot was lost.
+    #[doc(hidden)]
+    pub fn is_interrupted(&self) -> bool {
+        matches!(self.reason, Reason::Read(ReadError::Interrupted))
     }
 
     pub fn new(database: DatabaseId, key: &[u8], error: ColdError) -> Self {
-        Self::because(database, key, Reason::Cold(error))
+        Self::of_reader(database, key, error.into())
+    }
+
+    #[doc(hidden)]
+    pub fn of_reader(database: DatabaseId, key: &[u8], error: ReadError) -> Self {
+        Self::because(database, key, Reason::Read(error))
+    }
+
+    /// Returns the error for a value that has to be encoded whole, in more bytes than the pool has.
+    #[doc(hidden)]
+    pub fn too_large(database: DatabaseId, key: &[u8], bytes: usize) -> Self {
+        Self::because(database, key, Reason::WorkingMemory(bytes))
     }
 
     fn because(database: DatabaseId, key: &[u8], reason: Reason) -> Self {

@@ -20,7 +20,7 @@ const LONG_BYTES: usize = 1 << 20;
 impl Entry {
     /// The blocks of a list or stream that is neither packed nor a stub.
     #[inline]
-    pub(in crate::store) fn own_blocks(&self) -> Option<&Blocks> {
+    pub(crate) fn own_blocks(&self) -> Option<&Blocks> {
         self.own_collection()?.blocks()
     }
 

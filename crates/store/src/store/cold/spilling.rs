@@ -24,6 +24,8 @@ impl Entry {
             self.loaded().is_some() || self.compressed().is_some()
         } else if self.stays_in_memory() || self.own_chunks().is_some_and(|it| it.cold_len() > 0) {
             false
+        } else if self.is_being_read() || self.is_being_received() {
+            false
         } else if let Some(metadata) = self.metadata() {
             // Counters and sketches are computed from the value at each merge.
             let register = &metadata.register;
@@ -35,6 +37,11 @@ impl Entry {
                 && self.own_collection().is_none_or(|it| it.can_be_encoded())
         };
         can_go.then(|| self.value_bytes())
+    }
+
+    /// Whether further parts of a large value are to come, each of which would load it again. Only the last has a version.
+    fn is_being_received(&self) -> bool {
+        self.version() == coterie_protocol::Version::ZERO && self.is_large()
     }
 }
 

@@ -13,9 +13,7 @@ use crate::store::table::Table;
 impl Collection {
     /// Whether its layout and its effects are all of its state.
     pub fn can_be_encoded(&self) -> bool {
-        self.history.is_none()
-            && !self.is_being_read()
-            && !self.blocks().is_some_and(|it| it.has_cold())
+        self.history.is_none() && !self.blocks().is_some_and(|it| it.has_cold())
     }
 
     /// Appends the state that effects leave out.

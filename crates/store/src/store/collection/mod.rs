@@ -34,9 +34,9 @@ use self::history::History;
 pub(super) use self::history::Trims;
 use self::lent::Lending;
 use self::order::OrderIndex;
-use self::reading::Readings;
 use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::Entry;
+use super::reader::Readers;
 use super::register::Register;
 use crate::allocator::size_class;
 use crate::store::effect::{Kind, StringEncoding};
@@ -48,7 +48,7 @@ pub use order::Field;
 pub use order::FieldRange;
 pub use producers::{Idempotence, Producers, Receipts};
 pub(super) use ranges::Bounds;
-pub use reading::{Reader, Slice};
+pub use reading::Slice;
 pub use shelved::Part;
 pub use shelved::Shelved;
 pub(super) use small::{SavedElements, Small, SmallMut, can_be_small, packed};
@@ -76,8 +76,7 @@ pub(super) struct Collection {
     groups: Option<Box<Groups>>,
     /// Attributes of a stream (mark, groups, consumers, pending entries), which are kept like a hash.
     attributes: Option<Box<Collection>>,
-    /// State of the readers that read the collection in slices.
-    reading: Option<Box<Readings>>,
+    readers: Readers,
     /// Stamps and deleted elements; only in a replicated database.
     pub(super) history: Option<Box<History>>,
 }
@@ -138,7 +137,7 @@ impl Collection {
             order: None,
             groups: None,
             attributes: None,
-            reading: None,
+            readers: Readers::default(),
             history: None,
         }
     }
@@ -263,6 +262,7 @@ impl Collection {
     pub fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             if let Some(name) = name_of(self.kind, element) {
+                self.readers.keep_shelves(name, name);
                 blocks.set(name, value);
             }
             return;
@@ -295,6 +295,7 @@ impl Collection {
     /// Sets all elements of a block. Only for databases that are not replicated.
     pub fn set_block(&mut self, block: BlockView<'_>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
+            self.readers.keep_shelves(block.end(true), block.end(false));
             blocks.set_all(block);
         }
     }
@@ -302,7 +303,10 @@ impl Collection {
     /// Removes an element. Only for databases that are not replicated.
     pub fn remove(&mut self, element: &[u8]) {
         match (&mut self.elements, name_of(self.kind, element)) {
-            (Elements::Blocks(blocks), Some(name)) => blocks.remove(name),
+            (Elements::Blocks(blocks), Some(name)) => {
+                self.readers.keep_shelves(name, name);
+                blocks.remove(name);
+            }
             _ => drop(self.take_entry(element)),
         }
     }
@@ -361,6 +365,8 @@ impl Collection {
 
     /// Removes and returns the entries of all visible elements.
     fn take_entries(&mut self) -> impl Iterator<Item = Entry> + use<> {
+        // They find the collection replaced.
+        self.readers = Readers::default();
         self.element_bytes = 0;
         self.expiries = None;
         self.order = None;

@@ -84,6 +84,7 @@ impl Collection {
         else {
             return self.remove_ranks(self.indices(bounds));
         };
+        self.readers.keep_shelves(first, last);
         let cut = blocks.remove_range(first, last);
         (cut.len() > 0)
             .then(|| Collection::of(self.kind, Elements::Blocks(Lending::new(cut)), self.seed))
@@ -92,7 +93,7 @@ impl Collection {
     fn remove_ranks(&mut self, ranks: Range<usize>) -> Option<Collection> {
         let sorted = self.elements.sorted()?;
         if ranks.len() > REBUILT_FROM * (sorted.len() - ranks.len()) {
-            // A reader finds the collection replaced, and begins again.
+            // Readers go on with the old collection.
             let mut rest = Collection::new(self.kind, self.seed);
             let kept = sorted
                 .range(0..ranks.start)

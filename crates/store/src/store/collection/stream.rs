@@ -319,7 +319,8 @@ impl Entry {
         next: Version,
     ) {
         let is_poll = matches!(Attribute::decode(name), Some(Attribute::Consumer(..)));
-        let watched = is_poll.then(|| self.watched_version());
+        // A stream has no version before the last of its parts.
+        let watched = (is_poll && self.version() != Version::ZERO).then(|| self.watched_version());
         let Some(stream) = self.collection_mut() else {
             return;
         };

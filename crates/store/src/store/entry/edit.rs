@@ -2,10 +2,11 @@
 
 use coterie_protocol::Stamp;
 
-use super::buffer::Buffer;
+use super::buffer::{Buffer, Memory};
 use super::raw::{ACTOR, Boxed, EXPIRES, FLAGS_AT, STUB};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
 use crate::store::effect::StringEncoding;
+use crate::store::reader::Readers;
 
 impl Entry {
     /// Sets the stamp of the last change.
@@ -92,7 +93,7 @@ impl Entry {
         self.rebuild(
             StringEncoding::Raw,
             self.expire_at(),
-            Some(Tail::Buffer(Box::new(Buffer::Received(value)))),
+            Some(Tail::Buffer(Buffer::new(Memory::Received(value)))),
         );
     }
 
@@ -134,7 +135,7 @@ impl Entry {
             _ => {
                 let mut text = self.take_text();
                 text.reserve_exact(end - length);
-                let mut buffer = Box::new(Buffer::Growable(text));
+                let mut buffer = Buffer::new(Memory::Growable(text));
                 buffer.splice(offset, bytes);
                 self.rebuild(
                     StringEncoding::Raw,
@@ -144,6 +145,38 @@ impl Entry {
             }
         }
         self.set_encoding(StringEncoding::Raw);
+    }
+
+    /// Shortens a long string, which stays too long to be inline.
+    pub(super) fn truncate(&mut self, length: usize) {
+        if let Some(Boxed::Buffer(buffer)) = self.boxed().filter(|_| self.is_being_read()) {
+            // SAFETY: see `Boxed`; `&mut self` makes this the only reference.
+            return unsafe { &mut *buffer }.truncate(length);
+        }
+        let mut text = self.take_text();
+        text.truncate(length);
+        text.shrink_to_fit();
+        self.rebuild(
+            StringEncoding::Raw,
+            self.expire_at(),
+            Some(Tail::of_long(text)),
+        );
+    }
+
+    /// The readers of a string that is in a buffer.
+    #[inline]
+    pub(in crate::store) fn text_readers(&self) -> Option<&Readers> {
+        match self.boxed()? {
+            // SAFETY: see `Boxed`.
+            Boxed::Buffer(buffer) => Some(&unsafe { &*buffer }.readers),
+            Boxed::Exact(_) => None,
+        }
+    }
+
+    /// Moves a value that is not inline to a new entry. This one must then be dropped.
+    pub(in crate::store) fn take_value(&mut self) -> Option<Entry> {
+        let tail = self.take_tail()?;
+        Some(Entry::build(&self.parts(), tail, None))
     }
 
     /// Reallocates the entry with this tail, or with its present inline value if there is none.

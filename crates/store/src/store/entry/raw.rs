@@ -303,6 +303,7 @@ impl Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         let size = self.size();
+        self.leave_to_readers();
         drop(self.take_tail());
         drop(self.take_metadata());
         // SAFETY: allocated with this layout, since `size` is computed from the fields that sized it.

@@ -2,7 +2,7 @@
 
 use coterie_protocol::Version;
 
-use super::{Entry, INLINE_VALUE_BYTES_MAX, Tail};
+use super::{Entry, INLINE_VALUE_BYTES_MAX};
 use crate::store::effect::{Effect, StringEncoding};
 
 /// Some bytes of a string and its key before a change.
@@ -44,11 +44,7 @@ impl SavedText {
             entry.splice(self.offset, &self.bytes);
         }
         if entry.value().len() > self.length {
-            let mut text = entry.take_text();
-            text.truncate(self.length);
-            text.shrink_to_fit();
-            let tail = Tail::of_long(text);
-            entry.rebuild(StringEncoding::Raw, self.expire_at, Some(tail));
+            entry.truncate(self.length);
         }
         entry.set_expire_at(self.expire_at);
         entry.set_version(self.version);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::INLINE_VALUE_BYTES_MAX;
-use super::buffer::Buffer;
+use super::buffer::{Buffer, Memory};
 use super::raw::{BOXED, MODULE, OBJECT, PACKED, STUB};
 use crate::allocator::size_class;
 use crate::store::cold::{Stub, Summary};
@@ -42,7 +42,7 @@ impl Tail<'_> {
     pub fn of_long(text: Vec<u8>) -> Self {
         match u16::try_from(text.len()) {
             Ok(1..) if text.len() == text.capacity() => Tail::Exact(text.into()),
-            _ => Tail::Buffer(Box::new(Buffer::Growable(text))),
+            _ => Tail::Buffer(Buffer::new(Memory::Growable(text))),
         }
     }
 

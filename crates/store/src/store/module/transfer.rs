@@ -216,8 +216,12 @@ impl Entry {
 
     /// Appends the effects that add the derived state to those of [`Entry::encode`].
     pub fn encode_derived(&self, out: &mut Vec<u8>) {
+        self.encode_derived_as(self.key(), out);
+    }
+
+    pub(in crate::store) fn encode_derived_as(&self, key: &[u8], out: &mut Vec<u8>) {
         if let Some(value) = self.own_module() {
-            let (tag, key) = (value.data_type().tag(), self.key());
+            let tag = value.data_type().tag();
             for edit in value.derived_slices() {
                 Effect::ModuleEdit {
                     tag,

@@ -438,7 +438,7 @@ impl Partition {
                     let access = entry.access();
                     let new = Entry::new(&Parts { access, ..*parts });
                     let old = std::mem::replace(entry, new);
-                    garbage.push(Garbage::Entry(old));
+                    discard(garbage, old);
                 } else {
                     entry.replace(parts.value, parts.encoding, parts.expire_at);
                     entry.set_version(parts.version);
@@ -502,6 +502,10 @@ impl Partition {
             let (database, effect) = effect?;
             if self.is_stale_part(database, &effect) {
                 break;
+            }
+            if let Effect::PutPadded { .. } = effect {
+                // A large string is allocated at once, and there may be no room beside the value that it replaces.
+                self.garbage.clear();
             }
             // The effects before this one may have created a key that has expired by now, which `apply` would
             // remove.

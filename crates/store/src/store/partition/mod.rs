@@ -38,8 +38,8 @@ pub use copying::CopiedKey;
 pub use undo::Aside;
 pub(super) use undo::{ElementsBefore, KeyBefore};
 pub use unlogged::Expired;
+pub use walked::Gone;
 pub use walked::Walker;
-pub use walked::{Gone, Sliced, Slices};
 
 /// Unreachable data that takes long to free.
 pub enum Garbage {
@@ -445,7 +445,9 @@ impl Partition {
 }
 
 /// Frees an entry, or leaves that to the reclaimer if it takes long.
-pub(in crate::store) fn discard(garbage: &mut Vec<Garbage>, entry: Entry) {
+pub(in crate::store) fn discard(garbage: &mut Vec<Garbage>, mut entry: Entry) {
+    // A reader would not find it while it waits for the reclaimer.
+    entry.leave_to_readers();
     if entry.is_costly_to_free() {
         garbage.push(Garbage::Entry(entry));
     }

@@ -1,5 +1,4 @@
-//! Support for a checkpoint that walks a partition while it changes: it reads large collections in slices, and
-//! is told which keys have expired.
+//! Support for a checkpoint that walks a partition while it changes: it is told which keys have expired.
 //!
 //! Removals by expiry are not logged. If a collection expires before the checkpoint has reached it, a replay of
 //! the log over that checkpoint could take an earlier change of an element for the creation of a key without an
@@ -10,10 +9,8 @@ use coterie_protocol::{DatabaseId, Version};
 use super::Partition;
 use super::observers::{Cause, Removal};
 use crate::store::Departure;
-use crate::store::collection::{Reader, Slice, Told};
 use crate::store::effect::{Effect, Kind};
-use crate::store::entry::{Entry, element_effect};
-use crate::store::state::encode_slice;
+use crate::store::entry::element_effect;
 
 /// A key that expired during a checkpoint.
 pub struct Gone {
@@ -82,42 +79,6 @@ impl Walks {
     }
 }
 
-/// Progress of reading a key with a large collection in slices.
-pub struct Slices {
-    /// Version of the key at the first slice.
-    pub version: Version,
-    /// Access bits of the key at the first slice.
-    pub access: u32,
-    expire_at: Option<u64>,
-    reader: Option<Reader>,
-    told: Option<Told>,
-}
-
-impl Slices {
-    /// Starts with an entry. The first slice must be read before the partition is unlocked.
-    pub fn of(entry: &Entry) -> Self {
-        Slices {
-            version: entry.version(),
-            access: entry.access(),
-            expire_at: entry.expire_at(),
-            reader: None,
-            told: None,
-        }
-    }
-}
-
-/// State of a key after reading a slice.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sliced {
-    /// There are more slices.
-    Begun,
-    /// The key has been read completely.
-    Whole,
-    /// The collection of the first slice no longer exists. The key may have the same contents nevertheless,
-    /// since undoing a transaction can put a copy in its place.
-    Replaced,
-}
-
 impl Partition {
     /// Prepares for a checkpoint: until [`Partition::end_walk`] tombstones are kept and expired keys are
     /// recorded.
@@ -148,74 +109,4 @@ impl Partition {
         let gone = self.observers.walks.gone[walker as usize].as_mut();
         gone.map(std::mem::take).unwrap_or_default()
     }
-
-    /// Appends effects that recreate the next slice of a key. All slices together recreate it as it was at the
-    /// first slice; in a replicated partition they may include later changes.
-    pub fn read_slice(
-        &mut self,
-        database: DatabaseId,
-        key: &[u8],
-        slices: &mut Slices,
-        slice: Slice,
-        out: &mut Vec<u8>,
-    ) -> Sliced {
-        let left = |has_more| {
-            if has_more {
-                Sliced::Begun
-            } else {
-                Sliced::Whole
-            }
-        };
-        if self.is_replicated() {
-            let context = self.context(database);
-            let told = &mut slices.told;
-            return left(self.known(database, key).is_some_and(|(entry, _)| {
-                encode_slice((database, entry), told, (slice, context), out)
-            }));
-        }
-        let hash = self.hash(key);
-        let read = self.change(database, |keyspace, _| {
-            keyspace.convert(key, hash, |entry| {
-                read_plain((key, entry), slices, slice, out)
-            })
-        });
-        read.flatten().flatten().map_or_else(
-            || {
-                Effect::Delete { key }.encode(out);
-                Sliced::Replaced
-            },
-            left,
-        )
-    }
-}
-
-/// Returns whether there are more slices; `None` if this is not the collection of the first slice.
-fn read_plain(
-    (key, entry): (&[u8], &mut Entry),
-    slices: &mut Slices,
-    slice: Slice,
-    out: &mut Vec<u8>,
-) -> Option<bool> {
-    let kind = entry.kind();
-    let collection = entry.collection_mut()?;
-    let reader = slices.reader.get_or_insert_with(|| {
-        let mut reader = Reader::default();
-        collection.begin_reading(&mut reader);
-        reader
-    });
-    let has_more = collection.read(reader, slice, |element, value, at| {
-        element_effect(kind, key, (element, value, at)).encode(out);
-    })?;
-    let has_more = has_more
-        || reader.read_blocks(slice, |block| block.encode_effect(key, out))
-        || collection.read_attributes(reader, slice, |name, value| {
-            Effect::AttributeSet { key, name, value }.encode(out);
-        });
-    if !has_more {
-        collection.end_reading(reader);
-        if let at @ Some(_) = slices.expire_at {
-            Effect::ExpireAt { key, at }.encode(out);
-        }
-    }
-    Some(has_more)
 }

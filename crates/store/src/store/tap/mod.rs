@@ -6,6 +6,7 @@
 
 mod commands;
 mod keys;
+mod large;
 mod lists;
 mod outlet;
 mod snapshot;
@@ -23,6 +24,7 @@ use commands::{About, Commands};
 use snapshot::Copying;
 
 pub use commands::{Payload, Told, put_argument};
+pub use large::LargeKey;
 pub use outlet::{Broken, Cut, LoadError, Outlet};
 pub use snapshot::{KeyEncoder, Snapshot, Tally};
 

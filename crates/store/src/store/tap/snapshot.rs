@@ -2,15 +2,16 @@
 //!
 //! A walk encodes them in slices. A key that is about to change before the walk has come to it is encoded first, and the walk
 //! skips it later. So each key is written once, and the changes since the moment apply to it exactly. A key with a cold value is
-//! pinned instead, and the reader of the snapshot encodes it.
+//! pinned instead, and a large one gets a reader. The owner of the snapshot encodes both.
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
-use super::{Broken, Commands};
+use super::{Broken, Commands, LargeKey};
 use crate::lock::Mutex;
 use crate::store::cold::PinnedQueue;
 use crate::store::{Entry, Kind, Partition, PartitionGuard};
@@ -18,6 +19,8 @@ use crate::store::{Entry, Kind, Partition, PartitionGuard};
 /// Number of keys, and their bytes, after which a slice ends.
 const SLICE_KEYS: usize = 64;
 const SLICE_BYTES: usize = 64 * 1024;
+/// Memory up to which a value is encoded whole, in bytes. Only then are strings and lists compressed well.
+const WHOLE_BYTES_MAX: usize = 1 << 20;
 /// Memory for the note that a key is to be skipped, besides its name, in bytes.
 const NOTE_BYTES: usize = 48;
 
@@ -55,6 +58,7 @@ struct Unread {
     bytes: Vec<u8>,
     tally: Tally,
     pinned: PinnedQueue,
+    large: Vec<LargeKey>,
     /// Memory of the notes in all partitions.
     noted_bytes: usize,
 }
@@ -65,6 +69,8 @@ pub struct Snapshot {
     unread: Mutex<Unread>,
     limit_bytes: usize,
     ended: OnceLock<Broken>,
+    /// The pool for the readers of large keys, if the owner takes them.
+    pool: Option<Arc<MemoryPool>>,
 }
 
 impl Snapshot {
@@ -75,7 +81,23 @@ impl Snapshot {
             unread: Mutex::default(),
             limit_bytes,
             ended: OnceLock::new(),
+            pool: None,
         }
+    }
+
+    /// Leaves large keys to [`Snapshot::take_large`], instead of the encoder.
+    #[doc(hidden)]
+    pub fn with_readers(self, pool: Arc<MemoryPool>) -> Self {
+        Snapshot {
+            pool: Some(pool),
+            ..self
+        }
+    }
+
+    /// Takes the large keys that were added since the last call.
+    #[doc(hidden)]
+    pub fn take_large(&self) -> Vec<LargeKey> {
+        std::mem::take(&mut self.unread.lock().large)
     }
 
     /// Takes the keys that were pinned since the last call.
@@ -120,6 +142,13 @@ impl Snapshot {
         if entry.is_read_unlocked() {
             let pinned = partition.pin(database, entry);
             self.unread.lock().pinned.push(pinned);
+        } else if let Some(pool) = &self.pool
+            && entry.is_large()
+            && entry.allocated_bytes() > WHOLE_BYTES_MAX
+            && !partition.is_replicated()
+        {
+            let large = LargeKey::of(database, entry, pool);
+            self.unread.lock().large.push(large);
         } else if !self.encoder.put_key(entry, tally, out) {
             commands.about(database, entry.key()).restate();
             commands.owed.push((database, entry.key().to_vec()));
