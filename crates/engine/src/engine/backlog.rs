@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{PartitionId, Version};
 use tokio::sync::watch;
 
@@ -47,19 +48,33 @@ struct Backlog {
     copy: PartitionCopy,
     version: Version,
     waiting: VecDeque<(Change, Box<[u8]>)>,
-    waiting_bytes: usize,
+    /// The memory of those; `None` if none may wait.
+    reserved: Option<Reservation>,
     /// Closed at its end.
     end: watch::Sender<()>,
 }
 
 impl Backlog {
-    fn of(guard: &PartitionGuard<'_>) -> Backlog {
+    fn of(guard: &PartitionGuard<'_>, reserved: Option<Reservation>) -> Backlog {
         Backlog {
             copy: guard.copy().cloned().unwrap_or_default(),
             version: guard.version(),
             waiting: VecDeque::new(),
-            waiting_bytes: 0,
+            reserved,
             end: watch::Sender::new(()),
+        }
+    }
+
+    /// Returns whether a change has room to wait.
+    fn reserve(&mut self, effects: &[u8]) -> bool {
+        let bytes = waiting_bytes(effects);
+        (self.reserved.as_mut())
+            .is_some_and(|it| it.bytes() + bytes <= WAITING_BYTES_MAX && it.try_grow(bytes).is_ok())
+    }
+
+    fn release(&mut self, effects: &[u8]) {
+        if let Some(reserved) = &mut self.reserved {
+            reserved.resize(reserved.bytes() - waiting_bytes(effects));
         }
     }
 
@@ -105,7 +120,7 @@ impl Backlogs {
         let mut all = self.all.lock();
         let backlog = all.get_mut(&guard.id())?;
         if let Some(next) = backlog.waiting.pop_front() {
-            backlog.waiting_bytes -= waiting_bytes(&next.1);
+            backlog.release(&next.1);
             return Some(next);
         }
         // Otherwise a recovery would take the wrong records for part of a checkpoint.
@@ -147,9 +162,8 @@ impl Drop for HeldForLong<'_> {
 impl Engine {
     /// Keeps others from blocking at the lock of a copy, while the stream of its leader waits.
     pub(super) fn hold_for_long(&self, guard: &PartitionGuard<'_>) -> HeldForLong<'_> {
-        let (mut backlog, partition) = (Backlog::of(guard), guard.id());
         // Nobody would apply a change, so there is no room for one.
-        backlog.waiting_bytes = WAITING_BYTES_MAX;
+        let (backlog, partition) = (Backlog::of(guard, None), guard.id());
         self.backlogs.begin(partition, backlog);
         HeldForLong {
             backlogs: &self.backlogs,
@@ -207,14 +221,14 @@ impl Engine {
         // Each edit may bring a value into memory, and none can be spilled while the backlog has the lock.
         let may_load =
             self.store.may_have_stubs() && edits(change.database, effects).next().is_some();
-        if may_load || backlog.waiting_bytes + waiting_bytes(effects) > WAITING_BYTES_MAX {
+        if may_load || !backlog.reserve(effects) {
             return Some(Err(TakesLong));
         }
         let Some(version) = backlog.take(&change, checked) else {
+            backlog.release(effects);
             return Some(Ok(None));
         };
         let own = self.log_followed(&change, version, effects);
-        backlog.waiting_bytes += waiting_bytes(effects);
         backlog.waiting.push_back((change, effects.into()));
         drop(all);
         self.tell_merged(change.database, effects);
@@ -279,7 +293,10 @@ impl Engine {
     ) {
         let mut guard = self.store.lock(change.partition);
         let running = (self.long_commands).begin_locked(Needs::Some(vec![change.partition]));
-        let mut backlog = Backlog::of(&guard);
+        let [mut first, waiting] =
+            [Consumer::Replication; 2].map(|it| self.working_memory.reservation(it));
+        first.resize(effects.len());
+        let mut backlog = Backlog::of(&guard, Some(waiting));
         let Some(version) = backlog.take(&change, checked) else {
             return;
         };
@@ -287,7 +304,7 @@ impl Engine {
         let _ = log.send(self.log_followed(&change, version, &effects));
         crate::wal::priority::give_way();
         self.apply_logged(&mut guard, &change, &effects);
-        drop(effects);
+        drop((effects, first));
         while let Some((change, effects)) = self.backlogs.next(&guard) {
             self.apply_logged(&mut guard, &change, &effects);
         }

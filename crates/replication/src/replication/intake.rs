@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{Actor, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -35,6 +36,19 @@ pub(super) struct Message {
     pub service: Service,
     pub call: Option<CallId>,
     pub body: Bytes,
+    pub _reserved: Reservation,
+}
+
+impl Replication {
+    /// Counts bytes that a peer has sent. They can't be refused, but its window limits them.
+    pub(super) fn reserve_received(&self, bytes: usize) -> Reservation {
+        let mut reserved = self
+            .engine
+            .working_memory()
+            .reservation(Consumer::Replication);
+        reserved.resize(bytes);
+        reserved
+    }
 }
 
 /// Applies one kind of records.

@@ -493,6 +493,7 @@ impl Replication {
         body: Bytes,
     ) {
         let message = Message {
+            _reserved: self.reserve_received(body.len()),
             from: from.clone(),
             service,
             call,

@@ -115,6 +115,7 @@ impl Replication {
             service,
             call,
             body,
+            ..
         } = message;
         match (service, call) {
             (Service::Digests, Some(call)) => self.reply_to_digests(from, call, body),

@@ -97,9 +97,12 @@ impl Intake for Follower {
     async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
         let body = &expand(body).await?;
         let replication = &self.source.replication;
-        let batch = match self.parts.add(body)? {
+        let batch: Bytes = match self.parts.add(body)? {
             Added::Whole => return self.take_batch(from, body).await,
             Added::Part => {
+                self.parts
+                    .reserved
+                    .push(replication.reserve_received(body.len()));
                 // Acknowledgements are counted, so they keep their order.
                 self.source.acknowledge().await;
                 from.push(Service::Changes, &[]);
@@ -114,6 +117,7 @@ impl Intake for Follower {
                 }
             },
         };
+        let _reserved = replication.reserve_received(batch.len());
         Box::pin(self.take_batch(from, &batch)).await?;
         aside(|| drop(batch)).await;
         Ok(())

@@ -5,6 +5,7 @@
 //! and then the front of a batch that ends with that payload.
 
 use bytes::Bytes;
+use coterie_base::working_memory::Reservation;
 
 use super::precopy::FRONT_BYTES;
 use crate::aside::aside;
@@ -42,6 +43,8 @@ pub(super) fn reference(id: u64, front: &[u8]) -> Vec<u8> {
 pub(super) struct Parts {
     slices: Vec<Bytes>,
     bytes: usize,
+    /// One for each slice.
+    pub reserved: Vec<Reservation>,
 }
 
 /// Kind of a message of a stream.
