@@ -4,8 +4,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, into_effects};
 use super::deferred::{Deferred, OnDamage};
-use super::filling::{SLICE_BYTES, is_large};
-use super::long_commands::Needs;
+use super::filling::SLICE_BYTES;
 use super::{Engine, Piece};
 use crate::order::Position;
 use crate::seams::batch_limit;
@@ -18,11 +17,10 @@ use crate::wal::LogOffset;
 /// A chunk is handed out in parts of about this size.
 const PART_BYTES: usize = 256 << 10;
 
-/// Keys of one database, as they were at one point of the log. Cold values and long lists are read only as they are needed.
+/// Keys of one database, as they were at one point of the log. Cold and large values are read only as they are needed.
 pub struct Chunk {
     piece: Piece,
     deferred: Deferred,
-    large: Vec<Vec<u8>>,
     effects: Vec<u8>,
     /// Number of bytes of `effects` that were handed out.
     taken: usize,
@@ -48,25 +46,14 @@ impl Engine {
                 version: guard.version(),
                 operations: None,
             },
-            deferred: Deferred::new(database, Derived::Omitted),
-            large: Vec::new(),
+            deferred: Deferred::new(self, database, Derived::Omitted),
             effects: Vec::new(),
             taken: 0,
         };
         begin_plain(database, &mut chunk.piece.block);
         choose(&mut guard, &mut chunk);
-        if !chunk.large.is_empty() {
-            guard.show(guard.half_of(database));
-            let running = self.long_commands.begin(Needs::Some(vec![partition]));
-            running.enter();
-            self.add_large(
-                &mut guard,
-                &chunk.large,
-                &mut chunk.piece,
-                &mut chunk.deferred,
-            );
-            drop(guard);
-        }
+        guard.show(guard.half_of(database));
+        chunk.deferred.unlock(self, guard, &mut chunk.piece.block);
         chunk
     }
 }
@@ -86,12 +73,14 @@ impl Chunk {
     }
 
     pub fn add(&mut self, partition: &Partition, entry: &Entry) {
-        if is_large(entry) {
-            self.large.push(entry.key().to_vec());
-        } else {
-            self.deferred
-                .add_or_put(partition, entry, &mut self.piece.block);
-        }
+        self.deferred
+            .add_or_put(partition, entry, &mut self.piece.block);
+    }
+
+    /// Gives each string that is added later one effect, since a watcher expects its value in one event.
+    #[doc(hidden)]
+    pub fn keep_strings_whole(&mut self) {
+        self.deferred.splits_strings = false;
     }
 
     /// Adds the deletion of a key, which comes before all values.
@@ -105,7 +94,7 @@ impl Chunk {
     }
 
     pub fn is_full(&self) -> bool {
-        self.bytes() > batch_limit(SLICE_BYTES) || !self.large.is_empty() || self.deferred.is_full()
+        self.bytes() > batch_limit(SLICE_BYTES) || self.deferred.is_full()
     }
 
     /// Returns its next effects, and whether they are the last. Blocks.

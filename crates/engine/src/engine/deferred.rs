@@ -1,22 +1,32 @@
-//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values, long lists and
-//! streams, and large module values. The values stay where they are, and no address is encoded.
+//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values and large
+//! ones. The values stay where they are, and no address is encoded.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::seams::Limit;
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{DatabaseId, Version};
 
-use super::Engine;
-use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
-use crate::store::cold::{ColdError, PinnedQueue, UnreadableKey, encode_damaged};
+use super::checkpoint::{DAMAGED, begin_plain, encode_entry, encode_part};
+use super::long_commands::Needs;
+use super::spool::{Interruptions, Spool, can_spool};
+use super::{Engine, LONG_PIECE_BYTES};
+use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
 use crate::store::effect::Effect;
-use crate::store::module::{Derived, Transfer};
-use crate::store::{Entry, Partition, Shelves, ValueType};
+use crate::store::module::Derived;
+use crate::store::reader::{Origin, ReadError, ValueReader};
+use crate::store::{Entry, Partition, PartitionGuard, ValueType};
 
 /// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
 const VERIFIED_SHELVES_MAX: usize = 2048;
 /// Size of the values that are read together, in bytes.
 const BYTES_MAX: usize = 256 << 10;
+/// Size from which a block takes no further part.
+const BLOCK_BYTES: Limit = Limit::new(192 << 10).in_unit_tests(256);
+/// A block is in memory twice, since it is copied into a message.
+const COPIES: usize = 2;
 
 /// The treatment of a damaged value.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,35 +87,35 @@ struct LongKey {
 }
 
 enum Rest {
-    /// With the effects for the attributes and expiry.
-    Shelves(Shelves, Vec<u8>),
-    Module(Transfer),
+    Snapshot(ValueReader),
+    /// A value that was read from disk whole.
+    Loaded {
+        reader: ValueReader,
+        entry: Entry,
+        _reserved: Reservation,
+    },
+    Spooled(Spool),
 }
 
-impl Rest {
-    fn verify(&self) -> Result<(), ColdError> {
-        match self {
-            Rest::Shelves(shelves, _) => shelves.verify(VERIFIED_SHELVES_MAX),
-            Rest::Module(transfer) => transfer.verify(VERIFIED_SHELVES_MAX),
-        }
-    }
-
-    /// Appends the effects of one shelf or part. Returns whether there are more. Blocks.
+impl LongKey {
+    /// Appends one part. Returns whether there are more. Blocks.
     fn encode_next(
         &mut self,
-        key: &[u8],
-        in_bulk: bool,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, ColdError> {
-        let (shelves, tail) = match self {
-            Rest::Shelves(shelves, tail) => (shelves, tail),
-            Rest::Module(transfer) => return transfer.encode_next(key, out),
-        };
-        let has_more = shelves.encode_next(key, in_bulk, out)?;
-        if !has_more {
-            out.append(tail);
-        }
-        Ok(has_more)
+        engine: &Engine,
+        database: DatabaseId,
+        block: &mut Vec<u8>,
+    ) -> Result<bool, ReadError> {
+        let (key, in_bulk) = (&self.header.key, engine.peers_read_bulk.load(Relaxed));
+        let about = (self.header.version, self.header.access);
+        encode_part(about, block, |out| match &mut self.rest {
+            Rest::Snapshot(reader) => {
+                reader.encode_next(Origin::Store(&engine.store, database), key, in_bulk, out)
+            }
+            Rest::Loaded { reader, entry, .. } => {
+                reader.encode_next(Origin::Entry(entry), key, in_bulk, out)
+            }
+            Rest::Spooled(spool) => spool.read_next(out),
+        })
     }
 }
 
@@ -117,54 +127,131 @@ pub struct Deferred {
     headers: Vec<Header>,
     whole_bytes: usize,
     long: VecDeque<LongKey>,
+    long_bytes: usize,
+    /// Large keys that can't have a snapshot, until [`Deferred::add_locked`].
+    locked: Vec<Box<[u8]>>,
+    failure: Option<UnreadableKey>,
     is_begun: bool,
     derived: Derived,
+    /// Whether a string may be split.
+    pub(super) splits_strings: bool,
+    /// Whether replicas merge the keys, and so take only collections in parts.
+    is_merged: bool,
+    interruptions: Arc<Interruptions>,
+    /// For the latest block.
+    reservation: Reservation,
 }
 
 impl Deferred {
-    pub(super) fn new(database: DatabaseId, derived: Derived) -> Self {
+    pub(super) fn new(engine: &Engine, database: DatabaseId, derived: Derived) -> Self {
         Deferred {
             database,
             whole: PinnedQueue::default(),
             headers: Vec::new(),
             whole_bytes: 0,
             long: VecDeque::new(),
+            long_bytes: 0,
+            locked: Vec::new(),
+            failure: None,
             is_begun: false,
             derived,
+            splits_strings: true,
+            is_merged: false,
+            interruptions: engine.interruptions.clone(),
+            reservation: engine.working_memory.reservation(Consumer::Transfer),
         }
     }
 
-    /// Takes a snapshot of an entry if it must not be encoded under its lock. Returns whether it did.
+    fn may_split(&self, entry: &Entry) -> bool {
+        self.splits_strings || !entry.is_large_string()
+    }
+
+    /// Takes over an entry unless it is quick to encode under its lock. Returns whether it did.
     pub(super) fn add(&mut self, partition: &Partition, entry: &Entry) -> bool {
+        self.is_merged = partition.is_replicated();
         if entry.is_stub() {
             self.add_whole(partition, entry);
-        } else if entry.goes_by_shelf()
-            && let Some(shelves) = entry.shelves()
-        {
-            let (header, mut tail) = (Header::of(entry), Vec::new());
-            entry.encode_attributes_and_expiry(entry.key(), &mut tail);
-            self.long.push_back(LongKey {
-                header,
-                rest: Rest::Shelves(shelves, tail),
-            });
-        } else if !partition.is_replicated()
-            && let Some(transfer) = entry.transfer(self.derived)
-        {
-            self.long.push_back(LongKey {
-                header: Header::of(entry),
-                rest: Rest::Module(transfer),
-            });
+            return true;
+        } else if !entry.is_large() {
+            return false;
+        }
+        let needs_spool = can_spool(entry) && self.interruptions.has(entry.key());
+        if !self.is_merged && !needs_spool && self.may_split(entry) {
+            let reader = ValueReader::new(entry, self.derived, self.reservation.pool());
+            self.add_long(entry, Rest::Snapshot(reader));
+        } else if entry.allocated_bytes() > LONG_PIECE_BYTES {
+            self.locked.push(entry.key().into());
         } else {
             return false;
         }
         true
     }
 
-    /// Takes a snapshot of an entry, or else appends it to a block.
+    fn add_long(&mut self, entry: &Entry, rest: Rest) {
+        let header = Header::of(entry);
+        self.long_bytes += entry.allocated_bytes();
+        self.long.push_back(LongKey { header, rest });
+    }
+
+    /// Takes over an entry, or else appends it to a block.
     pub(super) fn add_or_put(&mut self, partition: &Partition, entry: &Entry, block: &mut Vec<u8>) {
         if !self.add(partition, entry) {
             self.put(entry, block);
         }
+    }
+
+    /// Returns whether [`Deferred::unlock`] takes long.
+    pub(super) fn has_locked(&self) -> bool {
+        !self.locked.is_empty()
+    }
+
+    /// Unlocks the partition, after a long command that reads the keys without a snapshot, if there are any. Blocks.
+    pub(super) fn unlock<'e>(
+        &mut self,
+        engine: &'e Engine,
+        mut guard: PartitionGuard<'e>,
+        block: &mut Vec<u8>,
+    ) {
+        if self.has_locked() {
+            let running = engine.long_commands.begin(Needs::Some(vec![guard.id()]));
+            running.enter();
+            self.add_locked(engine, &mut guard, block);
+            drop(guard);
+        }
+    }
+
+    /// Reads those keys for the long command of this thread, which locks only them.
+    pub(super) fn add_locked<'e>(
+        &mut self,
+        engine: &'e Engine,
+        guard: &mut PartitionGuard<'e>,
+        block: &mut Vec<u8>,
+    ) {
+        let (database, locked) = (self.database, std::mem::take(&mut self.locked));
+        let keys = Vec::from_iter(locked.iter().map(|key| &**key));
+        engine.narrow_to(guard, &keys);
+        for key in keys {
+            let entry = guard.entry(database, key).expect("a locked key stays");
+            let bytes = COPIES * entry.value().len();
+            if guard.has_parts(entry) && self.may_split(entry) {
+                match Spool::of(engine, entry, engine.peers_read_bulk.load(Relaxed)) {
+                    Ok(spool) => self.add_long(entry, Rest::Spooled(spool)),
+                    Err(error) => {
+                        self.failure = Some(UnreadableKey::of_reader(database, key, error))
+                    }
+                }
+            } else if self.may_split(entry) || self.reservation.try_grow(bytes).is_ok() {
+                self.put(entry, block);
+            } else {
+                self.failure = Some(UnreadableKey::too_large(database, key, bytes));
+            }
+        }
+    }
+
+    /// Returns the memory of the large values that it has taken over, in bytes.
+    #[doc(hidden)]
+    pub fn long_bytes(&self) -> usize {
+        self.long_bytes
     }
 
     fn put(&self, entry: &Entry, block: &mut Vec<u8>) {
@@ -184,18 +271,22 @@ impl Deferred {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.whole_bytes >= BYTES_MAX || !self.long.is_empty()
+        self.whole_bytes >= BYTES_MAX || !self.long.is_empty() || self.has_locked()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.whole.is_empty() && self.long.is_empty()
+        self.whole.is_empty() && self.long.is_empty() && self.failure.is_none()
     }
 
     /// Appends the long keys that are damaged. The first block replaces the receiver's keys, so later ones would be too late
     /// for it to salvage them.
     fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
         for long in std::mem::take(&mut self.long) {
-            match long.rest.verify() {
+            let verified = match &long.rest {
+                Rest::Snapshot(reader) => reader.verify(VERIFIED_SHELVES_MAX),
+                Rest::Loaded { .. } | Rest::Spooled(_) => Ok(()),
+            };
+            match verified {
                 Ok(()) => self.long.push_back(long),
                 Err(error) => {
                     let error = UnreadableKey::new(self.database, &long.header.key, error);
@@ -206,13 +297,15 @@ impl Deferred {
         Ok(())
     }
 
-    /// Appends the cold values and one shelf to a block, which is begun if it is empty. Blocks.
+    /// Appends the cold values and some parts of a large one to a block, which is begun if it is empty. The partition must
+    /// not be locked. Blocks.
     pub fn encode_next(
         &mut self,
         engine: &Engine,
         on_damage: OnDamage,
         block: &mut Vec<u8>,
     ) -> Result<(), UnreadableKey> {
+        self.failure.take().map_or(Ok(()), Err)?;
         if block.is_empty() {
             begin_plain(self.database, block);
         }
@@ -222,34 +315,58 @@ impl Deferred {
         let mut whole = std::mem::take(&mut self.whole);
         for header in std::mem::take(&mut self.headers) {
             match whole.read(&engine.store) {
-                Ok(read) => self.put(&read.expect("each header has an entry").1, block),
+                Ok(read) => self.add_loaded(read.expect("each header has an entry").1, block),
                 Err(error) => header.give_up(error, on_damage, block)?,
             }
         }
+        self.encode_parts(engine, on_damage, block)?;
+        self.reservation.resize(COPIES * block.len());
+        Ok(())
+    }
+
+    fn add_loaded(&mut self, entry: Entry, block: &mut Vec<u8>) {
+        if self.is_merged || !self.may_split(&entry) || entry.allocated_bytes() <= LONG_PIECE_BYTES
+        {
+            return self.put(&entry, block);
+        }
+        let mut reserved = self.reservation.pool().reservation(Consumer::Transfer);
+        reserved.resize(entry.allocated_bytes());
+        self.long.push_back(LongKey {
+            header: Header::of(&entry),
+            rest: Rest::Loaded {
+                reader: ValueReader::of_unchanging(&entry, self.derived),
+                entry,
+                _reserved: reserved,
+            },
+        });
+    }
+
+    /// Fills a block with parts of the first large value.
+    fn encode_parts(
+        &mut self,
+        engine: &Engine,
+        on_damage: OnDamage,
+        block: &mut Vec<u8>,
+    ) -> Result<(), UnreadableKey> {
         let Some(mut long) = self.long.pop_front() else {
             return Ok(());
         };
-        let in_bulk = engine.peers_read_bulk.load(Relaxed);
-        let mut effects = Vec::new();
-        let has_more = long
-            .rest
-            .encode_next(&long.header.key, in_bulk, &mut effects);
-        // A receiver must never take a part for the value of that version (R22).
-        let version = match has_more {
-            Ok(false) => long.header.version,
-            _ => Version::ZERO,
-        };
-        encode_entry((version, long.header.access), block, |block| {
-            block.append(&mut effects)
-        });
-        match has_more {
-            Ok(true) => self.long.push_front(long),
-            Ok(false) => {}
-            Err(error) => {
-                let error = UnreadableKey::new(self.database, &long.header.key, error);
-                long.header.give_up(error, on_damage, block)?;
+        let error = loop {
+            match long.encode_next(engine, self.database, block) {
+                Ok(true) if block.len() < BLOCK_BYTES.get() => {}
+                Ok(true) => {
+                    self.long.push_front(long);
+                    return Ok(());
+                }
+                Ok(false) => return Ok(()),
+                Err(error) => {
+                    break UnreadableKey::of_reader(self.database, &long.header.key, error);
+                }
             }
+        };
+        if error.is_interrupted() {
+            self.interruptions.add(&long.header.key);
         }
-        Ok(())
+        long.header.give_up(error, on_damage, block)
     }
 }

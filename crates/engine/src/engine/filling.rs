@@ -14,7 +14,7 @@ use super::{Engine, TakesLong};
 use crate::order::{Outdated, Position, Term};
 use crate::store::effect::Effect;
 use crate::store::module::Derived;
-use crate::store::{AccessClock, Entry, Partition, PartitionGuard};
+use crate::store::{AccessClock, Partition, PartitionGuard};
 use crate::wal::LogOffset;
 
 /// Size of the part of a copy that is sent at a time, in bytes.
@@ -68,9 +68,9 @@ impl Engine {
         from: (DatabaseId, u64),
     ) -> Option<(Piece, Deferred)> {
         let mut guard = self.store.lock(partition);
-        let (mut piece, mut deferred, large) = self.begin_piece(&guard, term, from)?;
-        if !large.is_empty() {
-            self.add_large(&mut guard, &large, &mut piece, &mut deferred);
+        let (mut piece, mut deferred) = self.begin_piece(&guard, term, from)?;
+        if deferred.has_locked() {
+            deferred.add_locked(self, &mut guard, &mut piece.block);
         }
         Some((piece, deferred))
     }
@@ -101,50 +101,27 @@ impl Engine {
             return Err(TakesLong);
         }
         match self.begin_piece(&self.store.lock(partition), term, from) {
-            Some((_, _, large)) if !large.is_empty() => Err(TakesLong),
-            begun => Ok(begun.map(|(piece, deferred, _)| (piece, deferred))),
+            Some((_, deferred)) if deferred.has_locked() => Err(TakesLong),
+            begun => Ok(begun),
         }
     }
 
-    /// Adds large values to a piece, as a long command that locks only their keys.
-    pub(super) fn add_large<'e>(
-        &'e self,
-        guard: &mut PartitionGuard<'e>,
-        large: &[Vec<u8>],
-        piece: &mut Piece,
-        deferred: &mut Deferred,
-    ) {
-        let keys: Vec<&[u8]> = large.iter().map(Vec::as_slice).collect();
-        self.store.narrow(guard, &keys, false);
-        self.long_commands.locked();
-        for key in keys {
-            let entry = guard
-                .find(piece.database, key, 0)
-                .expect("a locked key stays");
-            deferred.add_or_put(guard, entry, &mut piece.block);
-        }
-    }
-
-    /// Returns the next piece without its deferred and its large values, and the keys of the latter.
+    /// Returns the next piece without its deferred values.
     fn begin_piece(
         &self,
         guard: &PartitionGuard<'_>,
         term: Term,
         (database, from): (DatabaseId, u64),
-    ) -> Option<(Piece, Deferred, Vec<Vec<u8>>)> {
+    ) -> Option<(Piece, Deferred)> {
         let copy = guard
             .copy()
             .filter(|copy| copy.leads() && copy.promised() == term)?;
-        let (mut block, mut large) = (Vec::new(), Vec::new());
+        let mut block = Vec::new();
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(database, Derived::Included);
+        let mut deferred = Deferred::new(self, database, Derived::Included);
         let to = guard.scan_entries(database, from, |entry| {
-            if is_large(entry) {
-                large.push(entry.key().to_vec());
-            } else {
-                deferred.add_or_put(guard, entry, &mut block);
-            }
-            block.len() > SLICE_BYTES || !large.is_empty() || deferred.is_full()
+            deferred.add_or_put(guard, entry, &mut block);
+            block.len() > SLICE_BYTES || deferred.is_full()
         });
         let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
         let operations = is_last.then(|| self.last_effects(guard));
@@ -158,7 +135,7 @@ impl Engine {
             at: self.log.appended(),
             position: copy.position(),
         };
-        Some((piece, deferred, large))
+        Some((piece, deferred))
     }
 
     /// Returns the effects that end a resynchronization, at the partition's version.
@@ -222,8 +199,10 @@ impl Engine {
         if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
             return Ok(None);
         }
+        let has_part = has_part(block);
         // A piece without a range may continue a list that has been spilled meanwhile.
         let is_long = block.len() > LONG_PIECE_BYTES
+            || has_part
             || from == to && (guard.may_have_stubs() || continues_module(block));
         let held = is_long.then(|| self.hold_for_long(&guard));
         let access = self.access_at(guard.time());
@@ -231,7 +210,10 @@ impl Engine {
         replace_part(&mut guard, &payload, &access)?;
         let own = self.log_ordered(&mut guard, FILLED, &payload);
         drop(held);
+        // The next parts wait until the value that they replace is freed, since there may be no room for both.
+        let replaced = has_part.then(|| guard.take_garbage());
         self.free(guard);
+        drop(replaced);
         Ok(Some(own))
     }
 
@@ -258,9 +240,12 @@ impl Engine {
     }
 }
 
-/// Returns whether an entry takes long to add to a piece. Even a deferred stream encodes its pending entries under the lock.
-pub(super) fn is_large(entry: &Entry) -> bool {
-    !entry.is_stub() && entry.allocated_bytes() > LONG_PIECE_BYTES
+/// Returns whether a block has a part of a large value that others follow. The first may take long to make room for them.
+pub fn has_part(block: &[u8]) -> bool {
+    let mut unversioned = entries_of(block)
+        .into_iter()
+        .filter(|it| it.version == Version::ZERO);
+    unversioned.any(|it| !matches!(it.first_effect(), Some(Effect::Delete { .. })))
 }
 
 /// Returns whether a block has a further part of a module value. A short one may complete a large graph, which takes long.

@@ -51,6 +51,7 @@ pub mod sections;
 #[cfg(test)]
 mod siblings_tests;
 mod space;
+mod spool;
 pub mod tiering;
 mod time;
 mod transaction;
@@ -80,7 +81,7 @@ pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpo
 pub use eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
 pub use expiry::ExpiryCycle;
 pub use filling::LONG_PIECE_BYTES;
-pub use filling::{Piece, continues_module};
+pub use filling::{Piece, continues_module, has_part};
 pub use followed::Change;
 pub use group::Takeover;
 pub use modes::Modes;
@@ -198,6 +199,7 @@ pub struct Engine {
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,
     working_memory: Arc<MemoryPool>,
+    interruptions: Arc<spool::Interruptions>,
     backlogs: backlog::Backlogs,
     appliers: parallel::Appliers,
     precopier: OnceLock<Weak<dyn Precopier>>,

@@ -170,6 +170,7 @@ pub(super) fn open(
         waited_keys: Arc::default(),
         long_commands: Arc::default(),
         working_memory: MemoryPool::unlimited(),
+        interruptions: Arc::default(),
         backlogs: Default::default(),
         appliers: super::parallel::Appliers::new(options.threads),
         precopier: Default::default(),

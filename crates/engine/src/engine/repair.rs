@@ -43,12 +43,14 @@ impl Engine {
             return None;
         }
         let position = shared_position(&guard, database)?;
-        let mut snapshot = Deferred::new(database, Derived::Included);
+        let mut snapshot = Deferred::new(self, database, Derived::Included);
         if let Some(entry) = guard.find(database, key, 0)
             && !snapshot.add(&guard, entry)
         {
             snapshot.add_whole(&guard, entry);
         }
+        // Every value of a linearizable database can be split, so none goes to this block.
+        snapshot.unlock(self, guard, &mut Vec::new());
         Some((position, snapshot))
     }
 }

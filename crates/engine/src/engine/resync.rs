@@ -7,9 +7,8 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, encode_entry};
 use super::deferred::Deferred;
-use super::filling::{SLICE_BYTES, is_large};
+use super::filling::SLICE_BYTES;
 use super::history::LoggedChange;
-use super::long_commands::Needs;
 use super::records::{REPLAYED, REWOUND};
 use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
@@ -208,26 +207,23 @@ impl Engine {
         term: Term,
         keys: &mut DivergedKeys,
     ) -> Option<(Piece, Deferred)> {
-        let mut guard = self.store.lock(partition);
+        let guard = self.store.lock(partition);
         let copy = guard
             .copy()
             .filter(|copy| copy.leads() && copy.promised() == term)?;
         let database = keys.first_database().unwrap_or(DatabaseId::DEFAULT);
-        let (mut block, mut large) = (Vec::new(), Vec::new());
+        let mut block = Vec::new();
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(database, Derived::Included);
+        let mut deferred = Deferred::new(self, database, Derived::Included);
         while block.len() < SLICE_BYTES
             && !deferred.is_full()
-            && large.is_empty()
             && let Some(key) = keys.pop_in(database)
         {
             encode_entry((Version::ZERO, 0), &mut block, |block| {
                 Effect::Delete { key: &key }.encode(block)
             });
-            match guard.find(database, &key, 0) {
-                Some(entry) if is_large(entry) => large.push(key.into_vec()),
-                Some(entry) => deferred.add_or_put(&guard, entry, &mut block),
-                None => {}
+            if let Some(entry) = guard.find(database, &key, 0) {
+                deferred.add_or_put(&guard, entry, &mut block);
             }
         }
         let mut piece = Piece {
@@ -240,12 +236,7 @@ impl Engine {
             version: guard.version(),
             operations: keys.is_empty().then(|| self.last_effects(&guard)),
         };
-        if !large.is_empty() {
-            let running = self.long_commands.begin(Needs::Some(vec![partition]));
-            running.enter();
-            self.add_large(&mut guard, &large, &mut piece, &mut deferred);
-            drop(guard);
-        }
+        deferred.unlock(self, guard, &mut piece.block);
         Some((piece, deferred))
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A block consists of its form `u8`, the database `u16`, and entries. An entry consists of the version `u64`, access
 //! bits `u32`, length `u32`, and that many bytes of effects that recreate it. In a replicated partition, the effects
-//! are stamped (form [`STAMPED`]). A large collection is split into several entries; if it is removed meanwhile, the
-//! last of them deletes it.
+//! are stamped (form [`STAMPED`]). A large value is split into several entries, of which the last has its version.
+//! If its snapshot is lost meanwhile, that one deletes it.
 //!
 //! Keys whose values are on disk, compressed or damaged have blocks of their own, with a stub in place of the effects. Such
 //! a block is usually compressed: the form [`COMPRESSED`] is followed by a Zstandard frame with the whole block.
@@ -128,6 +128,23 @@ pub(in crate::engine) fn encode_entry<R>(
     let length = (block.len() - length_at - 4) as u32;
     block[length_at..length_at + 4].copy_from_slice(&length.to_le_bytes());
     result
+}
+
+/// The same for a part of a value, where `encode` returns whether there are more. Appends nothing if that fails.
+pub(in crate::engine) fn encode_part<E>(
+    (version, access): (Version, u32),
+    block: &mut Vec<u8>,
+    encode: impl FnOnce(&mut Vec<u8>) -> Result<bool, E>,
+) -> Result<bool, E> {
+    let start = block.len();
+    // A receiver must never take an earlier part for the value of that version (R22).
+    let has_more = encode_entry((Version::ZERO, access), block, encode);
+    match has_more {
+        Ok(true) => {}
+        Ok(false) => block[start..][..8].copy_from_slice(&version.to_bits().to_le_bytes()),
+        Err(_) => block.truncate(start),
+    }
+    has_more
 }
 
 /// Appends the block with which that begins what replicas merge.

@@ -40,7 +40,7 @@ const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 
 
 pub(super) use blocks::database_of;
 pub(super) use blocks::{
-    DAMAGED, Saved, begin_plain, encode_entry, entries_of, has_shelves, into_effects,
+    DAMAGED, Saved, begin_plain, encode_entry, encode_part, entries_of, has_shelves, into_effects,
     restore_block, restore_plain,
 };
 pub(super) use manifest::Manifest;

@@ -3,7 +3,7 @@
 //! Recovery replays the log over a partition from the version at which its walk began. So the checkpoint must have
 //! everything that existed then, in its state at any moment since, unless the log records its removal.
 
-mod shelves;
+mod large;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use super::manifest::Manifest;
 use crate::engine::{Engine, Modes};
 use crate::seams::Limit;
 use crate::store::module::Derived;
-use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices, Walker};
+use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Walker};
 use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 
 /// Number of entries encoded under one lock, which takes some tens of microseconds unless they are large. About a
@@ -24,12 +24,6 @@ use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 const SLICE_ENTRIES: Limit = Limit::new(256).in_unit_tests(2);
 /// Size in bytes above which a slice ends and its block is written.
 const BLOCK_BYTES: Limit = Limit::new(128 * 1024).in_unit_tests(128);
-/// Memory in bytes above which a collection is encoded in slices of its own, of about this size.
-const COLLECTION_BYTES: Limit = Limit::new(64 * 1024).in_unit_tests(300);
-const COLLECTION_SLICE_ELEMENTS: Limit = Limit::new(512).in_unit_tests(1);
-const COLLECTION_SLICE_BYTES: Limit = Limit::new(64 * 1024).in_unit_tests(64);
-/// A collection that is replaced more often than this while it is read is then written under one lock.
-const MOST_REPLACED: u32 = 3;
 
 /// Receiver of the blocks of a partition.
 pub(in crate::engine) trait Sink {
@@ -262,22 +256,16 @@ impl<'a> Walk<'a, '_> {
                     &mut self.block,
                 );
                 drop(partition);
+                self.pause()?;
             } else {
                 drop(partition);
-                encode_entry(
-                    (entry.version(), entry.access()),
-                    &mut self.block,
-                    |block| {
-                        entry.encode_as(entry.key(), true, block);
-                    },
-                );
+                self.write_loaded(database, &entry)?;
             }
-            self.pause()?;
         }
         Ok(())
     }
 
-    /// Encodes some entries, and adds the keys of large collections to `large`. Returns where to continue; `None` at
+    /// Encodes some entries, and adds the keys of large values to `large`. Returns where to continue; `None` at
     /// the end.
     fn encode_slice(
         &mut self,
@@ -292,9 +280,7 @@ impl<'a> Walk<'a, '_> {
         let mut entries = 0;
         let mut encode = |entry: &Entry, is_live| {
             entries += 1;
-            if entry.is_collection_above(COLLECTION_BYTES.get())
-                || entry.is_large_module() && !partition.is_replicated()
-            {
+            if partition.has_parts(entry) {
                 large.push(entry.key().to_vec());
             } else {
                 forget(gone, database, entry.key());
@@ -319,68 +305,6 @@ impl<'a> Walk<'a, '_> {
             count.fetch_add(entries as u64, Ordering::Relaxed);
         }
         next
-    }
-
-    /// Writes a key with a large collection or module value, if it still exists.
-    fn write_large(&mut self, database: DatabaseId, key: &[u8]) -> Result<(), Interruption> {
-        let mut begun = None;
-        let mut replaced = 0;
-        let derived = self.derived();
-        loop {
-            let mut partition = self.lock()?;
-            self.begin_block(&partition, database);
-            if begun.is_none() {
-                let Some((entry, is_live)) = partition.known(database, key) else {
-                    break;
-                };
-                forget(&mut self.gone, database, key);
-                if entry.is_stub() {
-                    self.stubs.add(&partition, database, entry);
-                    break;
-                }
-                if !partition.is_replicated()
-                    && let Some(transfer) = entry.transfer(derived)
-                {
-                    let snapshot = entry.duplicate();
-                    drop(partition);
-                    return self.write_module(database, &snapshot, transfer);
-                }
-                if let Some(snapshot) = shelves::Snapshot::of(entry) {
-                    drop(partition);
-                    return self.write_shelves(database, key, snapshot);
-                }
-                if replaced > MOST_REPLACED || !entry.is_collection_above(COLLECTION_BYTES.get()) {
-                    encode_whole(
-                        &partition,
-                        (database, entry, is_live),
-                        derived,
-                        &mut self.block,
-                    );
-                    break;
-                }
-                begun = Some(Slices::of(entry));
-            }
-            let Some(slices) = &mut begun else { break };
-            let about = (slices.version, slices.access);
-            let sliced = encode_entry(about, &mut self.block, |block| {
-                let slice = Slice {
-                    elements: COLLECTION_SLICE_ELEMENTS.get(),
-                    bytes: COLLECTION_SLICE_BYTES.get(),
-                };
-                partition.read_slice(database, key, slices, slice, block)
-            });
-            drop(partition);
-            self.pause()?;
-            match sliced {
-                Sliced::Begun => {}
-                Sliced::Whole => break,
-                Sliced::Replaced => {
-                    replaced += 1;
-                    begun = None;
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Writes that keys have expired, which overrides what was written of them before.

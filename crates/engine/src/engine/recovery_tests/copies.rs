@@ -142,7 +142,7 @@ fn a_start_that_is_sent_again_leaves_a_copy_short() {
 }
 
 #[test]
-fn a_long_list_is_left_to_a_long_command_and_still_sent_by_shelf() {
+fn a_long_list_needs_a_long_command_only_after_an_interruption() {
     let directory = tempfile::tempdir().unwrap();
     let leader = replica(directory.path(), LEADER);
     let (id, from) = (leader.store().partition_of(KEY), (DatabaseId::DEFAULT, 0));
@@ -159,6 +159,10 @@ fn a_long_list_is_left_to_a_long_command_and_still_sent_by_shelf() {
         let version = guard.version().successor();
         guard.apply(from.0, &effect, version, &leader.access_at(START_MS));
     }
+    assert!(leader.next_short_piece(id, TERM, from).is_ok());
+    let from_snapshot = leader.next_piece(id, TERM, from).unwrap().block;
+    leader.interruptions.add(KEY);
+    assert!(leader.next_piece(id, TERM, from).unwrap().block == from_snapshot);
     assert!(leader.next_short_piece(id, TERM, from).is_err());
     let (piece, deferred) = leader.next_long_piece(id, TERM, from)().unwrap();
     assert!(piece.block.len() < 8000 && !deferred.is_empty());

@@ -134,7 +134,9 @@ impl Reader {
                 if chunk_offset.is_none() {
                     return Ok(self.read_merged());
                 }
-                self.snapshots.add_part(&self.engine, &mut self.filter)?;
+                if !self.snapshots.add_part(&self.engine, &mut self.filter)? {
+                    return Ok(Read::Ended(std::mem::take(&mut self.gap)));
+                }
             }
             if self.filter.bytes() >= batch_limit(BATCH_BYTES) {
                 break;

@@ -83,10 +83,10 @@ impl Snapshots {
         }
     }
 
-    /// Adds the next part of the first chunk. Blocks.
-    pub fn add_part(&mut self, engine: &Engine, filter: &mut Filter) -> Result<(), ChangesError> {
+    /// Adds the next part of the first chunk. Returns `false` if its snapshot was lost, so that a new source has to go on. Blocks.
+    pub fn add_part(&mut self, engine: &Engine, filter: &mut Filter) -> Result<bool, ChangesError> {
         let Some(waiting) = self.waiting.front_mut() else {
-            return Ok(());
+            return Ok(true);
         };
         let (partition, version, database) = (
             waiting.partition,
@@ -97,9 +97,11 @@ impl Snapshots {
             true => OnDamage::Delete,
             false => OnDamage::Fail,
         };
-        let part = waiting.chunk.next_part(engine, on_damage);
-        let (effects, is_last) =
-            part.map_err(|error| ChangesError::Unreadable(error.to_string()))?;
+        let (effects, is_last) = match waiting.chunk.next_part(engine, on_damage) {
+            Ok(part) => part,
+            Err(error) if error.is_interrupted() => return Ok(false),
+            Err(error) => return Err(ChangesError::Unreadable(error.to_string())),
+        };
         let copied = match (copied_of(filter, partition), waiting.next) {
             (Copied::NAMED, _) => Copied::NAMED,
             (_, Some(next)) if is_last => Copied {
@@ -121,7 +123,7 @@ impl Snapshots {
             });
         }
         if !is_last {
-            return Ok(());
+            return Ok(true);
         }
         if let Some(named) = filter.scope.named.get_mut(&partition) {
             (0..waiting.named).for_each(|_| drop(named.pop_first()));
@@ -134,7 +136,7 @@ impl Snapshots {
             }),
         }
         self.waiting.pop_front();
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -151,6 +153,9 @@ fn scan(engine: &Engine, scope: &Scope, partition: PartitionId, from: Place) -> 
     let (database, from) = from.max((scope.database.unwrap_or_default(), 0));
     let mut next = None;
     let chunk = engine.chunk(partition, database, &mut |guard, chunk| {
+        if !scope.is_replica {
+            chunk.keep_strings_whole();
+        }
         let (mut scanned, mut to) = (0, None);
         if let Keys::One(key) = &scope.keys {
             guard

@@ -311,7 +311,10 @@ impl Source {
             file: FileEncoder::new(style, copy.streams),
             left_out: Mutex::default(),
         });
-        let snapshot = Arc::new(Snapshot::new(encoder.clone(), limit));
+        let snapshot = Arc::new(
+            Snapshot::new(encoder.clone(), limit)
+                .with_readers(node.engine.working_memory().clone()),
+        );
         let mut guards = self.lock_all(node);
         let mut cut = self.outlet.cut()?;
         for guard in &mut guards {

@@ -122,13 +122,20 @@ impl Walk {
         let machine_bytes = usable_memory() as usize;
         while rest.has_keys() && out.bytes.len() < PIECE_BYTES && began.elapsed() < PIECE_WITHIN {
             if !rest.cold.is_empty() {
-                rest.cold
-                    .advance((store, machine_bytes), &self.encoder.file, &mut out)?;
+                let read = rest
+                    .cold
+                    .advance((store, machine_bytes), &self.encoder.file, &mut out);
+                if let Err(error) = read {
+                    // A flush ends the whole snapshot, which is the better reason.
+                    self.snapshot.take()?;
+                    return Err(error.into());
+                }
             } else if let Some(&id) = rest.partitions.front() {
                 if !store.lock(id).advance_snapshot(&self.snapshot) {
                     rest.partitions.pop_front();
                 }
                 rest.cold.pinned = self.snapshot.take_pinned();
+                rest.cold.large = self.snapshot.take_large();
                 std::thread::yield_now();
             }
             if !rest.cold.is_split() {

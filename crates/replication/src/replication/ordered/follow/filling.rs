@@ -5,10 +5,10 @@ use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 
 use super::{Follower, news_of};
 use crate::aside::aside;
-use crate::engine::continues_module;
 use crate::engine::preloading::edits;
 use crate::engine::salvage::has_damage;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
+use crate::engine::{continues_module, has_part};
 use crate::order::{Position, Term};
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;
@@ -146,6 +146,13 @@ impl Follower {
     ) -> Result<Option<LogOffset>, Malformed> {
         let bytes = block.len();
         let may_block = self.source.replication.engine.store().may_have_stubs()
+            || has_part(&block)
+            || self
+                .source
+                .replication
+                .engine
+                .long_commands()
+                .holds(partition)
             || range.0 == range.1 && continues_module(&block);
         let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
         let logged = self.fill(partition, bytes, may_block, take).await;

@@ -235,6 +235,7 @@ impl Replay {
                     .engine
                     .piece_of_keys(*id, replica.term, keys)
             {
+                self.replication.announce(deferred.long_bytes());
                 replica.copied_keys += before - keys.len();
                 bytes += piece.block.len() + piece.operations.as_ref().map_or(0, Vec::len);
                 self.pieces.push_back((*id, piece, deferred));
@@ -261,7 +262,7 @@ impl Replay {
             && let Err(error) =
                 deferred.encode_next(&self.replication.engine, OnDamage::Fail, &mut piece.block)
         {
-            tracing::warn!(partition = %id, %error, "a partial resynchronization can't read a value on disk");
+            tracing::warn!(partition = %id, %error, "a partial resynchronization can't read a value");
             return false;
         }
         let (block, version, position) = (

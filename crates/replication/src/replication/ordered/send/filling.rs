@@ -56,6 +56,9 @@ impl Sending<'_> {
                 Err(TakesLong) => aside(engine.next_long_piece(partition, term, next)).await,
             };
             (self.piece, filling.deferred) = read.unzip();
+            // Changes wait behind all parts of a value.
+            self.replication
+                .announce(filling.deferred.as_ref().map_or(0, Deferred::long_bytes));
             self.filling = self.piece.is_some().then_some(filling);
         }
     }
@@ -101,6 +104,12 @@ impl Sending<'_> {
             Ok((piece, deferred)) => {
                 filling.deferred = (!deferred.is_empty()).then_some(deferred);
                 Some(piece)
+            }
+            Err(error) if error.is_interrupted() => {
+                tracing::info!(peer = %self.peer.id, %error, "the full resynchronization of a partition begins again");
+                // The next changes may copy the incomplete value to a key that the peer has already.
+                filling.next = (DatabaseId(0), 0);
+                None
             }
             Err(error) => {
                 tracing::warn!(peer = %self.peer.id, %error, "a full resynchronization waits for a value on disk");

@@ -1,0 +1,105 @@
+//! The last resort for a large value that can't have a snapshot: its parts go to a temporary file, while its key is locked.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use coterie_base::lock::Mutex;
+use coterie_store::store::cold::ColdError;
+use coterie_store::store::module::Derived;
+use coterie_store::store::reader::{Origin, ReadError, ValueReader};
+use coterie_store::store::{Entry, PartitionGuard};
+
+use super::Engine;
+
+/// Number of keys with lost snapshots that are remembered, and for how long.
+const REMEMBERED_KEYS: usize = 256;
+const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
+
+/// The keys whose snapshots were lost lately. A copy that begins again spools them, so that it ends under any load.
+#[derive(Default)]
+pub(super) struct Interruptions(Mutex<VecDeque<(Box<[u8]>, Instant)>>);
+
+impl Interruptions {
+    pub fn add(&self, key: &[u8]) {
+        let mut keys = self.0.lock();
+        keys.push_front((key.into(), Instant::now()));
+        keys.truncate(REMEMBERED_KEYS);
+    }
+
+    pub fn has(&self, key: &[u8]) -> bool {
+        let keys = self.0.lock();
+        keys.iter()
+            .any(|(known, at)| **known == *key && at.elapsed() < REMEMBERED_FOR)
+    }
+}
+
+/// Returns whether a spool can help. The snapshots of other values never lack room.
+pub(super) fn can_spool(entry: &Entry) -> bool {
+    entry.module_tag().is_none() && !entry.has_cold_shelves()
+}
+
+/// The encoded parts of a value, in a file without a name.
+pub(super) struct Spool {
+    file: File,
+    lengths: VecDeque<usize>,
+}
+
+impl Engine {
+    /// Lets the other keys of a partition go on, for the long command of this thread.
+    pub(super) fn narrow_to<'e>(&'e self, guard: &mut PartitionGuard<'e>, keys: &[&[u8]]) {
+        self.store.narrow(guard, keys, false);
+        self.long_commands.locked();
+    }
+}
+
+impl Spool {
+    /// Writes all parts of a locked entry. Blocks.
+    pub fn of(engine: &Engine, entry: &Entry, in_bulk: bool) -> Result<Spool, ReadError> {
+        let mut file = create(engine, entry.allocated_bytes()).map_err(unavailable)?;
+        let mut reader = ValueReader::of_unchanging(entry, Derived::Omitted);
+        let (mut lengths, mut part, mut has_more) = (VecDeque::new(), Vec::new(), true);
+        while has_more {
+            part.clear();
+            has_more = reader.encode_next(Origin::Entry(entry), entry.key(), in_bulk, &mut part)?;
+            file.write_all(&part).map_err(unavailable)?;
+            lengths.push_back(part.len());
+        }
+        file.rewind().map_err(unavailable)?;
+        Ok(Spool { file, lengths })
+    }
+
+    /// Appends the next part. Returns whether there are more. Blocks.
+    pub fn read_next(&mut self, out: &mut Vec<u8>) -> Result<bool, ReadError> {
+        let start = out.len();
+        out.resize(start + self.lengths.pop_front().unwrap_or(0), 0);
+        self.file
+            .read_exact(&mut out[start..])
+            .map_err(unavailable)?;
+        Ok(!self.lengths.is_empty())
+    }
+}
+
+/// Creates a file for about this many bytes, unless the WAL may need the space.
+fn create(engine: &Engine, bytes: usize) -> io::Result<File> {
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    if engine.log.headroom()? / 2 < bytes as u64 {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    let name = format!("spool-{}", COUNT.fetch_add(1, Relaxed));
+    let (path, mut options) = (engine.checkpoints.directory.join(name), File::options());
+    let file = options
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(&path)?;
+    fs::remove_file(path)?;
+    Ok(file)
+}
+
+fn unavailable(error: io::Error) -> ReadError {
+    ColdError::Unavailable(format!("its temporary file failed: {error}")).into()
+}
