@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_json::Document;
 use coterie_protocol::{ReplyWriter, RespVersion, frame};
 use coterie_search::{
@@ -59,6 +60,12 @@ fn with_content<T>(source: Source, number: u64, read: impl FnOnce(Content<'_>) -
     let fields = hash.split(';').filter_map(|it| it.split_once('='));
     let fields = fields.map(|(name, value)| (Vec::from(name), Vec::from(value)));
     read(Content::Hash(&Vec::from_iter(fields)))
+}
+
+fn pool() -> Arc<MemoryPool> {
+    let pool = MemoryPool::unlimited();
+    pool.set_limit(256 << 20);
+    pool
 }
 
 fn slices(words: &[Vec<u8>]) -> Vec<&[u8]> {
@@ -121,24 +128,35 @@ impl Sample {
     fn partial(&self, query: &Query) -> Option<Vec<u8>> {
         let scope = Scope {
             alone: false,
+            pool: &pool(),
             ..Scope::all(0)
         };
         let matches = self.0.find(query, &scope).ok()?;
-        let (mut rows, source) = (query.rows(&matches), self.0.definition().source());
+        let (mut rows, source) = (query.rows(&scope), self.0.definition().source());
         for hit in &matches.hits {
-            with_content(source, hit.stamp.version, |it| rows.add(hit, Some(it))).ok()?;
+            with_content(source, hit.version, |it| rows.add(hit, Some(it))).ok()?;
         }
-        let encoded = rows.finish(scope.stop).ok()?.encode();
-        assert_eq!(Partial::decode(&encoded).unwrap().encode(), encoded);
+        let encode = |it: Partial| {
+            it.encode(&mut MemoryPool::unlimited().reservation(Consumer::Query))
+                .unwrap()
+        };
+        let encoded = encode(rows.finish(&matches).ok()?);
+        assert_eq!(
+            encode(Partial::decode(&encoded, &MemoryPool::unlimited()).unwrap()),
+            encoded
+        );
         Some(encoded)
     }
 }
 
 /// Merges the results of two nodes that have both sent these bytes, and checks that they make one reply.
 fn merge(query: &Query, encoded: &[u8]) -> Option<()> {
-    let decode = || Partial::decode(encoded).ok();
+    let pool = pool();
+    let decode = || Partial::decode(encoded, &pool).ok();
     for version in [RespVersion::Resp2, RespVersion::Resp3] {
-        let results = query.finish(vec![decode()?, decode()?], &|| false).ok()?;
+        let results = query
+            .finish(vec![decode()?, decode()?], &pool, &|| false)
+            .ok()?;
         let reply = written(|out| results.write(&mut ReplyWriter::new(out, version)));
         assert_eq!(frame::length(&reply), Some(reply.len()));
     }

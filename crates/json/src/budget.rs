@@ -1,6 +1,8 @@
-//! Limits the work of a request, so that a path which explodes fails quickly.
+//! Limits the work and memory of a request, so that a path which explodes fails quickly.
 
 use std::cell::{Cell, RefCell};
+
+use coterie_base::working_memory::{PoolExhausted, Reservation};
 
 use crate::document::Document;
 use crate::path::Patterns;
@@ -32,6 +34,8 @@ pub struct Budget {
     is_short: bool,
     text_bytes_max: usize,
     free_written_bytes: Cell<usize>,
+    memory: Option<RefCell<Reservation>>,
+    refusal: Cell<Option<PoolExhausted>>,
     /// The last admitted document. Counting its values takes a pass over it, so that waits until the steps run out.
     uncounted: RefCell<Option<Document>>,
     /// The regular expressions that have been paid for.
@@ -54,6 +58,8 @@ impl Budget {
             is_short: false,
             text_bytes_max: usize::MAX,
             free_written_bytes: Cell::new(0),
+            memory: None,
+            refusal: Cell::new(None),
             uncounted: RefCell::default(),
             patterns: RefCell::default(),
         }
@@ -74,6 +80,50 @@ impl Budget {
             text_bytes_max,
             ..self
         }
+    }
+
+    /// Also reserves the memory of matches, texts and edits.
+    #[must_use]
+    pub fn with_memory(self, memory: Reservation) -> Budget {
+        Budget {
+            memory: Some(memory.into()),
+            ..self
+        }
+    }
+
+    #[inline]
+    pub fn reserve(&self, bytes: usize) -> Result<(), Exhausted> {
+        let Some(memory) = &self.memory else {
+            return Ok(());
+        };
+        memory.borrow_mut().try_grow(bytes).map_err(|refusal| {
+            self.refusal.set(Some(refusal));
+            Exhausted
+        })
+    }
+
+    /// Adds an item to a list, and reserves the capacity by which that grows.
+    #[inline]
+    pub(crate) fn push<T>(&self, items: &mut Vec<T>, item: T) -> Result<(), Exhausted> {
+        if items.len() == items.capacity() {
+            let more = (items.len() / 2).max(4);
+            self.reserve(more * size_of::<T>())?;
+            items.reserve_exact(more);
+        }
+        items.push(item);
+        Ok(())
+    }
+
+    /// Notes that all that was reserved has been freed.
+    pub fn release(&self) {
+        if let Some(memory) = &self.memory {
+            memory.borrow_mut().resize(0);
+        }
+    }
+
+    /// Returns the reason for [`Exhausted`], if that was a lack of memory.
+    pub fn refusal(&self) -> Option<PoolExhausted> {
+        self.refusal.get()
     }
 
     pub(crate) fn admit_document(&self, document: &Document) {

@@ -1,6 +1,6 @@
 //! Writes values as JSON text.
 
-use crate::budget::Exhausted;
+use crate::budget::{Budget, Exhausted};
 use crate::node::{Array, Layout, Node, Object};
 use crate::packed::{self, Values};
 
@@ -20,6 +20,9 @@ pub struct Printer<'a> {
     out: &'a mut Vec<u8>,
     style: Option<Style<'a>>,
     limit: usize,
+    budget: Option<&'a Budget>,
+    /// The length that the text can reach before it needs more memory from the budget.
+    reserved: usize,
     level: usize,
 }
 
@@ -29,7 +32,18 @@ impl<'a> Printer<'a> {
             out,
             style: (style != Style::default()).then_some(style),
             limit,
+            budget: None,
+            reserved: limit,
             level: 0,
+        }
+    }
+
+    /// Makes it reserve whatever exceeds the present capacity of the buffer.
+    pub fn paid_from(self, budget: &'a Budget) -> Self {
+        Printer {
+            budget: Some(budget),
+            reserved: self.out.capacity().min(self.limit),
+            ..self
         }
     }
 
@@ -144,11 +158,26 @@ impl<'a> Printer<'a> {
     }
 
     #[inline(always)]
-    fn allow(&self, bytes: usize) -> Result<(), Exhausted> {
-        match self.out.len() + bytes <= self.limit {
+    fn allow(&mut self, bytes: usize) -> Result<(), Exhausted> {
+        match self.out.len() + bytes <= self.reserved {
             true => Ok(()),
-            false => Err(Exhausted),
+            false => self.reserve(self.out.len() + bytes),
         }
+    }
+
+    #[cold]
+    fn reserve(&mut self, length: usize) -> Result<(), Exhausted> {
+        let budget = self
+            .budget
+            .filter(|_| length <= self.limit)
+            .ok_or(Exhausted)?;
+        let reserved = (length + length / 2).min(self.limit);
+        budget.reserve(reserved - self.reserved)?;
+        self.reserved = reserved;
+        // Numbers and punctuation are written unasked, and must not double the buffer.
+        self.out
+            .reserve_exact(reserved + 2 * BLOCK - self.out.len());
+        Ok(())
     }
 }
 

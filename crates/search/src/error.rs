@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use coterie_base::working_memory::PoolExhausted;
+
 /// The reason why a command failed. Its `Display` is the whole text of the error reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -34,6 +36,9 @@ pub enum Error {
     /// Indexing or loading a document has used up its budget.
     #[error("ERR the paths, fields or filter need too much work for the size of the document")]
     Exhausted,
+    /// The node lacks the working memory for the query.
+    #[error(transparent)]
+    Memory(#[from] PoolExhausted),
     /// Another node's result can't be decoded, or belongs to another query.
     #[error("ERR the partial search result of another node is malformed")]
     Malformed,

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 
+use coterie_base::working_memory::Reservation;
 use coterie_json::{Budget, Node};
 
 use crate::content::{Content, Form, Selector};
@@ -36,10 +37,20 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Lets it reserve the memory of paths. Only a query may, since that depends on the load of the node.
+    pub fn with_memory(self, memory: Reservation) -> Self {
+        Reader {
+            budget: self.budget.with_memory(memory),
+            ..self
+        }
+    }
+
     /// Measuring a document takes a pass over all of it, so that waits until some work has failed without.
     fn within<T>(&self, work: impl Fn(&Budget) -> Result<T>) -> Result<T> {
         match work(&self.budget) {
-            Err(Error::Exhausted) if self.may_grow.replace(false) => {
+            Err(Error::Exhausted)
+                if self.budget.refusal().is_none() && self.may_grow.replace(false) =>
+            {
                 self.budget.grant(STEPS_SHORT + steps_for(self.content));
                 work(&self.budget)
             }
@@ -64,6 +75,12 @@ impl<'a> Reader<'a> {
     }
 
     pub fn load(&self, selector: &Selector, form: Form) -> Result<Option<Value>> {
+        let value = self.read(selector, form);
+        self.budget.release();
+        value.map_err(|error| self.budget.refusal().map_or(error, Error::Memory))
+    }
+
+    fn read(&self, selector: &Selector, form: Form) -> Result<Option<Value>> {
         let mut value = None;
         match self.content {
             Content::Hash(fields) => {
@@ -72,11 +89,19 @@ impl<'a> Reader<'a> {
             Content::Json(_) => match (&self.select(selector)?[..], form) {
                 ([], _) => {}
                 (all, Form::Matches) => return self.json_array(all).map(Some),
-                ([first, ..], _) => value = Some(convert(*first, form)),
+                ([first, ..], _) => {
+                    self.reserve_text(*first)?;
+                    value = Some(convert(*first, form));
+                }
             },
         }
         self.spend(value.as_ref().map_or(0, Value::memory))?;
         Ok(value)
+    }
+
+    /// Reserves the memory for printing a value, and for copying that text into a row.
+    fn reserve_text(&self, node: Node<'_>) -> Result<()> {
+        Ok(self.budget.reserve(2 * node.encoded_bytes_max())?)
     }
 
     fn json_array(&self, nodes: &[Node<'_>]) -> Result<Value> {
@@ -84,6 +109,7 @@ impl<'a> Reader<'a> {
         for node in nodes {
             let start = text.len();
             text.push(if start == 0 { b'[' } else { b',' });
+            self.reserve_text(*node)?;
             node.write_json(&mut text);
             self.spend(text.len() - start)?;
         }

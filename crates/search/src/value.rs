@@ -23,16 +23,6 @@ impl Value {
         Value::Text(bytes.as_ref().into())
     }
 
-    /// Returns about its size in memory, as if it shared nothing.
-    pub fn bytes(&self) -> usize {
-        size_of::<Value>()
-            + match self {
-                Value::Null | Value::Number(_) => 0,
-                Value::Text(text) => text.len(),
-                Value::List(items) | Value::Map(items) => items.iter().map(Value::bytes).sum(),
-            }
-    }
-
     pub fn truth(holds: bool) -> Value {
         Value::Number(f64::from(u8::from(holds)))
     }
@@ -109,6 +99,11 @@ impl Value {
             Value::Map(_) => 4,
         }
     }
+}
+
+/// Returns the bytes of some columns, with all that they hold.
+pub(crate) fn memory_of(columns: &[Option<Value>]) -> usize {
+    size_of_val(columns) + columns.iter().flatten().map(Value::memory).sum::<usize>()
 }
 
 /// Maps a number to an integer with the same order, in which both zeros are equal.

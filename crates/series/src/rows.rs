@@ -6,8 +6,6 @@ use coterie_types::command::{Outcome, Resources};
 
 use crate::sample::Sample;
 
-/// Results up to this size need no permission, so they can be read also when memory is full.
-const SMALL_BYTES: usize = 1 << 20;
 /// The time to write a number into a reply.
 const NUMBER_NANOSECONDS: usize = 50;
 
@@ -27,12 +25,10 @@ impl RowWriter<'_> {
     pub fn begin(&mut self, time: u64) -> Outcome {
         let bytes = (1 + self.width) * size_of::<u64>();
         if self.out.capacity() - self.out.len() < bytes {
-            let more = self.out.len().max(4 * bytes);
+            let more = (self.out.len() / 2).max(16 * bytes);
             self.host
                 .allow_work(more / size_of::<u64>() * NUMBER_NANOSECONDS)?;
-            if more > SMALL_BYTES {
-                self.host.allow_memory(2 * more)?;
-            }
+            self.host.reserve(more)?;
             self.out.reserve_exact(more);
         }
         self.left -= 1;

@@ -136,7 +136,7 @@ pub fn rewrite<H: Header>(
 ) -> Outcome {
     call.host.allow_work(old.array.len())?;
     call.host
-        .allow_memory(old.allocated_bytes() + old.encoded_bytes_max())?;
+        .reserve(old.allocated_bytes() + old.encoded_bytes_max())?;
     let mut new = old.clone();
     change(&mut new)?;
     log(call, &old.header, &new.header, |out| {

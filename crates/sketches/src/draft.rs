@@ -59,8 +59,9 @@ impl<'a, H: Header> Draft<'a, H> {
     #[inline]
     pub fn allow(&mut self, host: &dyn Host, nanoseconds: usize) -> Outcome {
         if self.overlay.words.len() > self.allowed_words {
-            self.allowed_words = 2 * self.overlay.words.len();
-            host.allow_memory(self.allowed_words * CHANGED_WORD_BYTES)?;
+            let more = 2 * self.overlay.words.len() - self.allowed_words;
+            self.allowed_words += more;
+            host.reserve(more * CHANGED_WORD_BYTES)?;
         }
         host.allow_work(nanoseconds)
     }

@@ -71,8 +71,14 @@ pub trait Resources {
     /// Announces work of about this many nanoseconds. Once the sum reaches a millisecond, the call moves to a thread of its own.
     fn allow_work(&self, nanoseconds: usize) -> Outcome;
 
-    /// Fails if there is no room for this much more memory. For sizes that the length of the request doesn't bound.
+    /// Fails if there is no room for this much more data. For sizes that the length of the request doesn't bound.
     fn allow_memory(&self, bytes: usize) -> Outcome;
+
+    /// Reserves more working memory, until the call ends.
+    #[doc(hidden)]
+    fn reserve(&self, bytes: usize) -> Outcome {
+        self.allow_memory(bytes)
+    }
 }
 
 pub struct Call<'a, 'r> {

@@ -56,6 +56,9 @@ impl Candidate<'_> {
 impl Query<'_> {
     /// Returns the results, the nearest first.
     pub fn run(&self) -> Outcome<Vec<Hit>> {
+        let kept = self.width().min(self.set.elements.len());
+        self.host
+            .reserve(kept * (size_of::<Candidate<'_>>() + size_of::<Hit>()))?;
         if !self.is_exact
             && let Some(hits) = self.through_graph()?
         {
@@ -152,6 +155,8 @@ impl Query<'_> {
         elements: impl ExactSizeIterator<Item = &'e Element>,
     ) -> Outcome<Vec<Candidate<'e>>> {
         self.allow_distances(elements.len())?;
+        self.host
+            .reserve(elements.len() * size_of::<Candidate<'_>>())?;
         let measure = |(Member(point), attributes): &'e Element| Candidate {
             distance: self.set.shape.quantizer.distance(&self.origin, &point.code),
             point,

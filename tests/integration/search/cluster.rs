@@ -11,6 +11,8 @@ const QUERIES: &[&str] = &[
     "FT.SEARCH idx * LIMIT 0 0",
     "FT.AGGREGATE idx * GROUPBY 1 @tag REDUCE SUM 1 @n AS sum REDUCE COUNT 0 AS count SORTBY 1 @tag",
     "FT.AGGREGATE idx '@n:[0 30]' LOAD 1 @text SORTBY 2 @text DESC LIMIT 2 5",
+    "FT.AGGREGATE idx * APPLY @n%7 AS d FILTER @d>2 GROUPBY 1 @tag REDUCE COUNT_DISTINCT 1 @d REDUCE QUANTILE 2 @n 0.5 \
+     REDUCE FIRST_VALUE 4 @text BY @n DESC REDUCE COLLECT 9 FIELDS 1 @d SORTBY 1 @n LIMIT 1 3 SORTBY 1 @tag",
     "FT.TAGVALS idx tag",
     "FT._LIST",
 ];

@@ -71,8 +71,9 @@ fn fill_large(client: &mut Connection, count: usize, bytes: usize) {
 
 #[test]
 fn cursors_take_only_a_part_of_the_memory() {
-    let (_server, mut client) = indexed(options().flag("maxmemory", "60mb"));
+    let (_server, mut client) = indexed(options());
     fill_large(&mut client, 800, 5000);
+    client.expect_ok("CONFIG SET max-working-memory 12mb");
     let open = "FT.AGGREGATE idx * LOAD 1 tag WITHCURSOR COUNT 1";
     let id = client.run(open).items()[1].text();
     refuses(&mut client, open, "cursors of this node");
@@ -91,9 +92,9 @@ fn large_documents_are_all_indexed_but_not_all_loaded() {
             &"x".repeat(400_000),
         ]);
     }
-    run(&mut client, &["EXEC", "CONFIG SET max-reply-size 4mb"]);
+    run(&mut client, &["EXEC", "CONFIG SET max-working-memory 4mb"]);
     assert_eq!(total(&mut client, "*"), 40);
-    refuses(&mut client, "FT.AGGREGATE idx * LOAD *", "loaded rows");
+    refuses(&mut client, "FT.AGGREGATE idx * LOAD *", "working memory");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod failover;
 mod items;
 mod legacy;
 mod limits;
+mod memory;
 mod queued;
 mod restart;
 mod series;

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::INDEX_MAX;
 use crate::array::Array;
+use crate::element::Element;
 
 const RANGE_MAX: u64 = 1_000_000;
 
@@ -97,6 +98,9 @@ pub fn arlastitems(call: &mut Call<'_, '_>) -> Outcome {
         } else {
             array.length()
         };
+        call.host
+            .reserve(count * size_of::<Option<Element<'_>>>())?;
+        items.reserve_exact(count);
         items.extend(backwards(array, end.saturating_sub(1)).take(count));
     }
     if !is_newest_first {

@@ -141,6 +141,7 @@ fn newest<'a>(call: &Call<'_, '_>, ring: &'a Array, size: u64) -> Outcome<Vec<El
         call.host.allow_work(LOOKUP_NANOSECONDS)?;
         allow_visit(call, Some(element))?;
         bytes += element.encoded().len();
+        call.host.reserve(2 * size_of_val(&element))?;
         kept.push(element);
     }
     // The others are deleted.

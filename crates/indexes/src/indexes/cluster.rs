@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
@@ -11,8 +12,8 @@ use tokio::time::Instant;
 use super::live::LiveIndex;
 use super::local::{CHANGED, Found, Task};
 use super::pace::{Interrupt, Pace};
-use super::question::{Answers, Question};
-use super::{Search, labels};
+use super::question::{Answer, Answers, Question};
+use super::{Search, labels, refusal, reservation};
 use crate::aside::aside;
 use crate::executor::forward::scatter::everywhere_within;
 use crate::executor::forward::whole_partitions::WholePartitions;
@@ -65,10 +66,12 @@ impl Inquiry {
         }
         let (request, patience) = (self.share(), time_left(self.deadline));
         let replies = everywhere_within(node, &origin.internal(), None, request, patience).await;
-        let question = self.question.clone();
-        match replies.iter().map(Vec::len).sum::<usize>() > BRIEF_BYTES {
-            true => aside(move || read_replies(&question, &replies, true)).await,
-            false => read_replies(&question, &replies, false),
+        let (question, mut memory) = (self.question.clone(), reservation(node));
+        let bytes = replies.iter().map(Vec::len).sum();
+        question.reserve(&mut memory, bytes).map_err(refusal)?;
+        match bytes > BRIEF_BYTES {
+            true => aside(move || read_replies(&question, replies, memory, true)).await,
+            false => read_replies(&question, replies, memory, false),
         }
     }
 
@@ -132,7 +135,7 @@ fn answers_of(found: Result<Found, Interrupt>) -> Result<Answers, CommandError> 
             answers.are_large = found.took_long;
             answers.add(found.answer);
         }
-        Err(Interrupt::Failed(error)) => return Err(error),
+        Err(error @ (Interrupt::Failed(_) | Interrupt::Memory(_))) => return Err(error.into()),
         Err(timeout) => answers.failure = Some(timeout.into()),
     }
     Ok(answers)
@@ -152,7 +155,8 @@ pub fn time_left(deadline: Option<Instant>) -> Duration {
 /// Each reply is an error, or an array of encoded answers.
 fn read_replies(
     question: &Question,
-    replies: &[Vec<u8>],
+    replies: Vec<Vec<u8>>,
+    mut memory: Reservation,
     are_large: bool,
 ) -> Result<Answers, CommandError> {
     let timeout = coterie_search::Error::Timeout.to_string();
@@ -163,7 +167,8 @@ fn read_replies(
     if replies.is_empty() {
         return Err(MOVING);
     }
-    for reply in replies.iter().map(Reply::new) {
+    for encoded in replies {
+        let reply = Reply::new(&encoded);
         match reply.error() {
             Some(line) if reply.status.needs_leader() || line.starts_with(timeout.as_bytes()) => {
                 answers.failure = Some(CommandError::Bytes(line.to_vec()));
@@ -171,10 +176,12 @@ fn read_replies(
             Some(line) => return Err(CommandError::Bytes(line.to_vec())),
             None => {
                 for mut element in frame::elements(reply.bytes).ok_or(MOVING)? {
-                    answers.add(question.decode(next_token(&mut element).ok_or(MOVING)?.content)?);
+                    let answer = next_token(&mut element).ok_or(MOVING)?.content;
+                    answers.add(question.decode(answer, memory.pool())?);
                 }
             }
         }
+        memory.resize(memory.bytes() - encoded.len());
     }
     Ok(answers)
 }
@@ -200,10 +207,11 @@ pub fn share(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         };
         let count = usize::from(node.engine.store().layout().count());
         let task = inquiry.task(asked.clone().filter(|it| it.len() < count));
-        let limit = reply_limit::of_server(&node.config.load());
         match answer_here(&node, &origin, task).await? {
-            Some(found) if found.took_long => Ok(aside(move || encode(&found, limit)).await),
-            Some(found) => Ok(encode(&found, limit)),
+            Some(found) if found.took_long => {
+                aside(move || encode(&node, &inquiry.question, found.answer)).await
+            }
+            Some(found) => encode(&node, &inquiry.question, found.answer),
             None if is_relayed => Ok(relay(&node, origin, asked, &inquiry).await),
             None => Err(MOVING),
         }
@@ -219,11 +227,14 @@ async fn index_with(node: &Node, id: u64) -> Result<Arc<LiveIndex>, CommandError
     Search::of(node).by_id(id).ok_or(CHANGED)
 }
 
-fn encode(found: &Found, limit: usize) -> Vec<u8> {
-    reply_limit::build(RespVersion::Resp2, limit, |reply| {
+fn encode(node: &Node, question: &Question, answer: Answer) -> Result<Vec<u8>, CommandError> {
+    let mut memory = reservation(node);
+    let encoded = question.encode(answer, &mut memory)?;
+    let limit = reply_limit::of_server(&node.config.load());
+    Ok(reply_limit::build(RespVersion::Resp2, limit, |reply| {
         reply.array(1);
-        reply.bulk(&found.answer.encode());
-    })
+        reply.bulk(&encoded);
+    }))
 }
 
 /// Passes a share on to leaders that its node can't reach (R15).

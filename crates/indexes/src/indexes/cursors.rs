@@ -1,16 +1,14 @@
 //! `FT.CURSOR`: the rows of aggregations that clients read in pages. A cursor stays on its node, and ends with its index.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_search::{CursorOptions, Results};
 
 use super::access::{Permissions, READ};
-use super::{Search, find};
+use super::{Search, find, refusal};
 use crate::executor::{CommandError, CommandResult, Control, reply_limit};
 use crate::lock::Mutex;
 use crate::node::Node;
@@ -18,48 +16,27 @@ use crate::node::Node;
 pub(super) const CURSORS_MAX: usize = 128;
 /// How long a cursor is kept without a read, in milliseconds. `MAXIDLE` can only shorten that.
 const IDLE_MS_MAX: u64 = 300_000;
-/// Cursors may take a tenth of `maxmemory`.
-const MEMORY_PART: u64 = 10;
 
-/// A cursor's part of the memory of all cursors, which is given back when it ends.
-struct Room {
-    total: Arc<AtomicUsize>,
-    bytes: usize,
-}
-
-impl Room {
-    /// Reserves the memory for rows of these sizes. Without a limit, cursors could evict all keys.
-    fn reserve(node: &Node, sizes: impl Iterator<Item = usize>) -> Result<Room, CommandError> {
-        let config = node.config.load();
-        let limit = match config.maxmemory {
-            0 => reply_limit::of_server(&config),
-            bytes => usize::try_from(bytes / MEMORY_PART).unwrap_or(usize::MAX),
-        };
-        let mut room = Room {
-            total: Search::of(node).cursor_bytes.clone(),
-            bytes: 0,
-        };
-        for bytes in sizes {
-            room.bytes += bytes;
-            if room.total.fetch_add(bytes, Relaxed) + bytes > limit {
-                return Err(CommandError::err(format_args!(
-                    "The cursors of this node would take more than {limit} bytes. Load fewer fields, or close other cursors"
-                )));
-            }
-        }
-        Ok(room)
-    }
-}
-
-impl Drop for Room {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Relaxed);
+/// Counts rows that stay in a cursor. Those hold working memory for minutes, so they must leave half of it to commands.
+fn reserve_quota(node: &Node, bytes: usize) -> Result<Reservation, CommandError> {
+    let (quota, limit) = (
+        &Search::of(node).cursor_quota,
+        node.engine.working_memory().limit() / 2,
+    );
+    quota.set_limit(limit);
+    let mut reservation = quota.reservation(Consumer::Query);
+    match reservation.try_grow(bytes) {
+        Ok(()) => Ok(reservation),
+        Err(_) => Err(CommandError::Line(format!(
+            "OOM This command needs {bytes} bytes, and the cursors of this node would take more than {limit}, which is half of \
+             max-working-memory. Load fewer fields, or close other cursors"
+        ).into())),
     }
 }
 
 struct Cursor {
     results: Results,
-    _room: Room,
+    _quota: Reservation,
     page_rows: usize,
     idle_ms: u64,
     read_ms: u64,
@@ -90,7 +67,7 @@ impl Cursors {
         options: CursorOptions,
         (resp, limit): (RespVersion, usize),
     ) -> Result<Vec<u8>, CommandError> {
-        let by_vector = results.split_hybrid();
+        let by_vector = results.split_hybrid().map_err(refusal)?;
         if self.len() + usize::from(by_vector.is_some()) >= CURSORS_MAX {
             return Err(CommandError::err(format_args!(
                 "INDEX_CURSOR_LIMIT of {CURSORS_MAX} has been reached for an index"
@@ -140,10 +117,10 @@ impl Cursor {
         sent: usize,
     ) -> Result<Cursor, CommandError> {
         let asked = options.max_idle.filter(|it| *it > 0);
-        let room = Room::reserve(node, results.sizes().skip(sent))?;
+        let quota = reserve_quota(node, results.sizes().skip(sent).sum())?;
         Ok(Cursor {
             results,
-            _room: room,
+            _quota: quota,
             page_rows: options.count,
             idle_ms: asked.map_or(IDLE_MS_MAX, |it| it.min(IDLE_MS_MAX)),
             read_ms: node.now_ms(),

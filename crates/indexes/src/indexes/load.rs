@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::PartitionId;
-use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Source};
+use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Scope, Source};
 
 use super::contents::{Seen, logged};
 use super::document::{Key, has_type, live_field, unreadable, with_content};
@@ -19,8 +20,6 @@ use crate::store::{Entry, Partition, Store};
 
 /// Number of cold values that are read together.
 const COLD_KEYS: usize = 64;
-/// Number of hits without contents after which the clock is read.
-const CLOCK_EVERY: usize = 16;
 /// Size of a document that takes about a millisecond to copy.
 const BRIEF_BYTES: usize = 256 << 10;
 
@@ -41,8 +40,6 @@ pub struct Loader<'a> {
     pub pace: &'a Pace,
     /// Whether a document that no longer matches is left out. Otherwise the query has to run again.
     pub omits: bool,
-    /// The most memory that the rows may take.
-    pub bytes_max: usize,
     /// The changes that the rows may be based on.
     pub seen: Seen,
 }
@@ -64,17 +61,17 @@ type ReadItem = (Option<Vec<u8>>, bool);
 
 impl Loader<'_> {
     /// Returns `None` if the query has to run again.
-    pub fn load(&mut self, data: &mut Data<'_, '_>) -> Result<Option<Partial>, Interrupt> {
-        let mut rows = self
-            .query
-            .rows(&self.matched.matches)
-            .within(self.bytes_max)
-            .brief(self.pace.is_brief());
+    pub fn load(
+        &mut self,
+        data: &mut Data<'_, '_>,
+        scope: &Scope<'_>,
+    ) -> Result<Option<Partial>, Interrupt> {
+        let mut rows = self.query.rows(scope).brief(self.pace.is_brief());
         let is_done = match self.index.definition.source() {
-            Source::Item if self.query.needs_contents() => self.load_items(data, &mut rows)?,
+            Source::Item => self.load_items(data, &mut rows, scope)?,
             _ => self.load_keys(data, &mut rows)?,
         };
-        let finish = || self.explain(rows.finish(&|| self.pace.is_over()));
+        let finish = || self.explain(rows.finish(&self.matched.matches));
         is_done.then(finish).transpose()
     }
 
@@ -86,11 +83,9 @@ impl Loader<'_> {
         let (mut cold, mut cold_hits) = (PinnedQueue::default(), Vec::new());
         let (hits, mut next) = (&self.matched.matches.hits, 0);
         while let Some(hit) = hits.get(next) {
-            self.check_time(next)?;
-            let step = match self.query.needs_contents() {
-                true => self.visit(hit, data, rows, &mut cold)?,
-                false => self.explain(rows.add(hit, None)).map(|()| Step::Done)?,
-            };
+            self.pace.check()?;
+            self.explain(rows.flush())?;
+            let step = self.visit(hit, data, rows, &mut cold)?;
             match step {
                 Step::Stale => return Ok(false),
                 Step::Later => {}
@@ -119,7 +114,7 @@ impl Loader<'_> {
         rows: &mut Rows<'_>,
         cold: &mut PinnedQueue,
     ) -> Result<Step, Interrupt> {
-        let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
+        let (id, database) = (PartitionId(hit.partition), self.index.database);
         let mut shared = None;
         let step = data.with((id, Some(&hit.key)), database, self.pace, |partition| {
             let (entry, is_same) = self.look_up(partition, &hit.key);
@@ -200,10 +195,15 @@ impl Loader<'_> {
         &mut self,
         data: &mut Data<'_, '_>,
         rows: &mut Rows<'_>,
+        scope: &Scope<'_>,
     ) -> Result<bool, Interrupt> {
-        let mut cold = ColdItems::default();
+        let mut cold = ColdItems {
+            places: None,
+            read: HashMap::new(),
+            memory: scope.pool.reservation(Consumer::Query),
+        };
         for (place, hit) in self.matched.matches.hits.iter().enumerate() {
-            self.check_time(place)?;
+            self.pace.check()?;
             let (value, is_same) = self.read_item((place, hit), data, &mut cold)?;
             self.pace
                 .allow(value.as_ref().is_none_or(|it| it.len() <= BRIEF_BYTES / 4))?;
@@ -224,9 +224,11 @@ impl Loader<'_> {
         let ([key, field], now_ms) = (items::split(&hit.key), self.matched.now_ms);
         let value_in = |entry: &Entry| live_field(entry, &field, now_ms);
         if let Some(item) = cold.read.remove(&place) {
+            cold.memory
+                .resize(cold.memory.bytes() - item.0.as_ref().map_or(0, Vec::len));
             return Ok(item);
         }
-        let (id, database) = (PartitionId(hit.stamp.partition), self.index.database);
+        let (id, database) = (PartitionId(hit.partition), self.index.database);
         let mut pinned = PinnedQueue::default();
         let (mut value, is_same) =
             data.with((id, Some(&key)), database, self.pace, |partition| {
@@ -239,7 +241,7 @@ impl Loader<'_> {
         self.pace.allow(pinned.is_empty())?;
         if let Some(entry) = self.read_cold(&mut pinned, &key)? {
             value = value_in(&entry);
-            cold.keep(self.matched, place, &entry, is_same);
+            cold.keep(self.matched, place, &entry, is_same)?;
         }
         Ok((value, is_same))
     }
@@ -283,30 +285,33 @@ impl Loader<'_> {
         }
     }
 
-    fn check_time(&self, loaded: usize) -> Result<(), Interrupt> {
-        match loaded % CLOCK_EVERY == CLOCK_EVERY - 1 || self.query.needs_contents() {
-            true => self.pace.check(),
-            false => Ok(()),
-        }
-    }
-
     fn explain<T>(&self, result: Result<T, coterie_search::Error>) -> Result<T, Interrupt> {
         result.map_err(|error| self.pace.explain(error))
     }
 }
 
 /// Lets a query read each hash from the disk once, for all of its items among the hits.
-#[derive(Default)]
 struct ColdItems {
     /// The places of the hits in each key, from the first cold hash on.
     places: Option<HashMap<Key, Vec<usize>>>,
     read: HashMap<usize, ReadItem>,
+    memory: Reservation,
 }
 
 impl ColdItems {
     /// Keeps the items of the hits after a place.
-    fn keep(&mut self, matched: &Matched, place: usize, entry: &Entry, is_same: bool) {
+    fn keep(
+        &mut self,
+        matched: &Matched,
+        place: usize,
+        entry: &Entry,
+        is_same: bool,
+    ) -> Result<(), Interrupt> {
         let hits = &matched.matches.hits;
+        if self.places.is_none() {
+            self.memory
+                .try_grow(hits.len() * size_of::<(usize, usize, ReadItem)>())?;
+        }
         let places = self.places.get_or_insert_with(|| {
             let mut places = HashMap::<Key, Vec<_>>::new();
             for (place, hit) in hits.iter().enumerate() {
@@ -318,8 +323,10 @@ impl ColdItems {
         let own = places.remove(entry.key()).into_iter().flatten();
         for later in own.filter(|it| *it > place) {
             let [_, field] = items::split(&hits[later].key);
-            self.read
-                .insert(later, (live_field(entry, &field, matched.now_ms), is_same));
+            let value = live_field(entry, &field, matched.now_ms);
+            self.memory.try_grow(value.as_ref().map_or(0, Vec::len))?;
+            self.read.insert(later, (value, is_same));
         }
+        Ok(())
     }
 }

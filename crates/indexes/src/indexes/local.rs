@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::Scope;
+use coterie_search::{Query, Scope};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::Search;
 use super::contents::{Contents, Seen};
 use super::document::{self, Key};
 use super::drain::{Drained, now_ms};
@@ -15,8 +15,9 @@ use super::live::LiveIndex;
 use super::load::{Loader, Matched};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Count, Question};
+use super::{Search, THREADS_MAX, reservation};
 use crate::aside::aside;
-use crate::executor::{CommandError, reply_limit};
+use crate::executor::CommandError;
 use crate::lock::ReadGuard;
 use crate::node::Node;
 use crate::seams::{plant, preempt};
@@ -91,6 +92,10 @@ enum Examined {
     Matched(Matched),
 }
 
+/// The right to threads of its own, which a query keeps once any part of it takes long. Such a thread has it too, since it
+/// goes on when the query is abandoned.
+type Threads = Option<Arc<OwnedSemaphorePermit>>;
+
 pub struct Found {
     pub answer: Answer,
     pub seen: Seen,
@@ -101,21 +106,50 @@ pub struct Found {
 impl Task {
     /// Answers on this thread as far as that is quick. Waits without a thread while the index is built (Q7).
     pub async fn run(self: Arc<Self>, node: &Arc<Node>) -> Result<Found, Interrupt> {
-        let (mut took_long, mut runs) = (false, 0);
+        let (search, mut threads) = (Search::of(node), None);
+        let is_crowded = |own: &Threads| {
+            search.threads.available_permits() + usize::from(own.is_some()) < THREADS_MAX
+        };
+        let was_crowded = is_crowded(&threads);
+        match self.attempt(node, &mut threads).await {
+            // Queries that fit only one at a time take turns.
+            Err(Interrupt::Memory(error))
+                if error.is_temporary() && (was_crowded || is_crowded(&threads)) =>
+            {
+                drop(threads);
+                let all = search
+                    .threads(THREADS_MAX, self.deadline)
+                    .await
+                    .map_err(|_| error)?;
+                self.attempt(node, &mut Some(Arc::new(all))).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn attempt(
+        self: &Arc<Self>,
+        node: &Arc<Node>,
+        threads: &mut Threads,
+    ) -> Result<Found, Interrupt> {
+        let mut runs = 0;
         loop {
             runs += 1;
-            let found = match self.match_when_built(node, &mut took_long).await? {
+            let found = match self.match_when_built(node, threads).await? {
                 Examined::Answered(found) => Some(found),
                 Examined::Matched(matched) => {
                     let load = move |task: &Task, node: &Node, pace: &Pace| {
                         let data = &mut Data::Shared(node.engine.store());
                         task.load(node, data, &matched, pace, runs == RUNS)
                     };
-                    self.perform(node, &mut took_long, load).await?
+                    self.perform(node, threads, load).await?
                 }
             };
             if let Some(found) = found {
-                return Ok(Found { took_long, ..found });
+                return Ok(Found {
+                    took_long: threads.is_some(),
+                    ..found
+                });
             }
         }
     }
@@ -140,20 +174,20 @@ impl Task {
     async fn perform<R: Send + 'static>(
         self: &Arc<Self>,
         node: &Arc<Node>,
-        takes_long: &mut bool,
+        threads: &mut Threads,
         work: impl Fn(&Task, &Node, &Pace) -> Result<R, Interrupt> + Send + 'static,
     ) -> Result<R, Interrupt> {
         preempt().await;
-        if !*takes_long {
+        if threads.is_none() {
             match work(self, node, &Pace::brief()) {
-                Err(Interrupt::TakesLong) => *takes_long = true,
+                Err(Interrupt::TakesLong) => {}
                 done => return done,
             }
+            *threads = Some(Arc::new(Search::of(node).threads(1, self.deadline).await?));
         }
-        let thread = Search::of(node).thread(self.deadline).await?;
-        let (task, node) = (self.clone(), node.clone());
+        let (task, node, threads) = (self.clone(), node.clone(), threads.clone());
         aside(move || {
-            let _thread = thread;
+            let _threads = threads;
             work(&task, &node, &Pace::until(task.deadline))
         })
         .await
@@ -162,7 +196,7 @@ impl Task {
     async fn match_when_built(
         self: &Arc<Self>,
         node: &Arc<Node>,
-        takes_long: &mut bool,
+        threads: &mut Threads,
     ) -> Result<Examined, Interrupt> {
         let (is_count, mut waited) = (matches!(*self.question, Question::Count), Duration::ZERO);
         loop {
@@ -173,11 +207,11 @@ impl Task {
             ) {
                 Err(Interrupt::Building) if is_count && waited >= COUNTED_WITHIN => {
                     let contents = task.index.contents_from(node, 0, pace)?;
-                    task.describe(&contents, now_ms(node), pace)
+                    task.describe(node, &contents, now_ms(node), pace)
                 }
                 examined => examined,
             };
-            match self.perform(node, takes_long, examine).await {
+            match self.perform(node, threads, examine).await {
                 // A follower leaves the query to its leader instead.
                 Err(Interrupt::Building)
                     if self.horizon_ms.is_none() && !Pace::until(self.deadline).is_over() => {}
@@ -186,6 +220,7 @@ impl Task {
             if !is_count {
                 self.index.check_memory(node)?;
             }
+            *threads = None;
             tokio::time::sleep(LOOK_EVERY).await;
             waited += LOOK_EVERY;
         }
@@ -207,25 +242,44 @@ impl Task {
             None => self.snapshot(node, data, pace)?,
         };
         let examined = match self.question.query() {
-            Some(query) => {
-                pace.allow(contents.index.estimate(query) <= BRIEF_NS)?;
-                let matches = self.in_scope(now_ms, pace, |it| contents.index.find(query, it))?;
-                // Ties can have another order on each node, and all pages of a result must have the same.
-                if self.horizon_ms.is_some() && matches.may_cut_ties {
-                    return Err(CommandError::NotLed.into());
-                }
-                let (batch, seen) = (contents.applied, contents.seen.clone());
-                Examined::Matched(Matched {
-                    matches,
-                    batch,
-                    now_ms,
-                    seen,
-                })
-            }
-            None => self.describe(&contents, now_ms, pace)?,
+            Some(query) => self.find(node, query, &contents, now_ms, pace)?,
+            None => self.describe(node, &contents, now_ms, pace)?,
         };
         drop(contents);
         self.check_copied(node, data, pace).map(|()| examined)
+    }
+
+    /// Matches a query, and answers it at once if it needs no documents.
+    fn find(
+        &self,
+        node: &Node,
+        query: &Query,
+        contents: &Contents,
+        now_ms: u64,
+        pace: &Pace,
+    ) -> Result<Examined, Interrupt> {
+        let (index, batch, seen) = (&contents.index, contents.applied, contents.seen.clone());
+        pace.allow(index.estimate(query) <= BRIEF_NS)?;
+        let found = self.in_scope(node, now_ms, pace, |scope| match *self.question {
+            Question::Rows(_) if !query.needs_contents() => {
+                (index.answer(query, scope)).map(|(matches, rows)| (matches, Some(rows)))
+            }
+            _ => index.find(query, scope).map(|matches| (matches, None)),
+        });
+        let (matches, rows) = found.map_err(|error| pace.explain(error))?;
+        // Ties can have another order on each node, and all pages of a result must have the same.
+        if self.horizon_ms.is_some() && matches.may_cut_ties {
+            return Err(CommandError::NotLed.into());
+        }
+        Ok(match rows {
+            Some(rows) => Examined::Answered(Found::new(Answer::Rows(rows), seen)),
+            None => Examined::Matched(Matched {
+                matches,
+                batch,
+                now_ms,
+                seen,
+            }),
+        })
     }
 
     /// Fails while a standby copies one of the partitions from its primary (Q8). A copy may begin at any time.
@@ -268,14 +322,13 @@ impl Task {
             matched,
             pace,
             omits,
-            bytes_max: reply_limit::of_server(&node.config.load()),
             seen: matched.seen.clone(),
         };
         let answer = match &*self.question {
-            Question::Series(it) => it
-                .load((node, self), &mut loader, data)?
-                .map(Answer::Series),
-            _ => loader.load(data)?.map(Answer::Rows),
+            Question::Series(it) => it.load((node, self), &mut loader, data)?,
+            _ => self
+                .in_scope(node, matched.now_ms, pace, |scope| loader.load(data, scope))?
+                .map(Answer::Rows),
         };
         if omits {
             self.check_copied(node, data, pace)?;
@@ -397,20 +450,28 @@ impl Task {
     /// Answers the questions that need no documents.
     fn describe(
         &self,
+        node: &Node,
         contents: &Contents,
         now_ms: u64,
         pace: &Pace,
     ) -> Result<Examined, Interrupt> {
         let index = &contents.index;
         pace.allow(index.len() <= BRIEF_DOCUMENTS)?;
-        let answer = self.in_scope(now_ms, pace, |scope| {
-            Ok(match &*self.question {
-                Question::Tags(field) => Answer::Names(index.tag_values(field, scope)?),
+        let mut memory = reservation(node);
+        let answer = self.in_scope(node, now_ms, pace, |scope| {
+            Ok::<_, Interrupt>(match &*self.question {
+                Question::Tags(field) => {
+                    let tags = index.tag_values(field, scope, &mut memory);
+                    Answer::Names(tags.map_err(|error| pace.explain(error))?, memory)
+                }
                 Question::Keys => {
                     let own = index
                         .keys()
                         .filter(|it| self.includes(PartitionId(it.1.partition)));
-                    Answer::Names(own.map(|it| it.0.to_vec()).collect())
+                    let names = Vec::from_iter(own.map(|it| it.0.to_vec()));
+                    let bytes = names.iter().map(|it| size_of_val(it) + it.len()).sum();
+                    self.question.reserve(&mut memory, bytes)?;
+                    Answer::Names(names, memory)
                 }
                 Question::Count | Question::Rows(_) | Question::Series(_) => {
                     let queue = self.index.queue.lock();
@@ -439,18 +500,20 @@ impl Task {
 
     fn in_scope<R>(
         &self,
+        node: &Node,
         now_ms: u64,
         pace: &Pace,
-        work: impl FnOnce(&Scope<'_>) -> Result<R, coterie_search::Error>,
-    ) -> Result<R, Interrupt> {
+        work: impl FnOnce(&Scope<'_>) -> R,
+    ) -> R {
         let includes = |number: u16| self.includes(PartitionId(number));
         let scope = Scope {
             partitions: (self.partitions.is_some()).then_some(&includes as &dyn Fn(u16) -> bool),
             stop: &|| pace.is_over(),
             alone: self.partitions.is_none(),
-            ..Scope::all(now_ms)
+            now: now_ms,
+            pool: node.engine.working_memory(),
         };
-        work(&scope).map_err(|error| pace.explain(error))
+        work(&scope)
     }
 }
 

@@ -8,6 +8,7 @@ use coterie_search::{Definition, InfoValue, Source};
 use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
+use super::question::Answers;
 use super::{find, items, no_such_index, parse_stored, refusal, skipped};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
@@ -277,8 +278,8 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
     if index.definition.skips_initial_scan {
         return Err(HAS_SKIPPED_KEYS);
     }
-    let names = list_documents(node, &origin, index.clone()).await?;
-    delete_all(node, origin, &index, &names).await
+    let listed = list_documents(node, &origin, index.clone()).await?;
+    delete_all(node, origin, &index, &listed.names).await
 }
 
 /// Drops an index, unless a client has reused its name meanwhile.
@@ -297,9 +298,9 @@ pub(super) async fn list_documents(
     node: &Arc<Node>,
     origin: &Origin,
     index: Arc<LiveIndex>,
-) -> Result<Vec<Vec<u8>>, CommandError> {
+) -> Result<Answers, CommandError> {
     let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
-    Ok(inquiry.ask(node, origin).await?.whole()?.names)
+    inquiry.ask(node, origin).await?.whole()
 }
 
 pub(super) async fn delete_all(

@@ -30,9 +30,9 @@ mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use arc_swap::ArcSwap;
+use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::DatabaseId;
 use coterie_search::{Definition, Index};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -62,8 +62,8 @@ struct Search {
     saving: Mutex<(), { place::TURN }>,
     saving_due: Notify,
     threads: Arc<Semaphore>,
-    /// The memory that the cursors of all indexes take.
-    cursor_bytes: Arc<AtomicUsize>,
+    /// The part of the working memory that the cursors of all indexes may hold.
+    cursor_quota: Arc<MemoryPool>,
 }
 
 /// Gives a node its indexer, which must precede the loading of its catalog.
@@ -80,7 +80,7 @@ impl Default for Search {
             saving: Mutex::default(),
             saving_due: Notify::new(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
-            cursor_bytes: Arc::default(),
+            cursor_quota: MemoryPool::unlimited(),
         }
     }
 }
@@ -92,10 +92,15 @@ impl Search {
         search
     }
 
-    /// Waits for the right to use one of the threads.
-    async fn thread(&self, deadline: Option<Instant>) -> Result<OwnedSemaphorePermit, Interrupt> {
+    /// Waits for the right to use some of the threads.
+    async fn threads(
+        &self,
+        count: usize,
+        deadline: Option<Instant>,
+    ) -> Result<OwnedSemaphorePermit, Interrupt> {
         let left = cluster::time_left(deadline);
-        let permit = tokio::time::timeout(left, self.threads.clone().acquire_owned()).await;
+        let permit =
+            tokio::time::timeout(left, self.threads.clone().acquire_many_owned(count as u32)).await;
         permit.ok().and_then(Result::ok).ok_or(Interrupt::Timeout)
     }
 
@@ -189,6 +194,10 @@ fn parse_stored(stored: &StoredIndex) -> Result<Definition, CommandError> {
     Definition::parse(&arguments).map_err(refusal)
 }
 
-fn refusal(error: coterie_search::Error) -> CommandError {
-    CommandError::Line(error.to_string().into())
+fn refusal(error: impl Into<coterie_search::Error>) -> CommandError {
+    CommandError::Line(error.into().to_string().into())
+}
+
+fn reservation(node: &Node) -> Reservation {
+    node.engine.working_memory().reservation(Consumer::Query)
 }

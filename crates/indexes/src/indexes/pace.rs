@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_base::working_memory::PoolExhausted;
 use coterie_protocol::PartitionId;
 use tokio::time::Instant;
 
@@ -18,6 +19,7 @@ pub enum Interrupt {
     /// The index has yet to scan the keys that were there before it.
     Building,
     Timeout,
+    Memory(PoolExhausted),
     Failed(CommandError),
 }
 
@@ -27,10 +29,17 @@ impl From<CommandError> for Interrupt {
     }
 }
 
+impl From<PoolExhausted> for Interrupt {
+    fn from(error: PoolExhausted) -> Self {
+        Interrupt::Memory(error)
+    }
+}
+
 impl From<Interrupt> for CommandError {
     fn from(interrupt: Interrupt) -> Self {
         match interrupt {
             Interrupt::Failed(error) => error,
+            Interrupt::Memory(error) => super::refusal(error),
             Interrupt::TakesLong | Interrupt::Timeout => {
                 super::refusal(coterie_search::Error::Timeout)
             }
@@ -104,6 +113,7 @@ impl Pace {
     pub fn explain(&self, error: coterie_search::Error) -> Interrupt {
         match error {
             coterie_search::Error::Timeout => self.interrupt(),
+            coterie_search::Error::Memory(error) => error.into(),
             error => super::refusal(error).into(),
         }
     }

@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_search::{Command, Query};
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ use super::cluster::{self, Inquiry, deadline_in};
 use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::Pace;
-use super::question::{Answers, Question, settings};
+use super::question::{Answers, PUSHDOWN, Question, settings};
 use super::{Search, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
@@ -32,7 +33,10 @@ pub fn search(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 pub fn aggregate(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, "aggregate")
+    // Until an upgrade is finalized, other nodes may run a version that lacks pushdown.
+    let is_known =
+        call.node.others().is_none() || call.node.engine.may_write(Capability::CompactRecords);
+    ask(call, if is_known { PUSHDOWN } else { "aggregate" })
 }
 
 pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
@@ -73,7 +77,9 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
             deadline: inquiry.deadline,
         };
         if matches!(&*finish.question, Question::Rows(query) if query.computes()) {
-            let _thread = Search::of(&finish.node).thread(finish.deadline()).await?;
+            let _thread = Search::of(&finish.node)
+                .threads(1, finish.deadline())
+                .await?;
             return aside(move || finish.reply(answers)).await;
         }
         // `FT.INFO` reads this node's contents too, which a large batch may hold.
@@ -217,7 +223,7 @@ impl Finish {
                 )
             }
             Question::Tags(_) | Question::Keys => {
-                let mut names = answers.whole()?.names;
+                let names = &mut answers.whole()?.names;
                 names.sort_unstable();
                 names.dedup();
                 Ok(reply_limit::build(self.resp, self.limit, |reply| {
@@ -235,7 +241,9 @@ impl Finish {
             answers = answers.whole()?;
         }
         let pace = Pace::until(self.deadline());
-        let results = query.finish(answers.partials, &|| pace.is_over());
+        let results = query.finish(answers.partials, self.node.engine.working_memory(), &|| {
+            pace.is_over()
+        });
         let mut results = results.map_err(refusal)?;
         if let Some(failure) = &answers.failure {
             results.warn(&failure.to_string());

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, MemoryPool, PoolExhausted, Reservation};
 use coterie_protocol::Request;
 use coterie_search::{Command, Definition, Partial, Query, Settings};
+use serde::de::DeserializeOwned;
 
 use super::labels::{self, Keyed, SeriesQuestion};
 use super::refusal;
@@ -25,9 +27,9 @@ pub enum Question {
 
 pub enum Answer {
     Rows(Partial),
-    Names(Vec<Vec<u8>>),
+    Names(Vec<Vec<u8>>, Reservation),
     Count(Count),
-    Series(Vec<Keyed>),
+    Series(Vec<Keyed>, Reservation),
 }
 
 #[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
@@ -36,6 +38,9 @@ pub struct Count {
     /// Number of partitions that have yet to be scanned.
     pub unscanned: usize,
 }
+
+/// The name of an aggregation with [`Settings::has_pushdown`].
+pub const PUSHDOWN: &str = "pushdown";
 
 pub const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
 
@@ -47,9 +52,11 @@ impl Question {
         config: &Config,
     ) -> Result<Question, CommandError> {
         let arguments = Vec::from_iter(words.iter().skip(1));
+        let has_pushdown = words.name() == PUSHDOWN.as_bytes();
         let command = match (words.name(), &arguments[..]) {
             (b"search", _) => Command::Search,
             (b"aggregate", _) => Command::Aggregate,
+            _ if has_pushdown => Command::Aggregate,
             (b"hybrid", _) => Command::Hybrid,
             (b"tags", [field]) => return Ok(Question::Tags(field.to_vec())),
             (b"keys", []) => return Ok(Question::Keys),
@@ -61,7 +68,11 @@ impl Question {
             }
             _ => return Err(MALFORMED),
         };
-        let query = Query::parse(command, &arguments, definition, &settings(config));
+        let settings = Settings {
+            has_pushdown,
+            ..settings(config)
+        };
+        let query = Query::parse(command, &arguments, definition, &settings);
         Ok(Question::Rows(Box::new(query.map_err(refusal)?)))
     }
 
@@ -74,17 +85,55 @@ impl Question {
         }
     }
 
-    /// Reads another node's answer to it.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Answer, CommandError> {
-        let answer = match self {
-            Question::Rows(_) => Partial::decode(bytes).ok().map(Answer::Rows),
-            Question::Tags(_) | Question::Keys => {
-                postcard::from_bytes(bytes).ok().map(Answer::Names)
-            }
-            Question::Count => postcard::from_bytes(bytes).ok().map(Answer::Count),
-            Question::Series(_) => postcard::from_bytes(bytes).ok().map(Answer::Series),
+    /// Reserves memory for its answer. A list of keys is never refused, since it serves to delete them.
+    pub fn reserve(&self, memory: &mut Reservation, bytes: usize) -> Result<(), PoolExhausted> {
+        match self {
+            Question::Keys => memory.resize(memory.bytes() + bytes),
+            _ => memory.try_grow(bytes)?,
+        }
+        Ok(())
+    }
+
+    /// Encodes an answer to it, and adds those bytes to a reservation.
+    pub fn encode(
+        &self,
+        answer: Answer,
+        memory: &mut Reservation,
+    ) -> Result<Vec<u8>, CommandError> {
+        if let Answer::Names(_, held) | Answer::Series(_, held) = &answer {
+            self.reserve(memory, held.bytes()).map_err(refusal)?;
+        }
+        let encoded = match answer {
+            Answer::Rows(partial) => return partial.encode(memory).map_err(refusal),
+            Answer::Names(names, _) => postcard::to_stdvec(&names),
+            Answer::Count(count) => postcard::to_stdvec(&count),
+            Answer::Series(series, _) => postcard::to_stdvec(&series),
         };
-        answer.ok_or(MALFORMED)
+        encoded.map_err(|_| MALFORMED)
+    }
+
+    /// Reads another node's answer to it.
+    pub fn decode(&self, bytes: &[u8], pool: &Arc<MemoryPool>) -> Result<Answer, CommandError> {
+        let mut memory = pool.reservation(Consumer::Query);
+        Ok(match self {
+            Question::Rows(_) => Answer::Rows(Partial::decode(bytes, pool).map_err(refusal)?),
+            Question::Tags(_) | Question::Keys => {
+                Answer::Names(self.decode_list(bytes, &mut memory)?, memory)
+            }
+            Question::Count => Answer::Count(postcard::from_bytes(bytes).map_err(|_| MALFORMED)?),
+            Question::Series(_) => Answer::Series(self.decode_list(bytes, &mut memory)?, memory),
+        })
+    }
+
+    fn decode_list<T: DeserializeOwned>(
+        &self,
+        bytes: &[u8],
+        memory: &mut Reservation,
+    ) -> Result<Vec<T>, CommandError> {
+        let (count, _) = postcard::take_from_bytes::<usize>(bytes).map_err(|_| MALFORMED)?;
+        let size = bytes.len() + count.min(bytes.len()) * size_of::<T>();
+        self.reserve(memory, size).map_err(refusal)?;
+        postcard::from_bytes(bytes).map_err(|_| MALFORMED)
     }
 }
 
@@ -93,18 +142,7 @@ pub fn settings(config: &Config) -> Settings {
         dialect: config.search_default_dialect as u8,
         max_results: config.search_max_search_results as usize,
         min_prefix: config.search_min_prefix as usize,
-    }
-}
-
-impl Answer {
-    pub fn encode(&self) -> Vec<u8> {
-        // Only a sequence of unknown length could fail.
-        match self {
-            Answer::Rows(partial) => partial.encode(),
-            Answer::Names(names) => postcard::to_stdvec(names).unwrap_or_default(),
-            Answer::Count(count) => postcard::to_stdvec(count).unwrap_or_default(),
-            Answer::Series(series) => postcard::to_stdvec(series).unwrap_or_default(),
-        }
+        ..Settings::default()
     }
 }
 
@@ -115,6 +153,8 @@ pub struct Answers {
     pub names: Vec<Vec<u8>>,
     pub count: Count,
     pub series: Vec<Keyed>,
+    /// The memory of the names or series.
+    pub memory: Vec<Reservation>,
     /// Whether they are too many for a thread that other clients share.
     pub are_large: bool,
     /// The error of a node whose answer is missing.
@@ -125,8 +165,14 @@ impl Answers {
     pub fn add(&mut self, answer: Answer) {
         match answer {
             Answer::Rows(partial) => self.partials.push(partial),
-            Answer::Names(names) => self.names.extend(names),
-            Answer::Series(series) => self.series.extend(series),
+            Answer::Names(names, memory) => {
+                self.names.extend(names);
+                self.memory.push(memory);
+            }
+            Answer::Series(series, memory) => {
+                self.series.extend(series);
+                self.memory.push(memory);
+            }
             Answer::Count(count) => {
                 self.count.documents += count.documents;
                 self.count.unscanned += count.unscanned;

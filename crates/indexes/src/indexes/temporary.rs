@@ -112,11 +112,11 @@ async fn expire(
         return manage::drop_by_id(node, &index).await;
     }
     origin.database = index.database;
-    let names = manage::list_documents(node, &origin, index.clone()).await?;
+    let listed = manage::list_documents(node, &origin, index.clone()).await?;
     // The list can take long, and have documents that were written meanwhile.
     if poll(node, &origin).await.get(&index.id) != Some(counters) {
         return Ok(());
     }
-    manage::delete_all(node, origin, &index, &names).await?;
+    manage::delete_all(node, origin, &index, &listed.names).await?;
     manage::drop_by_id(node, &index).await
 }

@@ -21,6 +21,8 @@ const EDIT_STEPS: usize = 128;
 const LEVEL_STEPS: usize = 16;
 /// An operation rewrites up to about this many bytes at each level of the document.
 const LEVEL_BYTES: usize = 4096;
+/// The most bytes of an operation, without its location and value.
+const OPERATION_BYTES: usize = 32;
 
 pub struct Editor<'b> {
     edit: Vec<u8>,
@@ -73,6 +75,12 @@ impl<'b> Editor<'b> {
             .allow_bytes(self.document_bytes.min(depth * LEVEL_BYTES))?;
         if depth + value.levels() > LEVELS_MAX {
             return Err(Error::TooDeep);
+        }
+        let needed = OPERATION_BYTES + location.0.len() + bytes;
+        if self.edit.capacity() - self.edit.len() < needed {
+            let more = needed.max(self.edit.len() / 2);
+            self.budget.reserve(more)?;
+            self.edit.reserve_exact(more);
         }
         Operation { location, action }.encode(&mut self.edit);
         Ok(())
@@ -135,6 +143,7 @@ pub fn edit_matches<T>(
     budget: &Budget,
     mut edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
 ) -> Result<Edited<T>, Error> {
+    budget.reserve(matches.len() * size_of::<(usize, &Match<'_>, Option<T>)>())?;
     let mut turns = Vec::from_iter(matches.iter().enumerate());
     if order == Order::InnerFirst {
         turns.sort_by(|left, right| left.1.location().edit_order(right.1.location()));

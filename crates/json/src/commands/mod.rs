@@ -110,6 +110,7 @@ impl<'a, 'd> Call<'a, 'd, '_> {
         let text = self.request.arg(index);
         self.budget.admit(text.len());
         self.budget.spend_text(text.len())?;
+        self.budget.reserve(text.len())?;
         Ok(parse(str::from_utf8(text).map_err(|_| Error::NotUtf8)?)?)
     }
 
@@ -172,8 +173,9 @@ fn text(
     print: impl FnOnce(&mut Printer<'_>) -> Result<(), Exhausted>,
 ) -> Result<Vec<u8>, Exhausted> {
     let limit = budget.text_bytes_left().min(TEXT_BYTES_MAX);
+    budget.reserve(capacity.min(limit))?;
     let mut out = Vec::with_capacity(capacity.min(limit));
-    print(&mut Printer::new(&mut out, style, limit))?;
+    print(&mut Printer::new(&mut out, style, limit).paid_from(budget))?;
     budget.spend_text(out.len())?;
     Ok(out)
 }

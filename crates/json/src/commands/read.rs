@@ -131,6 +131,7 @@ pub fn mget<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             Some(text) => call.reply.bulk(&text),
             None => call.reply.null(),
         }
+        call.budget.release();
     }
     Ok(Vec::new())
 }

@@ -10,7 +10,7 @@ use crate::node::{Array, Node};
 
 /// The deepest recursion. Each filter may start again from the root, so the depth of the document is no bound.
 const DEPTH_MAX: usize = 3 * LEVELS_MAX;
-/// The most matches, which bounds their memory also for the largest documents.
+/// The most matches, which bounds their memory in indexing, where no pool may refuse them.
 const MATCHES_MAX: usize = 1 << 24;
 /// Beyond this many matches, the values of the document are counted, and each allows only a few more.
 const MATCHES_UNCOUNTED: usize = 1 << 20;
@@ -61,7 +61,7 @@ impl Path {
     ) -> Result<Vec<Node<'a>>, Exhausted> {
         let mut nodes = Vec::new();
         self.for_each(root, budget, &mut |node, _| {
-            nodes.push(node);
+            budget.push(&mut nodes, node)?;
             budget.spend(MATCH_STEPS)
         })?;
         Ok(nodes)
@@ -78,10 +78,14 @@ impl Path {
             let mut encoded_location = Vec::new();
             trail.encode(&mut encoded_location);
             budget.spend_bytes(encoded_location.len())?;
-            matches.push(Match {
-                node,
-                encoded_location,
-            });
+            budget.reserve(encoded_location.capacity())?;
+            budget.push(
+                &mut matches,
+                Match {
+                    node,
+                    encoded_location,
+                },
+            )?;
             budget.spend(2 * MATCH_STEPS)
         })?;
         Ok(matches)

@@ -1,7 +1,8 @@
 //! Calls the command of a data type, and gives it keys, time and settings.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
+use coterie_base::working_memory::{Consumer, Reservation, STEP_BYTES};
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
@@ -85,6 +86,8 @@ fn evaluate(
             loader: call.loader(),
             progress: Progress::default(),
             missing: RefCell::default(),
+            working_bytes: Cell::new(0),
+            memory: RefCell::default(),
         };
         writes.clear();
         let outcome = handler(&mut command::Call {
@@ -114,6 +117,9 @@ struct Server<'c, 'x> {
     missing: RefCell<Links>,
     loader: Loader<'c>,
     progress: Progress<CommandError>,
+    working_bytes: Cell<usize>,
+    /// The reservation of those bytes, which a small command does without.
+    memory: RefCell<Option<Reservation>>,
 }
 
 impl Host for Server<'_, '_> {
@@ -177,5 +183,17 @@ impl Resources for Server<'_, '_> {
     fn allow_memory(&self, bytes: usize) -> Outcome {
         self.progress
             .check(check_allocation(self.node, self.transaction, bytes))
+    }
+
+    fn reserve(&self, bytes: usize) -> Outcome {
+        self.working_bytes.update(|it| it.saturating_add(bytes));
+        if self.working_bytes.get() < STEP_BYTES {
+            return Ok(());
+        }
+        let (pool, mut memory) = (self.node.engine.working_memory(), self.memory.borrow_mut());
+        let memory = memory.get_or_insert_with(|| pool.reservation(Consumer::Query));
+        let reserved = memory.try_resize(self.working_bytes.get());
+        self.progress
+            .check(reserved.map_err(|it| CommandError::Line(it.to_string().into())))
     }
 }

@@ -1,5 +1,6 @@
 //! The replies of `FT.INFO` and `FT.TAGVALS`.
 
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 use super::{Index, Space};
@@ -7,7 +8,7 @@ use crate::args;
 use crate::definition::{Algorithm, Definition, Field, Kind, VectorOptions};
 use crate::error::{Result, invalid};
 use crate::matching::Scope;
-use crate::meter::Meter;
+use crate::meter::{Meter, grow};
 use crate::text::StopWords;
 
 /// The facts in `FT.INFO` that only the caller knows.
@@ -190,8 +191,13 @@ impl Index {
         all - expired.count()
     }
 
-    /// Returns the distinct tags of a field, in ascending order.
-    pub fn tag_values(&self, field: &[u8], scope: &Scope<'_>) -> Result<Vec<Vec<u8>>> {
+    /// Returns the distinct tags of a field, in ascending order, and adds them to a reservation.
+    pub fn tag_values(
+        &self,
+        field: &[u8],
+        scope: &Scope<'_>,
+        memory: &mut Reservation,
+    ) -> Result<Vec<Vec<u8>>> {
         let place = self
             .definition
             .place(field)
@@ -199,7 +205,7 @@ impl Index {
         if !matches!(self.definition.fields[place].kind, Kind::Tag { .. }) {
             return Err(invalid!("Not a tag field"));
         }
-        let meter = Meter::new(scope.stop);
+        let meter = Meter::new(scope.pool, scope.stop);
         let mut tags = Vec::new();
         for (tag, term) in self.dictionary.scan(Space::Tags(place), b"") {
             meter.tick(16)?;
@@ -207,6 +213,8 @@ impl Index {
                 .docs_with(term)
                 .any(|doc| scope.includes(self, doc.slot))
             {
+                grow(memory, &mut tags, 1)?;
+                memory.try_grow(tag.len())?;
                 tags.push(tag.to_vec());
             }
         }

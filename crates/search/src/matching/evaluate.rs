@@ -13,6 +13,8 @@ use crate::syntax::Proximity;
 
 /// Nested operators copy their candidates, and do so in chunks to bound their memory.
 const CHUNK: usize = 16_384;
+/// The bytes that filtering needs for a candidate: its score, and its copy or its part of a Bloom filter.
+const CANDIDATE_BYTES: usize = 48;
 
 pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
@@ -28,7 +30,9 @@ impl Evaluator<'_> {
         Ok(matches)
     }
 
+    /// Appends the matches of a plan. The capacity of the list stays reserved.
     fn append(&self, plan: &Plan<'_>, out: &mut Vec<Match>) -> Result<()> {
+        let elsewhere = (self.meter.reserved()).saturating_sub(out.capacity() * size_of::<Match>());
         let matches = match plan {
             Plan::Word(_) | Plan::Exact(_) => return self.append_merged(plan, &[], out),
             Plan::All => match self.index.dictionary.get(Space::Everything, b"") {
@@ -39,11 +43,16 @@ impl Evaluator<'_> {
                 let mut slots = Vec::new();
                 for slot in points.candidates(*region) {
                     self.meter.tick(8)?;
+                    self.meter.grow(&mut slots, 1)?;
                     slots.extend(points.is_in(slot, *region).then_some(slot));
                 }
+                self.meter.reserve(slots.len() * size_of::<Match>())?;
                 in_order(self.index, slots.into_iter())
             }
-            Plan::Listed(matches) => matches.clone(),
+            Plan::Listed(matches) => {
+                self.meter.reserve(size_of_val(&matches[..]))?;
+                matches.clone()
+            }
             Plan::And(children, proximity) => {
                 let mut order = self.by_size(children)?;
                 let mut matches = match order[0].unscored() {
@@ -68,8 +77,11 @@ impl Evaluator<'_> {
         if out.is_empty() {
             *out = matches;
         } else {
+            self.meter.grow(out, matches.len())?;
             out.extend(matches);
         }
+        self.meter
+            .shrink_to(elsewhere + out.capacity() * size_of::<Match>());
         Ok(())
     }
 
@@ -91,7 +103,7 @@ impl Evaluator<'_> {
         out: &mut Vec<Match>,
         score: impl Fn(&[Occurrence], u32) -> Option<f64>,
     ) -> Result<()> {
-        out.reserve(term.live as usize + others.len());
+        self.meter.grow(out, term.live as usize + others.len())?;
         let has_dead = term.has_dead_entries();
         for block in term.postings.blocks() {
             let mut work = 0;
@@ -167,15 +179,18 @@ impl Evaluator<'_> {
     ) -> Result<Vec<Match>> {
         // The stable sort merges the ascending runs. Merging whenever the list has doubled bounds its length.
         let merge = |matches: &mut Vec<Match>| {
-            matches.sort_by_key(|found| found.number);
-            matches.dedup_by(|later, kept| {
-                let same = later.number == kept.number;
-                if same {
-                    kept.score = self.scoring.either(kept.score, later.score);
-                }
-                same
-            });
-            matches.len()
+            self.meter.scoped(|| {
+                self.meter.reserve(size_of_val(&matches[..]))?;
+                matches.sort_by_key(|found| found.number);
+                matches.dedup_by(|later, kept| {
+                    let same = later.number == kept.number;
+                    if same {
+                        kept.score = self.scoring.either(kept.score, later.score);
+                    }
+                    same
+                });
+                Ok(matches.len())
+            })
         };
         let (mut matches, mut merged) = (Vec::new(), 0);
         // Nested operators come first, so that few levels hold a long list at the same time.
@@ -192,10 +207,10 @@ impl Evaluator<'_> {
         {
             self.append(child, &mut matches)?;
             if matches.len() > 2 * merged + CHUNK {
-                merged = merge(&mut matches);
+                merged = merge(&mut matches)?;
             }
         }
-        merge(&mut matches);
+        merge(&mut matches)?;
         Ok(matches)
     }
 
@@ -242,6 +257,7 @@ impl Evaluator<'_> {
             return Ok(());
         }
         self.meter.tick(4 * matches.len())?;
+        let reserved = self.meter.reserved();
         match plan {
             Plan::All => {}
             Plan::Word(word) => self.retain_words(&[word], matches)?,
@@ -281,11 +297,13 @@ impl Evaluator<'_> {
                 score.or(Some(0.0))
             })?,
         }
+        self.meter.shrink_to(reserved);
         Ok(())
     }
 
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
     fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<()> {
+        self.meter.reserve(matches.len() * CANDIDATE_BYTES)?;
         let (candidates, mut sums) = (Candidates::new(matches), vec![None; matches.len()]);
         for word in words {
             candidates.intersect(word.term, |at, occurrences| {
@@ -307,6 +325,8 @@ impl Evaluator<'_> {
         matches: &mut Vec<Match>,
         judge: fn(Option<f64>) -> Option<f64>,
     ) -> Result<()> {
+        self.meter
+            .reserve(matches.len().min(CHUNK) * CANDIDATE_BYTES)?;
         let mut kept = 0;
         for start in (0..matches.len()).step_by(CHUNK) {
             let chunk = start..matches.len().min(start + CHUNK);

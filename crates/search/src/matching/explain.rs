@@ -1,8 +1,7 @@
 //! Tells why a document is a hit, for `EXPLAINSCORE` and `matched_terms`, by matching each part of the plan against it.
 
 use super::evaluate::Evaluator;
-use super::plan::{Match, Plan, Planner};
-use super::score::Scoring;
+use super::plan::{Match, Plan};
 use super::{Hit, Search};
 use crate::error::{Result, shown};
 use crate::query::{Origin, Query};
@@ -19,42 +18,29 @@ struct Reason<'p> {
 }
 
 impl Search<'_> {
-    /// Fills those columns in the last hits, which were made of `ranked`.
-    pub(super) fn explain(&self, query: &Query, ranked: &[Match], hits: &mut [Hit]) -> Result<()> {
-        if !(query.origins.iter()).any(|it| matches!(it, Origin::Explanation | Origin::Terms)) {
-            return Ok(());
-        }
-        let (index, meter, branch) = (self.index, self.meter, self.branch);
-        let scoring = &Scoring::new(branch.scorer, index);
-        let mut planner = Planner {
-            index,
-            scoring,
-            meter,
-            language: branch.language,
-            distances: &self.distances,
-            expansions: 0,
-        };
-        let plan = planner.plan(&branch.selection.root, 1.0)?;
-        let evaluator = Evaluator {
-            index,
-            scoring,
-            meter,
-        };
-        for (found, hit) in ranked.iter().rev().zip(hits.iter_mut().rev()) {
-            let reason = Reason::of(&plan, *found, &evaluator)?;
-            for (origin, column) in query.origins.iter().zip(&mut hit.values) {
-                let value = match origin {
-                    Origin::Explanation => tree(self.summary(found), reason.as_slice()),
-                    Origin::Terms => {
-                        let mut terms = Vec::new();
-                        reason.iter().for_each(|it| it.push_terms(&mut terms));
-                        Value::List(terms.into())
-                    }
-                    _ => continue,
-                };
-                meter.allocate(value.memory())?;
-                *column = Some(value);
-            }
+    /// Fills those columns in the hit of a match.
+    pub(super) fn explain(
+        &self,
+        query: &Query,
+        plan: &Plan<'_>,
+        evaluator: &Evaluator<'_>,
+        found: &Match,
+        hit: &mut Hit,
+    ) -> Result<()> {
+        let reason = Reason::of(plan, *found, evaluator)?;
+        let origins = query.origins.iter().filter(|it| it.is_in_hit());
+        for (origin, column) in origins.zip(&mut hit.values) {
+            let value = match origin {
+                Origin::Explanation => tree(self.summary(found), reason.as_slice()),
+                Origin::Terms => {
+                    let mut terms = Vec::new();
+                    reason.iter().for_each(|it| it.push_terms(&mut terms));
+                    Value::List(terms.into())
+                }
+                _ => continue,
+            };
+            self.meter.tick(value.memory() / 16)?;
+            *column = Some(value);
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod score;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_vector::{Filter, Neighbor};
 use hashbrown::HashMap;
 
@@ -20,14 +21,17 @@ pub(crate) use score::Scorer;
 use score::Scoring;
 
 use crate::error::{Result, invalid};
-use crate::index::{Index, Space, Stamp};
-use crate::meter::Meter;
-use crate::pipeline::Step;
+use crate::index::{Index, Space};
+use crate::meter::{Meter, UNLIMITED, grow};
+use crate::pipeline::{Partial, Rows, Step};
 use crate::query::{Branch, Origin, Query, Rank, Window};
 use crate::syntax::Node;
-use crate::value::{Value, compare_keys};
+use crate::value::{Value, compare_keys, memory_of};
 
-/// The documents that a query may see, and the way to stop it.
+/// The bytes of a neighbor in the lists and tables of a query.
+const NEIGHBOR_BYTES: usize = 80;
+
+/// The documents that a query may see, its memory, and the way to stop it.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     /// The time in milliseconds, which decides whether documents have expired.
@@ -38,16 +42,19 @@ pub struct Scope<'a> {
     pub stop: &'a dyn Fn() -> bool,
     /// Whether no other result will be merged with this one. The hits before `LIMIT`'s offset are then left out.
     pub alone: bool,
+    /// The pool in which the query reserves its memory.
+    pub pool: &'a Arc<MemoryPool>,
 }
 
 impl Scope<'_> {
-    /// Returns the scope of all documents that have not expired, for a query that runs alone and is never stopped.
+    /// Returns the scope of all documents that have not expired, for a query that runs alone and has no limits.
     pub fn all(now: u64) -> Self {
         Scope {
             now,
             partitions: None,
             stop: &|| false,
             alone: true,
+            pool: &UNLIMITED,
         }
     }
 
@@ -73,17 +80,30 @@ impl Scope<'_> {
 pub struct Hit {
     /// Its key.
     pub key: Arc<[u8]>,
-    /// The stamp of the version that matched.
-    pub stamp: Stamp,
+    /// The partition of its key.
+    pub partition: u16,
+    /// The version that matched.
+    pub version: u64,
     pub(crate) fingerprint: u128,
     pub(crate) branch: usize,
     pub(crate) rank: Option<Value>,
     /// The row's columns that come from the index.
-    pub(crate) values: Vec<Option<Value>>,
+    values: Box<[Option<Value>]>,
+}
+
+impl Hit {
+    /// Returns all columns of its row, without values for those that are loaded or computed.
+    pub(crate) fn columns(&self, query: &Query) -> impl Iterator<Item = Option<Value>> {
+        let mut values = self.values.iter();
+        query.origins.iter().map(move |origin| match origin {
+            Origin::Key => Some(Value::Text(self.key.clone())),
+            _ if origin.is_in_hit() => values.next()?.clone(),
+            _ => None,
+        })
+    }
 }
 
 /// The outcome of matching.
-#[derive(Clone, Default)]
 pub struct Matches {
     /// The number of matching documents.
     pub total: u64,
@@ -93,18 +113,42 @@ pub struct Matches {
     pub(crate) skipped: usize,
     /// Whether a `LIMIT` may keep only some of the documents that rank alike, so that the order of writing chooses.
     pub may_cut_ties: bool,
+    memory: Reservation,
 }
 
 impl Index {
     /// Finds the hits of a query that was parsed with this index's definition.
     pub fn find(&self, query: &Query, scope: &Scope<'_>) -> Result<Matches> {
+        self.search(query, scope, None)
+    }
+
+    /// Answers a query that needs no contents. Each hit goes through its steps at once, and is not listed.
+    pub fn answer(&self, query: &Query, scope: &Scope<'_>) -> Result<(Matches, Partial)> {
+        let mut rows = query.rows(scope);
+        let matches = self.search(query, scope, Some(&mut rows))?;
+        rows.finish(&matches).map(|partial| (matches, partial))
+    }
+
+    fn search(
+        &self,
+        query: &Query,
+        scope: &Scope<'_>,
+        mut rows: Option<&mut Rows<'_>>,
+    ) -> Result<Matches> {
         if !Arc::ptr_eq(self.definition(), &query.definition)
             && *self.definition() != query.definition
         {
             return Err(invalid!("ERR the index has changed during the query"));
         }
-        let meter = Meter::new(scope.stop);
-        let mut matches = Matches::default();
+        let meter = Meter::new(scope.pool, scope.stop);
+        let mut matches = Matches {
+            total: 0,
+            hits: Vec::new(),
+            skipped: 0,
+            may_cut_ties: false,
+            memory: scope.pool.reservation(Consumer::Query),
+        };
+        let mut hits = 0;
         for (place, branch) in query.branches.iter().enumerate() {
             let mut search = Search {
                 index: self,
@@ -113,32 +157,10 @@ impl Index {
                 meter: &meter,
                 distances: Vec::new(),
             };
-            let keep = branch.window.map_or(usize::MAX, |window| window.end());
-            let (total, mut ranked) = search.run(keep.saturating_add(usize::from(keep > 0)))?;
-            let mut cuts = branch.window.into_iter().flat_map(|it| [it.offset, keep]);
-            matches.may_cut_ties |= cuts.any(|at| search.is_tied(&ranked, at));
-            ranked.truncate(keep);
-            matches.total += total as u64;
-            matches.skipped = branch
-                .window
-                .filter(|_| scope.alone)
-                .map_or(0, |window| window.offset);
-            let ranked = ranked.get(matches.skipped..).unwrap_or_default();
-            // Reading the keys in one loop overlaps their cache misses, which cloning them one by one would not.
-            std::hint::black_box(
-                ranked
-                    .iter()
-                    .take(64)
-                    .filter_map(|found| self.record(found.slot).key.first())
-                    .max(),
-            );
-            for found in ranked {
-                meter.tick(16 + query.origins.len())?;
-                matches.hits.push(search.hit(query, place, found));
-            }
-            search.explain(query, ranked, &mut matches.hits)?;
+            let rows = rows.as_deref_mut();
+            hits += meter.scoped(|| search.deliver(query, place, &mut matches, rows))?;
         }
-        let cuts = |it: &Window| it.offset > 0 || (1..matches.hits.len()).contains(&it.end());
+        let cuts = |it: &Window| it.offset > 0 || (1..hits).contains(&it.end());
         matches.may_cut_ties |= query
             .steps
             .iter()
@@ -158,23 +180,104 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Adds the branch's hits to the rows, or else to the matches, and returns their number.
+    fn deliver(
+        &mut self,
+        query: &Query,
+        place: usize,
+        matches: &mut Matches,
+        mut rows: Option<&mut Rows<'_>>,
+    ) -> Result<usize> {
+        let (ranked, mut listed, mut all);
+        let keeps_all = self.branch.window.is_none() && matches!(self.branch.rank, Rank::Written);
+        let (count, found): (usize, &mut dyn Iterator<Item = Match>) =
+            if keeps_all && self.is_scan() {
+                let count = self.index.count(self.scope);
+                matches.total += count as u64;
+                all = self.scan();
+                (count, &mut all)
+            } else {
+                ranked = self.window(matches)?;
+                listed = ranked.iter().copied();
+                (ranked.len(), &mut listed)
+            };
+        if rows.is_none() {
+            grow(&mut matches.memory, &mut matches.hits, count)?;
+        }
+        let scoring = Scoring::new(self.branch.scorer, self.index);
+        let is_explained =
+            (query.origins.iter()).any(|it| matches!(it, Origin::Explanation | Origin::Terms));
+        let plan = is_explained.then(|| self.plan(&scoring)).transpose()?;
+        for found in found {
+            self.meter.tick(16 + query.origins.len())?;
+            let mut hit = self.hit(query, place, &found);
+            if let Some(plan) = &plan {
+                self.explain(query, plan, &self.evaluator(&scoring), &found, &mut hit)?;
+            }
+            if let Some(rows) = &mut rows {
+                rows.add(&hit, None)?;
+            } else {
+                matches.memory.try_grow(memory_of(&hit.values))?;
+                matches.hits.push(hit);
+            }
+        }
+        Ok(count)
+    }
+
+    /// Counts the matches, and returns those that the reply may need, in order.
+    fn window(&mut self, matches: &mut Matches) -> Result<Vec<Match>> {
+        let window = self.branch.window.unwrap_or(Window::ALL);
+        let keep = window.end();
+        let (total, mut ranked) = self.run(keep.saturating_add(usize::from(keep > 0)))?;
+        matches.may_cut_ties |= self.is_tied(&ranked, window.offset) || self.is_tied(&ranked, keep);
+        matches.total += total as u64;
+        matches.skipped = if self.scope.alone { window.offset } else { 0 };
+        ranked.truncate(keep);
+        ranked.drain(..matches.skipped.min(ranked.len()));
+        // Reading the keys in one loop overlaps their cache misses, which cloning them one by one would not.
+        let records = ranked.iter().take(64).map(|it| self.index.record(it.slot));
+        std::hint::black_box(records.filter_map(|it| it.key.first()).max());
+        Ok(ranked)
+    }
+
+    /// Returns whether all documents match, with scores that need no list of them.
+    fn is_scan(&self) -> bool {
+        let Branch {
+            selection,
+            scorer,
+            rank,
+            ..
+        } = self.branch;
+        matches!(selection.root, Node::All)
+            && selection.vectors.is_empty()
+            && (*scorer != Scorer::Bm25Normalized
+                || matches!(rank, Rank::Written) && self.scope.is_whole(self.index))
+    }
+
+    /// Returns all documents of the scope, in the order of writing.
+    fn scan(&self) -> impl Iterator<Item = Match> {
+        let (index, is_whole) = (self.index, self.scope.is_whole(self.index));
+        let is_scored = self.branch.scorer != Scorer::Zero
+            || is_whole && matches!(self.branch.rank, Rank::Written);
+        (index.dictionary.get(Space::Everything, b"").into_iter())
+            .flat_map(move |term| index.docs_with(term))
+            .filter(move |doc| is_whole || self.scope.includes(index, doc.slot))
+            .map(move |doc| {
+                if is_scored {
+                    self.unfiltered(doc.slot)
+                } else {
+                    doc.into()
+                }
+            })
+    }
+
     /// Returns the number of matches, and the first `keep` of them.
     fn run(&mut self, keep: usize) -> Result<(usize, Vec<Match>)> {
         let (index, selection) = (self.index, &self.branch.selection);
         let is_unfiltered = matches!(selection.root, Node::All);
-        if is_unfiltered && matches!(self.branch.rank, Rank::Written) && self.scope.is_whole(index)
-        {
-            let all = index
-                .dictionary
-                .get(Space::Everything, b"")
-                .into_iter()
-                .flat_map(|term| index.docs_with(term));
-            return Ok((
-                index.len(),
-                all.take(keep)
-                    .map(|doc| self.unfiltered(doc.slot))
-                    .collect(),
-            ));
+        if self.is_scan() {
+            let count = index.count(self.scope);
+            return Ok((count, self.rank(self.scan(), count, keep)?));
         }
         for (place, vector) in selection.vectors.iter().enumerate() {
             let is_range = Some(place) != selection.nearest;
@@ -183,14 +286,19 @@ impl Search<'_> {
             } else {
                 Vec::new()
             };
-            self.distances.push(by_slot(&found));
+            self.distances.push(by_slot(&found, self.meter)?);
         }
-        let matches = match selection.nearest {
+        let mut matches = match selection.nearest {
             Some(place) if is_unfiltered => self.nearest_of_all(place)?,
             Some(place) => self.nearest_among(place, &self.filter()?)?,
             None => self.filter()?,
         };
-        Ok((matches.len(), self.rank(matches, keep)))
+        let count = matches.len();
+        match self.branch.rank {
+            Rank::Written => matches.truncate(keep),
+            _ => matches = self.rank(matches.into_iter(), count, keep)?,
+        }
+        Ok((count, matches))
     }
 
     /// Returns a match of `*`, which scores like a word that occurs once.
@@ -207,24 +315,30 @@ impl Search<'_> {
         }
     }
 
+    fn plan<'p>(&'p self, scoring: &'p Scoring) -> Result<Plan<'p>> {
+        let planner = Planner {
+            index: self.index,
+            scoring,
+            meter: self.meter,
+            language: self.branch.language,
+            distances: &self.distances,
+        };
+        planner.plan(&self.branch.selection.root, 1.0)
+    }
+
+    fn evaluator<'p>(&'p self, scoring: &'p Scoring) -> Evaluator<'p> {
+        Evaluator {
+            index: self.index,
+            scoring,
+            meter: self.meter,
+        }
+    }
+
     /// Returns the scored matches of the query without its KNN clause.
     fn filter(&self) -> Result<Vec<Match>> {
-        let (index, meter, branch) = (self.index, self.meter, self.branch);
+        let (index, branch) = (self.index, self.branch);
         let scoring = &Scoring::new(branch.scorer, index);
-        let mut planner = Planner {
-            index,
-            scoring,
-            meter,
-            language: branch.language,
-            distances: &self.distances,
-            expansions: 0,
-        };
-        let plan = planner.plan(&branch.selection.root, 1.0)?;
-        let evaluator = Evaluator {
-            index,
-            scoring,
-            meter,
-        };
+        let (plan, evaluator) = (self.plan(scoring)?, self.evaluator(scoring));
         let mut matches = evaluator.collect(&plan)?;
         if !self.scope.is_whole(index) {
             matches.retain(|found| self.scope.includes(index, found.slot));
@@ -254,7 +368,7 @@ impl Search<'_> {
     fn nearest(&mut self, place: usize, filter: Option<&dyn Filter>) -> Result<Vec<Neighbor>> {
         let found =
             self.branch.selection.vectors[place].run(self.index, filter, self.scope.stop)?;
-        self.distances[place] = by_slot(&found);
+        self.distances[place] = by_slot(&found, self.meter)?;
         Ok(found)
     }
 
@@ -310,73 +424,79 @@ impl Search<'_> {
             && self.sort_key(&ranked[at - 1]) == self.sort_key(&ranked[at])
     }
 
-    fn rank(&self, mut matches: Vec<Match>, keep: usize) -> Vec<Match> {
-        match self.branch.rank {
-            Rank::Written => {
-                matches.truncate(keep);
-                matches
+    /// Returns the first `keep` of `count` matches.
+    fn rank(
+        &self,
+        matches: impl Iterator<Item = Match>,
+        count: usize,
+        keep: usize,
+    ) -> Result<Vec<Match>> {
+        let mut ranked = Vec::new();
+        self.meter.grow(&mut ranked, count.min(keep))?;
+        self.meter.scoped(|| {
+            match self.branch.rank {
+                Rank::Written => ranked.extend(matches.take(keep)),
+                Rank::Score => ranked.extend(first(matches, keep, self.meter, |one, other| {
+                    (other.score.total_cmp(&one.score)).then(one.number.cmp(&other.number))
+                })?),
+                rank => {
+                    let keyed = matches.map(|found| (self.sort_key(&found), found));
+                    let best = first(keyed, keep, self.meter, |(one, this), (other, that)| {
+                        compare_keys(one.as_ref(), other.as_ref(), rank.is_descending())
+                            .then(this.number.cmp(&that.number))
+                    })?;
+                    ranked.extend(best.into_iter().map(|(_, found)| found));
+                }
             }
-            Rank::Score => first(matches.into_iter(), keep, |one, other| {
-                other
-                    .score
-                    .total_cmp(&one.score)
-                    .then(one.number.cmp(&other.number))
-            }),
-            rank => {
-                let keyed = matches
-                    .into_iter()
-                    .map(|found| (self.sort_key(&found), found));
-                let ranked = first(keyed, keep, |(one, this), (other, that)| {
-                    compare_keys(one.as_ref(), other.as_ref(), rank.is_descending())
-                        .then(this.number.cmp(&that.number))
-                });
-                ranked.into_iter().map(|(_, found)| found).collect()
-            }
-        }
+            Ok(ranked)
+        })
     }
 
     fn hit(&self, query: &Query, branch: usize, found: &Match) -> Hit {
         let record = self.index.record(found.slot);
-        let values = query.origins.iter().map(|origin| match origin {
-            Origin::Key => Some(Value::Text(record.key.clone())),
+        let origins = query.origins.iter().filter(|it| it.is_in_hit());
+        let mut values = Vec::with_capacity(origins.clone().count());
+        values.extend(origins.map(|origin| match origin {
             Origin::Score => Some(Value::Number(found.score)),
             Origin::Distance(place) => self.distance(*place, found.slot),
             Origin::Stored(field) => self.index.stored(*field, found.slot),
-            Origin::Loaded(..) | Origin::Computed | Origin::Explanation | Origin::Terms => None,
-        });
+            _ => None,
+        }));
         let (key, rank) = (record.key.clone(), self.sort_key(found));
         Hit {
             key,
-            stamp: record.stamp,
+            partition: record.stamp.partition,
+            version: record.stamp.version,
             fingerprint: record.fingerprint,
             branch,
             rank,
-            values: values.collect(),
+            values: values.into(),
         }
     }
 }
 
-fn by_slot(found: &[Neighbor]) -> HashMap<u32, f64> {
-    found
-        .iter()
-        .map(|neighbor| (neighbor.document, neighbor.distance))
-        .collect()
+fn by_slot(found: &[Neighbor], meter: &Meter<'_>) -> Result<HashMap<u32, f64>> {
+    meter.reserve(found.len() * NEIGHBOR_BYTES)?;
+    Ok(found.iter().map(|it| (it.document, it.distance)).collect())
 }
 
 /// Returns the first `count` items in an order. Most items are rejected by one comparison with the last that was kept.
 fn first<T>(
     items: impl Iterator<Item = T>,
     count: usize,
+    meter: &Meter<'_>,
     order: impl Fn(&T, &T) -> Ordering,
-) -> Vec<T> {
+) -> Result<Vec<T>> {
     let Some(last) = count.checked_sub(1) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
     let (mut kept, mut is_cut) = (Vec::with_capacity(count.min(32) * 2), false);
     for item in items {
+        meter.tick(1)?;
         if is_cut && order(&item, &kept[last]).is_ge() {
             continue;
         }
+        meter.grow(&mut kept, 1)?;
         kept.push(item);
         if kept.len() / 2 == count {
             kept.select_nth_unstable_by(last, &order);
@@ -386,7 +506,7 @@ fn first<T>(
     }
     kept.sort_unstable_by(order);
     kept.truncate(count);
-    kept
+    Ok(kept)
 }
 
 /// The slots in a scope, which is assumed to have most of them.

@@ -4,15 +4,12 @@ use hashbrown::HashMap;
 
 use super::score::{Scorer, Scoring};
 use crate::definition::Flag;
-use crate::error::{Result, at_most};
+use crate::error::Result;
 use crate::index::{Doc, Index, Points, Region, Space, Term};
 use crate::meter::Meter;
 use crate::pattern::Pattern;
 use crate::syntax::{Fields, Node, Proximity};
 use crate::text::Language;
-
-/// The most terms that the patterns of one query may select.
-const EXPANSIONS_MAX: usize = 2_000_000;
 
 /// A matching document, with the sum of its words' scores.
 #[derive(Clone, Copy)]
@@ -118,11 +115,10 @@ pub(super) struct Planner<'a> {
     pub language: Language,
     /// The distances of the slots that each vector range has found.
     pub distances: &'a [HashMap<u32, f64>],
-    pub expansions: usize,
 }
 
 impl<'a> Planner<'a> {
-    pub fn plan(&mut self, node: &Node, weight: f64) -> Result<Plan<'a>> {
+    pub fn plan(&self, node: &Node, weight: f64) -> Result<Plan<'a>> {
         let index = self.index;
         self.meter.tick(16 + index.weights.len())?;
         Ok(match node {
@@ -145,6 +141,8 @@ impl<'a> Planner<'a> {
             Node::Region { field, region } => Plan::Region(&index.points[field], *region),
             Node::Near(place) => {
                 self.meter.tick(8 * self.distances[*place].len())?;
+                self.meter
+                    .reserve(self.distances[*place].len() * size_of::<Match>())?;
                 Plan::Listed(in_order(index, self.distances[*place].keys().copied()))
             }
             Node::Keys(keys) => Plan::Listed(in_order(
@@ -159,7 +157,7 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn each(&mut self, nodes: &[Node], weight: f64) -> Result<Vec<Plan<'a>>> {
+    fn each(&self, nodes: &[Node], weight: f64) -> Result<Vec<Plan<'a>>> {
         nodes.iter().map(|node| self.plan(node, weight)).collect()
     }
 
@@ -228,7 +226,7 @@ impl<'a> Planner<'a> {
     }
 
     fn pattern(
-        &mut self,
+        &self,
         space: Space,
         pattern: &Pattern,
         fields: &Fields,
@@ -238,12 +236,7 @@ impl<'a> Planner<'a> {
         for (text, term) in self.index.dictionary.scan(space, pattern.prefix()) {
             self.meter.tick(pattern.steps(text))?;
             if pattern.matches(text) {
-                self.expansions += 1;
-                at_most(
-                    self.expansions,
-                    EXPANSIONS_MAX,
-                    "The number of terms that patterns match",
-                )?;
+                self.meter.grow(&mut lists, 1)?;
                 lists.push(match space {
                     Space::Words => Plan::Word(Word {
                         term,

@@ -2,14 +2,12 @@
 
 use super::evaluate::Evaluator;
 use super::plan::{Match, Plan};
-use crate::error::{Result, at_most};
+use crate::error::Result;
 use crate::meter::Meter;
 use crate::syntax::Proximity;
 
 /// The positions of so many documents are held at a time.
 const BATCH: usize = 256;
-/// The most positions that a batch may hold. A query that repeats a word multiplies those of long documents.
-const POSITIONS_MAX: usize = 1 << 24;
 
 /// A document's place in its batch, and a position in it.
 type Place = (u32, u32);
@@ -62,6 +60,7 @@ impl Evaluator<'_> {
         matches: &mut [Match],
         mut visit: impl FnMut(&mut Match, &mut [&[Place]]) -> Result<()>,
     ) -> Result<()> {
+        let reserved = self.meter.reserved();
         // A long phrase takes small batches, because each of its words has a list.
         for batch in matches.chunks_mut((BATCH * 8 / children.len()).clamp(1, BATCH)) {
             let (mut places, mut ranges) =
@@ -85,6 +84,7 @@ impl Evaluator<'_> {
                 }
                 visit(found, &mut lists)?;
             }
+            self.meter.shrink_to(reserved);
         }
         Ok(())
     }
@@ -96,11 +96,7 @@ impl Evaluator<'_> {
                 for (at, found) in batch.iter().enumerate() {
                     let occurrences = cursor.find(found.number).unwrap_or_default().iter();
                     self.meter.tick(4 + occurrences.len())?;
-                    at_most(
-                        out.len() + occurrences.len(),
-                        POSITIONS_MAX,
-                        "The number of word positions to compare",
-                    )?;
+                    self.meter.grow(out, occurrences.len())?;
                     let own =
                         occurrences.filter(|occurrence| word.fields.contains(occurrence.field()));
                     out.extend(own.map(|occurrence| (at as u32, occurrence.position())));

@@ -1,41 +1,54 @@
 //! One node's part of a result, and its encoding between nodes.
 
-use super::{HashCopy, Row};
+use std::sync::Arc;
+
+use coterie_base::working_memory::{MemoryPool, Reservation};
+
+use super::{HashCopy, Row, RowQueue};
 use crate::error::{Error, Result};
+use crate::meter::grow;
 use crate::value::Value;
 
-const FORMAT: u64 = 1;
+/// The first number tells whether the rows have yet to be merged. Only queries with pushdown have complete results.
+const PARTIAL: u64 = 1;
+const COMPLETE: u64 = 2;
 
 const ABSENT: u64 = 0;
 const NULL: u64 = 1;
 const NUMBER: u64 = 2;
 const TEXT: u64 = 3;
 const LIST: u64 = 4;
+const MAP: u64 = 5;
+
+/// The most bytes of the numbers that precede all rows, or the values of one.
+const HEADER_BYTES: usize = 64;
 
 /// The explanation of a score has two lists for each operator, and a level of a query has up to three operators.
 const LIST_DEPTH_MAX: usize = 8 * crate::DEPTH_MAX;
 
 /// One node's part of a result.
-#[derive(Default)]
 pub struct Partial {
+    /// Whether the node has answered alone, and has run all steps.
+    pub(super) is_complete: bool,
     pub(super) total: u64,
     pub(super) skipped: usize,
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: RowQueue,
 }
 
 impl Partial {
-    /// Encodes it for the node that answers.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+    /// Encodes it for the node that answers, and adds those bytes to a reservation.
+    pub fn encode(self, memory: &mut Reservation) -> Result<Vec<u8>> {
+        let mut out = Vec::with_capacity(HEADER_BYTES);
         for number in [
-            FORMAT,
+            if self.is_complete { COMPLETE } else { PARTIAL },
             self.total,
             self.skipped as u64,
-            self.rows.len() as u64,
+            self.rows.rows().len() as u64,
         ] {
             push_number(&mut out, number);
         }
-        for row in &self.rows {
+        for row in self.rows {
+            grow(memory, &mut out, HEADER_BYTES + row.memory())?;
             for number in [row.branch as u64, row.version, row.values.len() as u64] {
                 push_number(&mut out, number);
             }
@@ -45,16 +58,38 @@ impl Partial {
                 .for_each(|value| push_value(&mut out, value.as_ref()));
             push_bytes(&mut out, &row.hash.0);
         }
-        out
+        Ok(out)
     }
 
     /// Decodes what [`Partial::encode`] has made.
-    pub fn decode(bytes: &[u8]) -> Result<Partial> {
+    pub fn decode(bytes: &[u8], pool: &Arc<MemoryPool>) -> Result<Partial> {
         let mut reader = Reader(bytes);
+        let (mut partial, count) = reader.header(pool).ok_or(Error::Malformed)?;
+        for _ in 0..count {
+            partial.rows.push(reader.row().ok_or(Error::Malformed)?)?;
+        }
         reader
-            .partial()
-            .filter(|_| reader.0.is_empty())
+            .0
+            .is_empty()
+            .then_some(partial)
             .ok_or(Error::Malformed)
+    }
+}
+
+/// Puts the words of a reducer's state into one value.
+pub(super) fn pack(words: impl Iterator<Item = u64>) -> Value {
+    Value::Text(words.flat_map(u64::to_le_bytes).collect())
+}
+
+pub(super) fn unpack(value: &Value) -> Result<impl Iterator<Item = u64>> {
+    match value {
+        Value::Text(bytes) => Ok(bytes
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .copied()
+            .map(u64::from_le_bytes)),
+        _ => Err(Error::Malformed),
     }
 }
 
@@ -83,15 +118,15 @@ fn push_value(out: &mut Vec<u8>, value: Option<&Value>) {
             push_number(out, TEXT);
             push_bytes(out, text);
         }
-        Some(Value::List(items)) => {
-            push_number(out, LIST);
-            push_number(out, items.len() as u64);
-            items.iter().for_each(|item| push_value(out, Some(item)));
-        }
-        Some(Value::Map(_)) => {
-            unreachable!("maps are made only after merging")
-        }
+        Some(Value::List(items)) => push_items(out, LIST, items),
+        Some(Value::Map(items)) => push_items(out, MAP, items),
     }
+}
+
+fn push_items(out: &mut Vec<u8>, kind: u64, items: &[Value]) {
+    push_number(out, kind);
+    push_number(out, items.len() as u64);
+    items.iter().for_each(|item| push_value(out, Some(item)));
 }
 
 pub(super) struct Reader<'a>(pub &'a [u8]);
@@ -126,21 +161,29 @@ impl<'a> Reader<'a> {
                 self.0.split_off(..8)?.try_into().ok()?,
             ))),
             TEXT => Some(Value::text(self.bytes()?)),
-            LIST if depth < LIST_DEPTH_MAX => {
-                let mut items = Vec::new();
-                for _ in 0..self.size()? {
-                    items.push(self.value(depth + 1)??);
-                }
-                Some(Value::List(items.into()))
-            }
+            LIST => Some(Value::List(self.items(depth)?)),
+            MAP => Some(Value::Map(
+                self.items(depth).filter(|it| it.len().is_multiple_of(2))?,
+            )),
             _ => return None,
         })
+    }
+
+    fn items(&mut self, depth: usize) -> Option<Arc<[Value]>> {
+        let mut items = Vec::new();
+        for _ in 0..self.size().filter(|_| depth < LIST_DEPTH_MAX)? {
+            items.push(self.value(depth + 1)??);
+        }
+        Some(items.into())
     }
 
     fn row(&mut self) -> Option<Row> {
         let (branch, version, width) = (self.size()?, self.number()?, self.size()?);
         let rank = self.value(0)?;
-        let values = (0..width).map(|_| self.value(0)).collect::<Option<_>>()?;
+        let mut values = Vec::with_capacity(width.min(self.0.len()));
+        for _ in 0..width {
+            values.push(self.value(0)?);
+        }
         Some(Row {
             branch,
             rank,
@@ -150,13 +193,17 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn partial(&mut self) -> Option<Partial> {
-        self.number().filter(|&format| format == FORMAT)?;
-        let (total, skipped, count) = (self.number()?, self.size()?, self.size()?);
-        Some(Partial {
-            total,
-            skipped,
-            rows: (0..count).map(|_| self.row()).collect::<Option<_>>()?,
-        })
+    /// Returns a result without its rows, and their number.
+    fn header(&mut self, pool: &Arc<MemoryPool>) -> Option<(Partial, usize)> {
+        let form = self
+            .number()
+            .filter(|it| [PARTIAL, COMPLETE].contains(it))?;
+        let partial = Partial {
+            is_complete: form == COMPLETE,
+            total: self.number()?,
+            skipped: self.size()?,
+            rows: RowQueue::new(pool),
+        };
+        Some((partial, self.size()?))
     }
 }

@@ -1,41 +1,42 @@
-//! The functions of `REDUCE`.
+//! The functions of `REDUCE`, each with its state for one group.
 
-use std::sync::Arc;
-
+use coterie_base::working_memory::Reservation;
 use hashbrown::HashSet;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Row;
-use super::steps::{SortKeys, compare, parse_sort_keys};
+use super::collector::Collector;
+use super::partial::{pack, unpack};
 use crate::args::{self, Args, property};
-use crate::error::{Result, at_most, invalid};
-use crate::query::{Columns, Window};
+use crate::error::{Error, Result, at_most, invalid};
+use crate::meter::grow;
+use crate::query::Columns;
 use crate::value::Value;
 
 const SAMPLE_MAX: usize = 1000;
+/// The bytes of a value in a hash set, which may be under half full.
+const SLOT_BYTES: usize = 56;
 
+/// A query has each reducer in its empty state, and a group gets a clone.
+#[derive(Clone)]
 pub(crate) enum Reducer {
-    Count,
-    CountDistinct(usize),
-    /// A statistic of those values of a column that are numbers.
-    Statistic(usize, fn(&[f64]) -> f64),
-    /// A statistic that can also be taken of its own results for parts of the rows.
-    Fold(usize, fn(&[f64]) -> f64),
-    Mean(usize),
-    /// The sum of one column divided by that of another.
-    Ratio(usize, usize),
-    Quantile(usize, f64),
-    ToList(usize),
-    FirstValue(usize, SortKeys),
-    RandomSample(usize, usize),
-    Collect(Collect),
+    Count(f64),
+    /// A column, an associative function, and its result for the numbers so far.
+    Fold(usize, fn(f64, f64) -> f64, f64),
+    Mean {
+        column: usize,
+        sum: f64,
+        count: f64,
+    },
+    Statistic(usize, Statistic, Vec<f64>),
+    CountDistinct(usize, HashSet<Value>),
+    Collect(Collector),
 }
 
-pub(crate) struct Collect {
-    fields: Vec<(Arc<[u8]>, usize)>,
-    distinct: bool,
-    order: SortKeys,
-    window: Option<Window>,
+/// A function whose exact result needs all numbers.
+#[derive(Clone, Copy)]
+pub(crate) enum Statistic {
+    StandardDeviation,
+    Quantile(f64),
 }
 
 impl Reducer {
@@ -47,17 +48,21 @@ impl Reducer {
         let mut args = Args::new(arguments);
         let mut column = |args: &mut Args<'_>| columns.resolve(property(args.value(function)?));
         let reducer = match function {
-            "COUNT" => Reducer::Count,
-            "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(column(&mut args)?),
-            "SUM" => Reducer::Fold(column(&mut args)?, sum),
-            "MIN" => Reducer::Fold(column(&mut args)?, |numbers| {
-                numbers.iter().copied().fold(f64::INFINITY, f64::min)
-            }),
-            "MAX" => Reducer::Fold(column(&mut args)?, |numbers| {
-                numbers.iter().copied().fold(f64::NEG_INFINITY, f64::max)
-            }),
-            "AVG" => Reducer::Mean(column(&mut args)?),
-            "STDDEV" => Reducer::Statistic(column(&mut args)?, standard_deviation),
+            "COUNT" => Reducer::Count(0.0),
+            "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => {
+                Reducer::CountDistinct(column(&mut args)?, HashSet::new())
+            }
+            "SUM" => Reducer::Fold(column(&mut args)?, |sum, number| sum + number, -0.0),
+            "MIN" => Reducer::Fold(column(&mut args)?, f64::min, f64::INFINITY),
+            "MAX" => Reducer::Fold(column(&mut args)?, f64::max, f64::NEG_INFINITY),
+            "AVG" => Reducer::Mean {
+                column: column(&mut args)?,
+                sum: -0.0,
+                count: 0.0,
+            },
+            "STDDEV" => {
+                Reducer::Statistic(column(&mut args)?, Statistic::StandardDeviation, Vec::new())
+            }
             "QUANTILE" => {
                 let (column, fraction) = (column(&mut args)?, args.number(function)?);
                 if !(0.0..=1.0).contains(&fraction) {
@@ -67,9 +72,9 @@ impl Reducer {
                 args.next()
                     .map(|resolution| args::count(resolution, function))
                     .transpose()?;
-                Reducer::Quantile(column, fraction)
+                Reducer::Statistic(column, Statistic::Quantile(fraction), Vec::new())
             }
-            "TOLIST" => Reducer::ToList(column(&mut args)?),
+            "TOLIST" => Reducer::Collect(Collector::list(column(&mut args)?)),
             "FIRST_VALUE" => {
                 let value = column(&mut args)?;
                 let order = if args.eat("BY") {
@@ -77,162 +82,124 @@ impl Reducer {
                 } else {
                     Vec::new()
                 };
-                Reducer::FirstValue(value, order)
+                Reducer::Collect(Collector::first(value, order))
             }
             "RANDOM_SAMPLE" => {
                 let (column, size) = (column(&mut args)?, args.count(function)?);
                 at_most(size, SAMPLE_MAX, "Sample size")?;
-                Reducer::RandomSample(column, size)
+                Reducer::Collect(Collector::sample(column, size))
             }
-            "COLLECT" => Reducer::Collect(Collect::parse(&mut args, columns)?),
+            "COLLECT" => Reducer::Collect(Collector::parse(&mut args, columns)?),
             _ => return Err(invalid!("No such reducer: {function}")),
         };
         args.end()?;
         Ok(reducer)
     }
 
-    /// Returns the reducers for one node's rows, whose results begin at column `at`, and the one that combines those.
-    pub(super) fn split(&self, at: usize) -> Option<(Vec<Reducer>, Reducer)> {
-        Some(match *self {
-            Reducer::Count => (vec![Reducer::Count], Reducer::Fold(at, sum)),
-            Reducer::Fold(column, fold) => {
-                (vec![Reducer::Fold(column, fold)], Reducer::Fold(at, fold))
-            }
-            Reducer::Mean(column) => {
-                let count = Reducer::Statistic(column, |numbers| numbers.len() as f64);
-                (
-                    vec![Reducer::Fold(column, sum), count],
-                    Reducer::Ratio(at, at + 1),
-                )
-            }
-            _ => return None,
-        })
+    /// Returns whether its state is a number or two. Nodes without pushdown exchange only such states.
+    pub(super) fn is_scalar(&self) -> bool {
+        matches!(
+            self,
+            Reducer::Count(_) | Reducer::Fold(..) | Reducer::Mean { .. }
+        )
     }
 
-    pub(super) fn reduce(&self, rows: &[&Row]) -> Value {
-        let values = |column: usize| {
-            rows.iter()
-                .filter_map(move |row| row.get(column))
-                .filter(|value| **value != Value::Null)
-        };
+    /// Adds a row. Positions must not decrease, and order the rows of different nodes.
+    pub(super) fn add(&mut self, row: &Row, position: u64, memory: &mut Reservation) -> Result<()> {
+        let value = |column: usize| row.get(column).filter(|it| !matches!(it, Value::Null));
         let numbers = |column| {
-            values(column)
-                .flat_map(Value::items)
-                .filter_map(Value::to_number)
-                .collect::<Vec<_>>()
+            (value(column).into_iter().flat_map(Value::items)).filter_map(Value::to_number)
         };
-        match *self {
-            Reducer::Count => Value::Number(rows.len() as f64),
-            Reducer::CountDistinct(column) => {
-                Value::Number(values(column).collect::<HashSet<_>>().len() as f64)
+        match self {
+            Reducer::Count(count) => *count += 1.0,
+            Reducer::Fold(column, fold, result) => *result = numbers(*column).fold(*result, *fold),
+            Reducer::Mean { column, sum, count } => {
+                for number in numbers(*column) {
+                    *sum += number;
+                    *count += 1.0;
+                }
             }
-            Reducer::Mean(column) => Value::Number(mean(&numbers(column))),
-            Reducer::Ratio(above, below) => {
-                Value::Number(sum(&numbers(above)) / sum(&numbers(below)))
+            Reducer::Statistic(column, _, all) => append(all, numbers(*column), memory)?,
+            Reducer::CountDistinct(column, seen) => insert(seen, value(*column), memory)?,
+            Reducer::Collect(collector) => collector.add(row, position, memory)?,
+        }
+        Ok(())
+    }
+
+    /// Passes on its state, for [`Reducer::merge`] on another node.
+    pub(super) fn export(self, put: &mut impl FnMut(Value)) {
+        match self {
+            Reducer::Count(number) | Reducer::Fold(_, _, number) => put(Value::Number(number)),
+            Reducer::Mean { sum, count, .. } => {
+                put(Value::Number(sum));
+                put(Value::Number(count));
             }
-            Reducer::Statistic(column, statistic) | Reducer::Fold(column, statistic) => {
-                Value::Number(statistic(&numbers(column)))
-            }
-            Reducer::Quantile(column, fraction) => {
-                Value::Number(quantile(&mut numbers(column), fraction))
-            }
-            Reducer::ToList(column) => {
-                let mut seen = HashSet::new();
-                Value::List(
-                    values(column)
-                        .flat_map(Value::items)
-                        .filter(|value| seen.insert(*value))
-                        .cloned()
-                        .collect(),
-                )
-            }
-            Reducer::FirstValue(column, ref order) => {
-                let first = rows.iter().min_by(|one, other| compare(order, one, other));
-                first
-                    .and_then(|row| row.get(column))
-                    .cloned()
-                    .unwrap_or(Value::Null)
-            }
-            Reducer::RandomSample(column, size) => {
-                // The crate has no source of randomness, so the versions of the documents seed the order.
-                let seed = rows
-                    .iter()
-                    .fold(0u64, |seed, row| seed.wrapping_add(row.version));
-                let mut sample: Vec<_> = values(column).enumerate().collect();
-                sample.sort_by_cached_key(|(at, _)| xxh3_64_with_seed(&at.to_le_bytes(), seed));
-                Value::List(
-                    sample
-                        .into_iter()
-                        .take(size)
-                        .map(|(_, value)| value.clone())
-                        .collect(),
-                )
-            }
-            Reducer::Collect(ref collect) => collect.reduce(rows),
+            Reducer::Statistic(_, _, all) => put(pack(all.into_iter().map(f64::to_bits))),
+            Reducer::CountDistinct(_, seen) => put(Value::List(seen.into_iter().collect())),
+            Reducer::Collect(collector) => collector.export().into_iter().for_each(put),
         }
     }
-}
 
-impl Collect {
-    fn parse(args: &mut Args<'_>, columns: &mut Columns<'_>) -> Result<Collect> {
-        if !args.eat("FIELDS") {
-            return Err(invalid!("Bad arguments for COLLECT: FIELDS is required"));
+    pub(super) fn merge<'v>(
+        &mut self,
+        mut take: impl FnMut() -> Result<&'v Value>,
+        memory: &mut Reservation,
+    ) -> Result<()> {
+        let number = |state: &Value| state.to_number().ok_or(Error::Malformed);
+        match self {
+            Reducer::Count(count) => *count += number(take()?)?,
+            Reducer::Fold(_, fold, result) => *result = fold(*result, number(take()?)?),
+            Reducer::Mean { sum, count, .. } => {
+                *sum += number(take()?)?;
+                *count += number(take()?)?;
+            }
+            Reducer::Statistic(_, _, all) => {
+                append(all, unpack(take()?)?.map(f64::from_bits), memory)?
+            }
+            Reducer::CountDistinct(_, seen) => insert(seen, take()?.items(), memory)?,
+            Reducer::Collect(collector) => collector.merge([take()?, take()?], memory)?,
         }
-        let fields = if args.eat("*") {
-            columns.output().columns.clone()
-        } else {
-            let names = args.list("FIELDS")?.iter().map(|name| property(name));
-            names
-                .map(|name| Ok((name.into(), columns.resolve(name)?)))
-                .collect::<Result<_>>()?
-        };
-        let distinct = args.eat("DISTINCT");
-        let order = if args.eat("SORTBY") {
-            parse_sort_keys(args.list("SORTBY")?, columns)?
-        } else {
-            Vec::new()
-        };
-        let window = if args.eat("LIMIT") {
-            Some(Window {
-                offset: args.count("LIMIT")?,
-                count: args.count("LIMIT")?,
-            })
-        } else {
-            None
-        };
-        Ok(Collect {
-            fields,
-            distinct,
-            order,
-            window,
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Value {
+        Value::Number(match self {
+            Reducer::Count(number) | Reducer::Fold(_, _, number) => number,
+            Reducer::Mean { sum, count, .. } => sum / count,
+            Reducer::Statistic(_, Statistic::StandardDeviation, all) => standard_deviation(&all),
+            Reducer::Statistic(_, Statistic::Quantile(fraction), mut all) => {
+                quantile(&mut all, fraction)
+            }
+            Reducer::CountDistinct(_, seen) => seen.len() as f64,
+            Reducer::Collect(collector) => return collector.finish(),
         })
     }
+}
 
-    fn reduce(&self, rows: &[&Row]) -> Value {
-        let mut rows = rows.to_vec();
-        rows.sort_by(|one, other| compare(&self.order, one, other));
-        let entry = |row: &Row| {
-            let pairs = self.fields.iter().filter_map(|(name, column)| {
-                Some([Value::Text(name.clone()), row.get(*column)?.clone()])
-            });
-            Value::Map(pairs.flatten().collect())
-        };
-        let mut seen = HashSet::new();
-        let entries = rows
-            .into_iter()
-            .map(entry)
-            .filter(|entry| !self.distinct || seen.insert(entry.clone()));
-        let window = self.window.unwrap_or(Window::first(usize::MAX));
-        Value::List(entries.skip(window.offset).take(window.count).collect())
+fn append(
+    all: &mut Vec<f64>,
+    numbers: impl Iterator<Item = f64>,
+    memory: &mut Reservation,
+) -> Result<()> {
+    for number in numbers {
+        grow(memory, all, 1)?;
+        all.push(number);
     }
+    Ok(())
 }
 
-fn sum(numbers: &[f64]) -> f64 {
-    numbers.iter().sum()
-}
-
-fn mean(numbers: &[f64]) -> f64 {
-    sum(numbers) / numbers.len() as f64
+fn insert<'v>(
+    seen: &mut HashSet<Value>,
+    values: impl IntoIterator<Item = &'v Value>,
+    memory: &mut Reservation,
+) -> Result<()> {
+    for value in values {
+        if !seen.contains(value) {
+            memory.try_grow(SLOT_BYTES + value.memory())?;
+            seen.insert(value.clone());
+        }
+    }
+    Ok(())
 }
 
 /// Returns the standard deviation of a sample.
@@ -240,7 +207,7 @@ fn standard_deviation(numbers: &[f64]) -> f64 {
     if numbers.len() < 2 {
         return 0.0;
     }
-    let mean = mean(numbers);
+    let mean = numbers.iter().sum::<f64>() / numbers.len() as f64;
     (numbers
         .iter()
         .map(|number| (number - mean).powi(2))

@@ -1,12 +1,14 @@
 //! Writes the rows of a finished query in RESP2 or RESP3.
 
+use std::collections::vec_deque::Iter;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::text::format_double;
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::{Row, expand};
+use super::{Row, RowQueue, expand};
+use crate::error::Result;
 use crate::query::{KEY, Output};
 use crate::value::Value;
 
@@ -35,7 +37,7 @@ pub struct Results {
     shape: Shape,
     output: Arc<Output>,
     total: u64,
-    rows: std::vec::IntoIter<Row>,
+    rows: RowQueue,
     warnings: Vec<String>,
     elapsed: Duration,
 }
@@ -43,15 +45,15 @@ pub struct Results {
 impl Results {
     /// Returns about the size in memory of each row that has yet to be written.
     pub fn sizes(&self) -> impl Iterator<Item = usize> {
-        self.rows.as_slice().iter().map(Row::bytes)
+        (self.rows.rows().iter()).map(|row| size_of::<Row>() + row.memory())
     }
 
-    pub(super) fn new(shape: Shape, output: Arc<Output>, total: u64, rows: Vec<Row>) -> Results {
+    pub(super) fn new(shape: Shape, output: Arc<Output>, total: u64, rows: RowQueue) -> Results {
         Results {
             shape,
             output,
             total,
-            rows: rows.into_iter(),
+            rows,
             warnings: Vec::new(),
             elapsed: Duration::ZERO,
         }
@@ -72,77 +74,60 @@ impl Results {
         self.elapsed = elapsed;
     }
 
-    /// Estimates the bytes of the remaining rows, in time proportional to their number.
-    pub fn memory(&self) -> usize {
-        let values = |row: &Row| {
-            size_of_val(&row.values[..])
-                + row
-                    .values
-                    .iter()
-                    .flatten()
-                    .map(Value::memory)
-                    .sum::<usize>()
-        };
-        self.rows
-            .as_slice()
-            .iter()
-            .map(|row| size_of::<Row>() + values(row) + row.hash.0.len())
-            .sum()
-    }
-
     /// Takes the rows of the vector search out of a hybrid query with cursors. Both parts are then written as aggregations.
-    pub fn split_hybrid(&mut self) -> Option<Results> {
+    pub fn split_hybrid(&mut self) -> Result<Option<Results>> {
         let Shape::Hybrid = self.shape else {
-            return None;
+            return Ok(None);
         };
-        let (by_text, by_vector) = self.rows.by_ref().partition(|row| row.branch == 0);
-        let [by_text, by_vector] = [by_text, by_vector].map(|rows: Vec<Row>| Results {
+        let [by_text, by_vector] = self.rows.split_branches()?.map(|rows: RowQueue| Results {
             warnings: self.warnings.clone(),
             ..Results::new(
                 Shape::Aggregate,
                 self.output.clone(),
-                rows.len() as u64,
+                rows.rows().len() as u64,
                 rows,
             )
         });
         *self = by_text;
-        Some(by_vector)
+        Ok(Some(by_vector))
     }
 
     /// Writes the whole reply.
     pub fn write(self, reply: &mut ReplyWriter<'_>) {
-        self.write_rows(self.rows.as_slice(), reply);
+        self.write_rows(self.rows.rows().iter(), reply);
     }
 
     /// Writes the next rows and the cursor's identifier, which is 0 after the last. Returns whether rows remain.
     pub fn write_page(&mut self, count: usize, id: u64, reply: &mut ReplyWriter<'_>) -> bool {
-        let page: Vec<_> = self.rows.by_ref().take(count).collect();
-        let remains = self.rows.len() > 0;
+        let remains = self.rows.rows().len() > count;
         reply.array(2);
-        self.write_rows(&page, reply);
+        self.write_rows(
+            self.rows.rows().range(..count.min(self.rows.rows().len())),
+            reply,
+        );
+        self.rows.by_ref().take(count).for_each(drop);
         reply.integer(if remains { id as i64 } else { 0 });
         remains
     }
 
-    fn write_rows(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+    fn write_rows(&self, rows: Iter<'_, Row>, reply: &mut ReplyWriter<'_>) {
         match (self.shape, reply.version() == RespVersion::Resp2) {
             (Shape::Hybrid, _) => self.write_hybrid(rows, reply),
             (_, false) => self.write_map(rows, reply),
             (Shape::Aggregate, true) => {
                 reply.array(1 + rows.len());
                 reply.integer(self.total as i64);
-                rows.iter().for_each(|row| self.write_fields(row, reply));
+                rows.for_each(|row| self.write_fields(row, reply));
             }
             (Shape::Search(shape), true) => {
                 reply.array(1 + rows.len() * shape.parts());
                 reply.integer(self.total as i64);
-                rows.iter()
-                    .for_each(|row| self.write_result(shape, row, reply));
+                rows.for_each(|row| self.write_result(shape, row, reply));
             }
         }
     }
 
-    fn write_map(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+    fn write_map(&self, rows: Iter<'_, Row>, reply: &mut ReplyWriter<'_>) {
         reply.map(5);
         reply.simple("attributes");
         reply.array(0);
@@ -171,13 +156,13 @@ impl Results {
         self.write_warnings("warning", reply);
     }
 
-    fn write_hybrid(&self, rows: &[Row], reply: &mut ReplyWriter<'_>) {
+    fn write_hybrid(&self, rows: Iter<'_, Row>, reply: &mut ReplyWriter<'_>) {
         reply.map(4);
         reply.simple("total_results");
         reply.integer(self.total as i64);
         reply.simple("results");
         reply.array(rows.len());
-        rows.iter().for_each(|row| self.write_fields(row, reply));
+        rows.for_each(|row| self.write_fields(row, reply));
         self.write_warnings("warnings", reply);
         reply.simple("execution_time");
         reply.double(self.elapsed.as_secs_f64() * 1000.0);

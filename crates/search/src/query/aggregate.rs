@@ -72,6 +72,7 @@ pub(super) fn parse<'a>(
     Ok(Query {
         timeout: options.timeout,
         cursor: clauses.cursor,
+        has_pushdown: settings.has_pushdown,
         ..Query::new(definition, branch, columns, steps, Shape::Aggregate)
     })
 }

@@ -30,6 +30,13 @@ pub(crate) enum Origin {
     Computed,
 }
 
+impl Origin {
+    /// Returns whether a hit has a value for it, apart from its key.
+    pub fn is_in_hit(&self) -> bool {
+        !matches!(self, Origin::Key | Origin::Loaded(..) | Origin::Computed)
+    }
+}
+
 /// The columns of a reply.
 #[derive(Default)]
 pub(crate) struct Output {

@@ -42,6 +42,8 @@ pub struct Settings {
     pub max_results: usize,
     /// The fewest bytes in a prefix, suffix or infix that matches anything.
     pub min_prefix: usize,
+    /// Whether each node runs as many steps of an aggregation as it can. All nodes of a query must agree on this.
+    pub has_pushdown: bool,
 }
 
 impl Default for Settings {
@@ -50,6 +52,7 @@ impl Default for Settings {
             dialect: 1,
             max_results: 1_000_000,
             min_prefix: 2,
+            has_pushdown: true,
         }
     }
 }
@@ -73,6 +76,7 @@ pub(crate) struct Window {
 impl Window {
     /// Redis returns this many rows of a search or a sort without `LIMIT`.
     pub const DEFAULT: Window = Window::first(10);
+    pub const ALL: Window = Window::first(usize::MAX);
 
     pub const fn first(count: usize) -> Window {
         Window { offset: 0, count }
@@ -80,11 +84,6 @@ impl Window {
 
     pub fn end(self) -> usize {
         self.offset.saturating_add(self.count)
-    }
-
-    pub fn cut<T>(self, rows: &mut Vec<T>) {
-        rows.truncate(self.end());
-        rows.drain(..self.offset.min(rows.len()));
     }
 }
 
@@ -174,8 +173,8 @@ pub struct Query {
     pub(crate) origins: Vec<Origin>,
     /// Whether rows also have all fields of their hashes.
     pub(crate) loads_hash: bool,
-    /// The grouping that each node does before merging, so that it sends groups instead of rows.
-    pub(crate) local_group: Option<Step>,
+    /// See [`Settings::has_pushdown`].
+    pub(crate) has_pushdown: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
@@ -210,11 +209,7 @@ impl Query {
     ) -> Query {
         let dialect = columns.dialect;
         let (origins, loads_hash, output) = columns.finish();
-        let mut local_group = None;
         if !matches!(shape, Shape::Hybrid) {
-            if branch.nearest().is_none() {
-                local_group = steps.first_mut().and_then(Step::split_group);
-            }
             branch.absorb(&mut steps, &origins);
             if !matches!(branch.rank, Rank::Score)
                 && !origins.iter().any(|origin| matches!(origin, Origin::Score))
@@ -229,7 +224,7 @@ impl Query {
             fusion: None,
             origins,
             loads_hash,
-            local_group,
+            has_pushdown: false,
             steps,
             output,
             shape,
@@ -283,8 +278,9 @@ impl Query {
         index.put(
             &hit.key,
             crate::Stamp {
+                partition: hit.partition,
+                version: hit.version,
                 expires_at: None,
-                ..hit.stamp
             },
             self.definition.analyze(extract),
         );
@@ -306,7 +302,7 @@ impl Query {
                 let mut columns = self
                     .origins
                     .iter()
-                    .zip(again.values.iter().zip(&hit.values));
+                    .zip(again.columns(self).zip(hit.columns(self)));
                 (matches!(self.branches[hit.branch].rank, Rank::Score) || again.rank == hit.rank)
                     && columns.all(|(origin, (new, old))| {
                         matches!(origin, Origin::Score | Origin::Explanation) || new == old

@@ -96,14 +96,11 @@ fn leaders_send_groups_instead_of_rows() {
         json!([1, ["color", "red", "mean", "148.552980132", "count", "302"]])
     );
     let query = store.parse(Aggregate, &split(line)).unwrap();
-    assert!(
-        store
-            .partial(&query, &crate::Scope::all(0))
-            .unwrap()
-            .encode()
-            .len()
-            < 100
-    );
+    let scope = crate::Scope {
+        alone: false,
+        ..crate::Scope::all(0)
+    };
+    assert!(store.encoded(&query, &scope).unwrap().len() < 100);
 }
 
 #[test]

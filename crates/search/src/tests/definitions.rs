@@ -1,5 +1,6 @@
 //! `FT.CREATE`, `FT.ALTER`, `FT.INFO` and `FT.TAGVALS`.
 
+use coterie_base::working_memory::Consumer;
 use coterie_protocol::RespVersion;
 use serde_json::{Value as Json, json};
 
@@ -164,7 +165,14 @@ fn a_filter_selects_documents() {
     );
     assert_eq!(store.keys("*"), "a");
     assert_eq!(
-        store.index.tag_values(b"t", &Scope::all(0)).unwrap(),
+        store
+            .index
+            .tag_values(
+                b"t",
+                &Scope::all(0),
+                &mut store.pool.reservation(Consumer::Query)
+            )
+            .unwrap(),
         [b"x"]
     );
     assert!(store.index.definition().reads_field(b"age"));

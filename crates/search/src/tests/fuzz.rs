@@ -123,9 +123,9 @@ proptest! {
     fn fuzz_partial_results(changes in vec(any::<(prop::sample::Index, u8)>(), 0..3)) {
         let store = store();
         let query = store.parse(Command::Search, &split("* SORTBY n WITHSCORES"))?;
-        let mut bytes = store.partial(&query, &Scope::all(0))?.encode();
+        let mut bytes = store.encoded(&query, &Scope::all(0))?;
         changes.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
-        match Partial::decode(&bytes).and_then(|partial| query.finish(vec![partial], &|| false)) {
+        match Partial::decode(&bytes, &store.pool).and_then(|partial| query.finish(vec![partial], &store.pool, &|| false)) {
             Ok(results) => results.write(&mut coterie_protocol::ReplyWriter::new(&mut Vec::new(), coterie_protocol::RespVersion::Resp3)),
             Err(_) => prop_assert!(!changes.is_empty()),
         }

@@ -6,6 +6,7 @@ mod definitions;
 mod fuzz;
 mod maintenance;
 mod matching;
+mod memory;
 mod options;
 mod recorded;
 mod saving;

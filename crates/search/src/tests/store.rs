@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_json::Document;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use serde_json::{Value as Json, json};
@@ -39,6 +40,8 @@ impl Stored {
 pub struct Store {
     pub index: Index,
     pub now: u64,
+    pub pool: Arc<MemoryPool>,
+    pub has_pushdown: bool,
     values: BTreeMap<Vec<u8>, Stored>,
     version: u64,
 }
@@ -80,6 +83,8 @@ impl Store {
         Store {
             index: Index::new(Arc::new(definition)),
             now: 0,
+            pool: MemoryPool::unlimited(),
+            has_pushdown: true,
             values: BTreeMap::new(),
             version: 0,
         }
@@ -137,30 +142,39 @@ impl Store {
     pub fn parse(&self, command: Command, args: &[Vec<u8>]) -> Result<Query, Error> {
         let settings = Settings {
             dialect: 2,
+            has_pushdown: self.has_pushdown,
             ..Settings::default()
         };
         Query::parse(command, &slices(args), self.index.definition(), &settings)
     }
 
     pub fn partial(&self, query: &Query, scope: &Scope<'_>) -> Result<Partial, Error> {
-        let matches = self.index.find(query, scope)?;
-        let mut rows = query.rows(&matches);
-        for hit in &matches.hits {
-            rows.add(
-                hit,
-                query
-                    .needs_contents()
-                    .then(|| self.values[&*hit.key].content()),
-            )?;
+        let scope = &Scope {
+            pool: &self.pool,
+            ..*scope
+        };
+        if !query.needs_contents() {
+            return Ok(self.index.answer(query, scope)?.1);
         }
-        rows.finish(scope.stop)
+        let (matches, mut rows) = (self.index.find(query, scope)?, query.rows(scope));
+        for hit in &matches.hits {
+            rows.add(hit, Some(self.values[&*hit.key].content()))?;
+        }
+        rows.finish(&matches)
+    }
+
+    pub fn encoded(&self, query: &Query, scope: &Scope<'_>) -> Result<Vec<u8>, Error> {
+        self.partial(query, scope)?
+            .encode(&mut self.pool.reservation(Consumer::Query))
     }
 
     pub fn results(&self, command: Command, args: &[Vec<u8>]) -> Result<Results, Error> {
         let query = self.parse(command, args)?;
-        query.finish(vec![self.partial(&query, &Scope::all(self.now))?], &|| {
-            false
-        })
+        query.finish(
+            vec![self.partial(&query, &Scope::all(self.now))?],
+            &self.pool,
+            &|| false,
+        )
     }
 
     pub fn run(&self, command: Command, args: &[Vec<u8>]) -> Result<Json, Error> {
@@ -177,9 +191,9 @@ impl Store {
                 alone: false,
                 ..Scope::all(self.now)
             };
-            Partial::decode(&self.partial(&query, &scope)?.encode())
+            Partial::decode(&self.encoded(&query, &scope)?, &self.pool)
         });
-        let results = query.finish(partials.collect::<Result<_, _>>()?, &|| false)?;
+        let results = query.finish(partials.collect::<Result<_, _>>()?, &self.pool, &|| false)?;
         Ok(reply(RespVersion::Resp2, |writer| results.write(writer)))
     }
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_types::codec::Reader;
 use coterie_types::command::{Error, Outcome};
@@ -21,7 +22,13 @@ type Note<'a> = (&'a str, &'a [&'a [u8]]);
 
 impl Query {
     /// Writes the reply from what [`Query::row`] has returned, in any order.
-    pub fn reply(&self, rows: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Outcome {
+    pub fn reply(
+        &self,
+        rows: &[Vec<u8>],
+        memory: &mut Reservation,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Outcome {
+        reserve(memory, rows.len() * size_of::<Row<'_>>())?;
         let mut rows: Vec<_> = rows
             .iter()
             .map(|it| Row::decode(it).map_err(|_| DAMAGED))
@@ -52,7 +59,7 @@ impl Query {
                 }
             }
             Output::Range(range, Some(grouping)) => {
-                self.write_groups(&rows, range, grouping, reply)
+                self.write_groups(&rows, range, grouping, memory, reply)?
             }
         }
         Ok(())
@@ -96,8 +103,9 @@ impl Query {
         rows: &[Row<'_>],
         range: &Range,
         grouping: &Grouping,
+        memory: &mut Reservation,
         reply: &mut ReplyWriter<'_>,
-    ) {
+    ) -> Outcome {
         let (label, reducer) = (&grouping.label[..], grouping.reducer.name().as_bytes());
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for row in rows {
@@ -105,6 +113,15 @@ impl Query {
                 groups.entry(value).or_default().push(row);
             }
         }
+        // The samples of one group at a time are copied, and sorted with a buffer of up to their size.
+        reserve(
+            memory,
+            2 * groups
+                .values()
+                .map(|it| sample_bytes(it))
+                .max()
+                .unwrap_or(0),
+        )?;
         begin_entries(groups.len(), reply);
         for (value, members) in groups {
             let keys = Vec::from_iter(members.iter().map(|it| it.key));
@@ -123,12 +140,22 @@ impl Query {
             );
             grouping.write_samples(&members, range, reply);
         }
+        Ok(())
     }
+}
+
+fn reserve(memory: &mut Reservation, bytes: usize) -> Outcome {
+    (memory.try_grow(bytes)).map_err(|error| Error::Line(error.to_string().into()))
+}
+
+fn sample_bytes(members: &[&Row<'_>]) -> usize {
+    members.iter().map(|it| it.samples.len()).sum()
 }
 
 impl Grouping {
     fn write_samples(&self, members: &[&Row<'_>], range: &Range, reply: &mut ReplyWriter<'_>) {
-        let mut samples = Vec::from_iter(members.iter().flat_map(|it| rows::samples(it.samples)));
+        let mut samples = Vec::with_capacity(sample_bytes(members) / size_of::<Sample>());
+        samples.extend(members.iter().flat_map(|it| rows::samples(it.samples)));
         match range.order {
             Order::Ascending => samples.sort_by_key(|it| it.time),
             Order::Descending => samples.sort_by_key(|it| Reverse(it.time)),

@@ -1,5 +1,6 @@
 //! Runs commands by their name, and answers queries by label with a scan.
 
+use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_protocol::{OwnedRequest, ReplyWriter};
 use coterie_types::command::{Call, Error, Handler, Outcome};
 use coterie_types::testing::Database;
@@ -68,6 +69,11 @@ fn query(database: &Database, kind: Kind, arguments: &[Vec<u8>]) -> Outcome<Vec<
             rows.push(query.row(key, series, source, database)?);
         }
     }
-    query.reply(&rows, &mut ReplyWriter::new(&mut out, database.version))?;
+    let mut memory = MemoryPool::unlimited().reservation(Consumer::Query);
+    query.reply(
+        &rows,
+        &mut memory,
+        &mut ReplyWriter::new(&mut out, database.version),
+    )?;
     Ok(out)
 }

@@ -105,7 +105,11 @@ pub fn list(call: &mut Call<'_, '_>) -> Outcome {
     ensure(option.is_none_or(is_known), "WITHCOUNT keyword expected")?;
     let Sketch { header, array } = existing::<TopK>(call)?;
     call.host.allow_work(header.heap_work())?;
-    let mut entries = Vec::from_iter(header.entries(array).filter(|it| it.0.count > 0));
+    let mut entries = Vec::new();
+    for entry in header.entries(array).filter(|it| it.0.count > 0) {
+        call.host.reserve(2 * size_of_val(&entry) + entry.1.len())?;
+        entries.push(entry);
+    }
     entries.sort_by_key(|it| Reverse(it.0.count));
     call.reply
         .array(entries.len() * if option.is_some() { 2 } else { 1 });

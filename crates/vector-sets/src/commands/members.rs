@@ -94,8 +94,9 @@ pub fn vrandmember(call: &mut Call<'_, '_>) -> Outcome {
         }
         Some(count) => {
             // A Fisher-Yates shuffle of the ranks, which stores only those that have moved.
-            let mut moved = HashMap::new();
-            let ranks = (0..elements.len().min(count as usize)).map(|place| {
+            let (count, mut moved) = (elements.len().min(count as usize), HashMap::new());
+            host.reserve(2 * count * size_of::<(usize, usize)>())?;
+            let ranks = (0..count).map(|place| {
                 let (drawn, displaced) = (draw_from(place), *moved.get(&place).unwrap_or(&place));
                 moved.insert(drawn, displaced).unwrap_or(drawn)
             });

@@ -2,6 +2,7 @@
 
 mod table;
 
+use coterie_base::working_memory::Consumer;
 use coterie_json::commands::{self, Change, Documents, Error, Handler, Write};
 use coterie_json::{Budget, Document, JsonType};
 use coterie_modules::modules::writes;
@@ -45,6 +46,17 @@ fn run_on(
         call.transaction.get(call.database, request.arg(key));
     }
     let is_shared = matches!(call.haste, Haste::Shared);
+    let budget = match is_shared {
+        true => Budget::short(),
+        false => Budget::full()
+            .with_text_limit(reply_limit::of_server(&call.node.config.load()))
+            .with_memory(
+                call.node
+                    .engine
+                    .working_memory()
+                    .reservation(Consumer::Query),
+            ),
+    };
     let outcome = handler(&mut commands::Call {
         request,
         documents: &Keys {
@@ -52,12 +64,11 @@ fn run_on(
             database: call.database,
         },
         reply: call.reply,
-        budget: &if is_shared {
-            Budget::short()
-        } else {
-            Budget::full().with_text_limit(reply_limit::of_server(&call.node.config.load()))
-        },
+        budget: &budget,
     });
+    if let Some(refusal) = budget.refusal() {
+        return Err(CommandError::Line(refusal.to_string().into()));
+    }
     match outcome {
         Ok(writes) if writes.is_empty() => Ok(()),
         Ok(writes) => write(call, &writes),

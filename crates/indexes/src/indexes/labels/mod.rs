@@ -10,11 +10,11 @@ use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use coterie_search::Index;
 use coterie_series::query::{Kind, Query};
 
-use super::Search;
 use super::access::Permissions;
 use super::live::LiveIndex;
 use super::query::{ask_under_locks, prepare};
-use super::question::Question;
+use super::question::{Answers, Question};
+use super::{Search, reservation};
 use crate::aside::aside;
 use crate::executor::interruption::refusal;
 use crate::executor::routing::whole_replica::WholeReplica;
@@ -67,11 +67,11 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
     let config = node.config.load_full();
     while call.transaction.is_some() {
         let question = Question::parse(asked.words(&round).request(), &index.definition, &config)?;
-        let mut found = ask_under_locks(call, index.clone(), question.into(), None)?.series;
-        if !round.advance(&mut found) {
+        let mut answers = ask_under_locks(call, index.clone(), question.into(), None)?;
+        if !round.advance(&mut answers.series) {
             return Ok(Box::pin(ready(asked.reply(
                 &node,
-                found,
+                answers,
                 reply_limit::of_server(&config),
             )?)));
         }
@@ -86,9 +86,9 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
                 .await?
                 .whole()?;
             if !round.advance(&mut answers.series) {
-                let reply =
-                    move || asked.reply(&node, answers.series, reply_limit::of_clients(&config));
-                return if answers.are_large {
+                let are_large = answers.are_large;
+                let reply = move || asked.reply(&node, answers, reply_limit::of_clients(&config));
+                return if are_large {
                     aside(reply).await
                 } else {
                     reply()
@@ -112,7 +112,8 @@ impl Asked {
         SeriesQuestion::words(self.kind, round, self.request.request())
     }
 
-    fn reply(&self, node: &Node, found: Vec<Keyed>, limit: usize) -> Result<Vec<u8>, CommandError> {
+    fn reply(&self, node: &Node, answers: Answers, limit: usize) -> Result<Vec<u8>, CommandError> {
+        let (found, mut memory) = (answers.series, reservation(node));
         // As with `KEYS`, any user may learn the names.
         if !matches!(self.kind, Kind::Keys)
             && !found.iter().all(|it| self.permissions.may_read(&it.0))
@@ -120,8 +121,9 @@ impl Asked {
             return Err(self.permissions.refuse(node, SOME_KEYS));
         }
         let (rows, mut written) = (Vec::from_iter(found.into_iter().map(|it| it.1)), Ok(()));
-        let reply =
-            reply_limit::build(self.resp, limit, |it| written = self.query.reply(&rows, it));
+        let reply = reply_limit::build(self.resp, limit, |it| {
+            written = self.query.reply(&rows, &mut memory, it)
+        });
         written
             .map(|()| reply)
             .map_err(|it| refusal(it, self.request.request()))

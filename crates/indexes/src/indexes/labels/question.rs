@@ -1,8 +1,10 @@
 //! Answers a query by labels for the series of this node.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::{OwnedRequest, Request};
 use coterie_search::Definition;
 use coterie_series::Series;
@@ -18,7 +20,8 @@ use crate::executor::interruption::{Progress, refusal};
 use crate::indexes::load::Loader;
 use crate::indexes::local::{Data, Task};
 use crate::indexes::pace::{Interrupt, Pace};
-use crate::indexes::question::MALFORMED;
+use crate::indexes::question::{Answer, MALFORMED};
+use crate::indexes::reservation;
 use crate::node::Node;
 
 /// The first word of the question. Its kind and round follow in one word, and then the client's request.
@@ -26,10 +29,6 @@ pub const QUESTION: &[u8] = b"series";
 const KINDS: [Kind; 4] = [Kind::Range, Kind::ReverseRange, Kind::Get, Kind::Keys];
 /// The work that a thread with other clients takes on, in nanoseconds.
 const BRIEF_NS: usize = 1_000_000;
-
-const TOO_LARGE: CommandError = CommandError::line(
-    "ERR TSDB: the result is too large. Use a narrower filter or range, or an aggregation.",
-);
 
 /// The key of a series, and what its round has asked for.
 pub type Keyed = (Vec<u8>, Vec<u8>);
@@ -106,7 +105,7 @@ impl SeriesQuestion {
         (node, task): (&Node, &Task),
         loader: &mut Loader<'_>,
         data: &mut Data<'_, '_>,
-    ) -> Result<Option<Vec<Keyed>>, Interrupt> {
+    ) -> Result<Option<Answer>, Interrupt> {
         let (store, is_search) = (loader.store, !matches!(self.round, Round::Heads(_)));
         let keys: Vec<&[u8]> = match &self.round {
             Round::Heads(keys) => keys
@@ -125,10 +124,12 @@ impl SeriesQuestion {
         let mut budget = Budget {
             node,
             pace: loader.pace,
-            bytes_left: loader.bytes_max,
+            memory: reservation(node).into(),
             progress: Progress::default(),
         };
-        let mut found = Vec::new();
+        let mut memory = reservation(node);
+        memory.try_grow(keys.len() * size_of::<Keyed>())?;
+        let mut found = Vec::with_capacity(keys.len());
         for key in keys {
             loader.pace.check()?;
             let value = loader.module_value(data, key)?;
@@ -140,18 +141,17 @@ impl SeriesQuestion {
                     false => continue,
                 }
             };
-            if let Some(bytes) = self
+            if let Some(mut bytes) = self
                 .read(key, series, &budget)
                 .map_err(|it| budget.explain(it))?
             {
-                budget.bytes_left = budget
-                    .bytes_left
-                    .checked_sub(key.len() + bytes.len())
-                    .ok_or(TOO_LARGE)?;
+                bytes.shrink_to_fit();
+                budget.memory.get_mut().resize(0);
+                memory.try_grow(key.len() + bytes.len())?;
                 found.push((key.to_vec(), bytes));
             }
         }
-        Ok(Some(found))
+        Ok(Some(Answer::Series(found, memory)))
     }
 
     fn has_required_labels(&self, series: &Series) -> bool {
@@ -190,7 +190,8 @@ impl SeriesQuestion {
 struct Budget<'a> {
     node: &'a Node,
     pace: &'a Pace,
-    bytes_left: usize,
+    /// The memory for reading one series.
+    memory: RefCell<Reservation>,
     progress: Progress<Interrupt>,
 }
 
@@ -217,7 +218,11 @@ impl Resources for Budget<'_> {
     }
 
     fn allow_memory(&self, bytes: usize) -> Outcome {
+        self.reserve(bytes)
+    }
+
+    fn reserve(&self, bytes: usize) -> Outcome {
         self.progress
-            .check((bytes <= self.bytes_left).then_some(()).ok_or(TOO_LARGE))
+            .check(self.memory.borrow_mut().try_grow(bytes))
     }
 }

@@ -1,0 +1,185 @@
+//! Streams rows through the steps of a query. Only groups, sorts and the result hold any.
+
+use std::sync::Arc;
+
+use coterie_base::working_memory::MemoryPool;
+
+use super::groups::{Groups, Phase};
+use super::steps::{SortKeys, compare};
+use super::{Row, RowQueue, Step};
+use crate::error::Result;
+use crate::expression::Expression;
+use crate::meter::Meter;
+use crate::query::{Query, Window};
+
+/// A running step.
+enum Stage<'q> {
+    Apply(&'q Expression, usize),
+    Filter {
+        condition: &'q Expression,
+        passed: u64,
+    },
+    Limit {
+        window: Window,
+        seen: usize,
+    },
+    Group(Groups<'q>),
+    /// Passes on the first `count` rows by the keys, but leaves their order alone.
+    Top {
+        keys: &'q SortKeys,
+        count: usize,
+        rows: RowQueue,
+    },
+    Sort(&'q SortKeys, RowQueue),
+}
+
+pub(super) struct Pipeline<'q> {
+    stages: Vec<Stage<'q>>,
+    output: RowQueue,
+}
+
+impl<'q> Pipeline<'q> {
+    pub fn new(steps: &'q [Step], pool: &Arc<MemoryPool>) -> Self {
+        let mut stages = Vec::new();
+        for (at, step) in steps.iter().enumerate() {
+            stages.extend(Stage::top(&steps[at..], pool));
+            stages.push(Stage::new(step, Phase::Whole, pool));
+        }
+        Pipeline {
+            stages,
+            output: RowQueue::new(pool),
+        }
+    }
+
+    /// Makes the part of a query that each node runs on its own rows.
+    pub fn before_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
+        let Some((local, rest)) = query.split_steps() else {
+            return Pipeline::new(&[], pool);
+        };
+        let mut pipeline = Pipeline::new(local, pool);
+        pipeline.stages.extend(match rest.first() {
+            Some(step) if query.groups_in_parts(step) => {
+                Some(Stage::new(step, Phase::Partial, pool))
+            }
+            Some(Step::Limit(window)) => Some(Stage::Limit {
+                window: Window::first(window.end()),
+                seen: 0,
+            }),
+            _ => Stage::top(rest, pool),
+        });
+        pipeline
+    }
+
+    /// Makes the part that runs on the merged rows.
+    pub fn after_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
+        let Some((_, rest)) = query.split_steps() else {
+            return Pipeline::new(&query.steps, pool);
+        };
+        let mut pipeline = Pipeline::new(rest, pool);
+        if let Some(step) = rest.first().filter(|it| query.groups_in_parts(it)) {
+            pipeline.stages[0] = Stage::new(step, Phase::Final, pool);
+        }
+        pipeline
+    }
+
+    pub fn push(&mut self, mut row: Row, meter: &Meter<'_>) -> Result<()> {
+        meter.scoped(|| {
+            for stage in &mut self.stages {
+                match stage.push(row, meter)? {
+                    Some(passed) => row = passed,
+                    None => return Ok(()),
+                }
+            }
+            self.output.push(row)
+        })
+    }
+
+    /// Returns the result, and the number of rows after the last `FILTER` or `GROUPBY` if there is one.
+    pub fn finish(mut self, meter: &Meter<'_>) -> Result<(RowQueue, Option<u64>)> {
+        let mut total = None;
+        while !self.stages.is_empty() {
+            match self.stages.remove(0) {
+                Stage::Apply(..) | Stage::Limit { .. } => {}
+                Stage::Filter { passed, .. } => total = Some(passed),
+                Stage::Group(groups) => {
+                    total = Some(groups.count() as u64);
+                    groups.finish(meter, |row| self.push(row, meter))?;
+                }
+                Stage::Top {
+                    keys,
+                    count,
+                    mut rows,
+                } => {
+                    rows.keep_best(count, |one, other| compare(keys, one, other), meter)?;
+                    rows.try_for_each(|row| self.push(row, meter))?;
+                }
+                Stage::Sort(keys, mut rows) => {
+                    rows.sort(|one, other| compare(keys, one, other), meter)?;
+                    rows.try_for_each(|row| self.push(row, meter))?;
+                }
+            }
+        }
+        Ok((self.output, total))
+    }
+}
+
+impl<'q> Stage<'q> {
+    fn new(step: &'q Step, phase: Phase, pool: &Arc<MemoryPool>) -> Self {
+        match step {
+            Step::Apply(expression, column) => Stage::Apply(expression, *column),
+            Step::Filter(condition) => Stage::Filter {
+                condition,
+                passed: 0,
+            },
+            Step::Group(keys, reducers) => Stage::Group(Groups::new(phase, keys, reducers, pool)),
+            Step::Sort(keys) => Stage::Sort(keys, RowQueue::new(pool)),
+            &Step::Limit(window) => Stage::Limit { window, seen: 0 },
+        }
+    }
+
+    /// Returns the stage that spares a first sort the rows that its limit would drop.
+    fn top(steps: &'q [Step], pool: &Arc<MemoryPool>) -> Option<Self> {
+        let (first, rest) = steps.split_first()?;
+        match (
+            first,
+            rest.iter().find(|it| !matches!(it, Step::Apply(..)))?,
+        ) {
+            (Step::Sort(keys), Step::Limit(window)) => Some(Stage::Top {
+                keys,
+                count: window.end(),
+                rows: RowQueue::new(pool),
+            }),
+            _ => None,
+        }
+    }
+
+    /// Takes a row, and returns it if it goes on at once.
+    #[inline]
+    fn push(&mut self, mut row: Row, meter: &Meter<'_>) -> Result<Option<Row>> {
+        match self {
+            Stage::Apply(expression, column) => {
+                let value = expression.evaluate(&row.values, meter)?;
+                row.set(*column, value);
+                Ok(Some(row))
+            }
+            Stage::Filter { condition, passed } => {
+                let holds = condition.evaluate(&row.values, meter)?.is_true();
+                *passed += u64::from(holds);
+                Ok(holds.then_some(row))
+            }
+            Stage::Limit { window, seen } => {
+                let is_inside = (window.offset..window.end()).contains(seen);
+                *seen += 1;
+                Ok(is_inside.then_some(row))
+            }
+            Stage::Group(groups) => groups.add(&row, meter).map(|()| None),
+            Stage::Top { keys, count, rows } => {
+                if rows.rows().len() / 2 >= *count {
+                    rows.keep_best(*count, |one, other| compare(keys, one, other), meter)?;
+                }
+                rows.push(row).map(|()| None)
+            }
+            Stage::Sort(_, rows) => rows.push(row).map(|()| None),
+        }
+    }
+}
