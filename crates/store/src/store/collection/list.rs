@@ -21,10 +21,10 @@ use crate::store::containers::Sequence;
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::Entry;
 
-/// Minimum distance between elements that were moved to make room.
-const STEP_MIN: i64 = 1 << 10;
+/// Minimum distance between elements that were moved to make room, per square root of their number.
+const STEP_MIN: i64 = 16;
 /// Number of elements to move at first on each side of an insertion that has no room.
-const NEIGHBOURS: usize = 8;
+const NEIGHBOURS: usize = 2;
 
 /// Sort key of an element in a list: a number, then the actor that chose it, so that no two nodes create the
 /// same one.
@@ -346,13 +346,14 @@ fn window_around<E>(
     }
 }
 
-/// Whether `count` elements between two neighbours would leave room for further insertions.
+/// Whether `count` elements between two neighbours would leave room for further insertions. A larger window must be
+/// sparser, or the smaller ones inside it would soon be full again.
 fn is_wide(low: Option<i64>, high: Option<i64>, count: usize) -> bool {
     match (low, high) {
         (Some(low), Some(high)) => {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             high.checked_sub(low)
-                .is_none_or(|room| room / count.saturating_add(1) >= STEP_MIN)
+                .is_none_or(|room| room / count.saturating_add(1) >= STEP_MIN * count.isqrt())
         }
         _ => true,
     }

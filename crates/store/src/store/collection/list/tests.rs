@@ -22,7 +22,7 @@ fn insertions_at_one_place_move_few_elements() {
     (0..LENGTH).for_each(|index| insert(&mut list, index));
     (0..LENGTH).for_each(|_| insert(&mut list, LENGTH / 2));
     assert_eq!(list.len(), 2 * LENGTH);
-    assert!(changes < 60 * LENGTH, "{changes} changes");
+    assert!(changes < 5 * LENGTH, "{changes} changes");
 }
 
 #[test]
