@@ -1,6 +1,5 @@
 //! `XREADGROUP`: delivers each entry to one consumer of a group.
 
-use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -237,7 +236,6 @@ impl Delivery<'_> {
     ) -> Result<Vec<(StreamId, &'g Pending)>, CommandError> {
         let (loader, mut idle) = (self.loader, Vec::new());
         if let (Wanted::New, Some(min_idle_ms)) = (wanted, self.min_idle_ms) {
-            self.haste.allow_elements(group.pending().len())?;
             idle = self.longest_idle(group, stream, now_ms.checked_sub(min_idle_ms))?;
         }
         match wanted {
@@ -276,25 +274,17 @@ impl Delivery<'_> {
         stream: StreamView<'_>,
         until_ms: Option<u64>,
     ) -> Result<Vec<(StreamId, &'g Pending)>, CommandError> {
-        // Once it is full, only a delivery before its latest one gets in, so most entries cost one comparison.
-        let mut oldest = BinaryHeap::new();
-        let mut until_ms = until_ms;
-        for (id, pending) in group.pending() {
-            if Some(pending.delivered_ms) > until_ms || self.loader.fields(stream, *id)?.is_none() {
-                continue;
+        let mut idle = Vec::new();
+        for (seen, (delivered_ms, id)) in group.delivered_since(0).enumerate() {
+            if idle.len() == self.limit || Some(delivered_ms) > until_ms {
+                break;
             }
-            oldest.push((pending.delivered_ms, *id));
-            if oldest.len() > self.limit {
-                oldest.pop();
-            }
-            if oldest.len() == self.limit {
-                until_ms = oldest.peek().and_then(|(ms, _)| ms.checked_sub(1));
+            self.haste.allow_elements(seen)?;
+            if self.loader.fields(stream, id)?.is_some() {
+                idle.extend(group.pending().get(&id).map(|pending| (id, pending)));
             }
         }
-        let ids = oldest.into_sorted_vec().into_iter();
-        Ok(ids
-            .filter_map(|(_, id)| Some((id, group.pending().get(&id)?)))
-            .collect())
+        Ok(idle)
     }
 
     /// Returns the time until an entry may be idle for long enough; `None` without `CLAIM`. No change of the key tells
@@ -303,10 +293,10 @@ impl Delivery<'_> {
         let min_idle_ms = self.min_idle_ms?;
         let now_ms = call.transaction.now_ms();
         let stream = call.transaction.find(call.database, key)?.stream()?;
-        let pending = stream.group(self.group)?.pending().values();
-        let idle = pending.map(|pending| now_ms.saturating_sub(pending.delivered_ms));
         // Those that are idle for longer were deleted, or they would have been delivered.
-        let longest = idle.filter(|idle| *idle < min_idle_ms).max().unwrap_or(0);
+        let since_ms = (now_ms + 1).saturating_sub(min_idle_ms);
+        let oldest = stream.group(self.group)?.delivered_since(since_ms).next();
+        let longest = oldest.map_or(0, |(delivered_ms, _)| now_ms.saturating_sub(delivered_ms));
         Some(Duration::from_millis(min_idle_ms - longest).max(LOOKS_APART))
     }
 

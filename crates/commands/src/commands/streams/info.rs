@@ -42,7 +42,7 @@ pub fn consumers(call: &mut Call<'_, '_>) -> CommandResult {
         .group(name)
         .ok_or_else(|| no_group_of_key(key, name))?;
     let reply = &mut *call.reply;
-    reply.array(release::consumers(group).count());
+    reply.array(release::consumer_count(group));
     for (name, consumer) in release::consumers(group) {
         reply.map(4);
         reply.bulk(b"name");
@@ -76,7 +76,7 @@ pub fn groups(call: &mut Call<'_, '_>) -> CommandResult {
         reply.bulk(b"name");
         reply.bulk(name);
         reply.bulk(b"consumers");
-        reply.integer(release::consumers(group).count() as i64);
+        reply.integer(release::consumer_count(group) as i64);
         reply.bulk(b"pending");
         reply.integer(group.pending().len() as i64);
         write_position(reply, group, &progress);
@@ -240,7 +240,7 @@ fn write_full(
             reply.integer(pending.deliveries as i64);
         }
         reply.bulk(b"consumers");
-        reply.array(release::consumers(group).count());
+        reply.array(release::consumer_count(group));
         for (name, consumer) in release::consumers(group) {
             write_consumer(reply, group, name, consumer, count);
         }

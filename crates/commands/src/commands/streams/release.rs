@@ -29,6 +29,14 @@ pub fn consumers(group: &Group) -> impl Iterator<Item = (&[u8], &Consumer)> {
     all.filter(|(name, consumer)| is_seen(name, consumer))
 }
 
+/// Returns their number.
+pub fn consumer_count(group: &Group) -> usize {
+    let has_unseen = group
+        .consumer(NOBODY)
+        .is_some_and(|it| !is_seen(NOBODY, it));
+    group.consumer_count() - usize::from(has_unseen)
+}
+
 /// Returns the consumer with a name, if clients see it.
 pub fn seen_consumer<'g>(group: &'g Group, name: &[u8]) -> Option<&'g Consumer> {
     group.consumer(name).filter(|found| is_seen(name, found))

@@ -27,7 +27,11 @@ pub struct Group {
     /// `None` if only its consumers or pending entries have arrived yet; clients do not see the group then.
     state: Option<GroupState>,
     pending: BTreeMap<StreamId, Pending>,
+    /// The pending entries by the time of their last delivery.
+    by_delivery: BTreeSet<(u64, StreamId)>,
     consumers: BTreeMap<Box<[u8]>, Consumer>,
+    /// Number of the consumers that have a state.
+    consumer_count: usize,
 }
 
 /// An entry that was delivered but not acknowledged.
@@ -81,6 +85,18 @@ impl Group {
         &self.pending
     }
 
+    /// Times and IDs of the pending entries that were last delivered at or after a time, the oldest first.
+    #[doc(hidden)]
+    pub fn delivered_since(&self, since_ms: u64) -> impl Iterator<Item = (u64, StreamId)> {
+        self.by_delivery.range((since_ms, StreamId::MIN)..).copied()
+    }
+
+    /// Number of [`Group::consumers`].
+    #[doc(hidden)]
+    pub fn consumer_count(&self) -> usize {
+        self.consumer_count
+    }
+
     /// The group's consumers, in order of their names.
     pub fn consumers(&self) -> impl Iterator<Item = (&[u8], &Consumer)> {
         let all = self.consumers.iter();
@@ -116,7 +132,7 @@ fn bytes_of<T>(name: usize) -> usize {
 }
 
 fn bytes_of_pending(consumer: usize) -> usize {
-    bytes_of::<Pending>(consumer) + 2 * size_of::<StreamId>() + NODE_SHARE
+    bytes_of::<Pending>(consumer) + 3 * size_of::<StreamId>() + size_of::<u64>() + 2 * NODE_SHARE
 }
 
 impl Groups {
@@ -142,8 +158,7 @@ impl Groups {
                 self.group(group).state = GroupState::decode(value);
             }
             Some(Attribute::Consumer(group, consumer)) => {
-                let state = ConsumerState::decode(value);
-                self.consumer(group, consumer).state = state;
+                self.set_consumer(group, consumer, ConsumerState::decode(value));
             }
             Some(Attribute::Pending(group, id)) => {
                 let Some(state) = PendingState::decode(value) else {
@@ -157,7 +172,9 @@ impl Groups {
                     deliveries: state.deliveries,
                 };
                 self.bytes += bytes_of_pending(consumer.len());
-                self.group(group).pending.insert(id, pending);
+                let group = self.group(group);
+                group.by_delivery.insert((state.delivered_ms, id));
+                group.pending.insert(id, pending);
             }
             Some(Attribute::Mark) => {}
             None => self.producers.set(name, value),
@@ -170,10 +187,13 @@ impl Groups {
         match Attribute::decode(name) {
             Some(Attribute::Group(group)) => self.group(group).state = None,
             Some(Attribute::Consumer(group, consumer)) => {
-                self.consumer(group, consumer).state = None;
+                self.set_consumer(group, consumer, None);
             }
             Some(Attribute::Pending(group, id)) => {
                 if let Some(pending) = self.group(group).pending.remove(&id) {
+                    self.group(group)
+                        .by_delivery
+                        .remove(&(pending.delivered_ms, id));
                     self.bytes -= bytes_of_pending(pending.consumer.len());
                     let consumer = self.consumer(group, &pending.consumer);
                     consumer.pending.remove(&id);
@@ -193,7 +213,7 @@ impl Groups {
             self.bytes += bytes_of::<Group>(name.len());
             self.groups.insert(name.into(), Group::default());
         }
-        self.groups.entry(name.into()).or_default()
+        self.groups.get_mut(name).expect("it exists by now")
     }
 
     fn consumer(&mut self, group: &[u8], name: &[u8]) -> &mut Consumer {
@@ -202,6 +222,12 @@ impl Groups {
         }
         let consumers = &mut self.group(group).consumers;
         consumers.entry(name.into()).or_default()
+    }
+
+    fn set_consumer(&mut self, group: &[u8], name: &[u8], state: Option<ConsumerState>) {
+        let old = std::mem::replace(&mut self.consumer(group, name).state, state);
+        let count = &mut self.group(group).consumer_count;
+        *count = *count + usize::from(state.is_some()) - usize::from(old.is_some());
     }
 
     fn forget_consumer(&mut self, group: &[u8], name: &[u8]) {
