@@ -4,6 +4,7 @@ mod api;
 mod backup;
 mod changes;
 mod cluster;
+mod complexity;
 mod conformance;
 mod costs;
 mod crash;

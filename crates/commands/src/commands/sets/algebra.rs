@@ -192,11 +192,21 @@ fn combine(
             let Some(first) = sets.next().flatten() else {
                 return Ok(Members::default());
             };
-            let others: Vec<SetView<'_>> = sets.flatten().collect();
-            let is_left = |member: &Text<'_>| !others.iter().any(|set| set.contains(member));
+            let mut others: Vec<SetView<'_>> = sets.flatten().collect();
+            let small = take_small(&mut others, first.len(), |set| set.len());
+            let merged: HashSet<_> = small.iter().flat_map(|set| set.members()).collect();
+            let is_left = |member: &Text<'_>| {
+                !merged.contains(member) && !others.iter().any(|set| set.contains(member))
+            };
             first.members().filter(is_left).collect()
         }
     })
+}
+
+/// Takes out the sets that are cheaper to merge than to search for each of `count` members. A difference is then linear in
+/// its input, however many sets it subtracts.
+pub(crate) fn take_small<S>(sets: &mut Vec<S>, count: usize, len: impl Fn(&S) -> usize) -> Vec<S> {
+    sets.extract_if(.., |set| len(set) < count / 16).collect()
 }
 
 fn union(mut sets: Vec<SetView<'_>>) -> Members {

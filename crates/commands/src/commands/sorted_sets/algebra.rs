@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use super::{Form, Scored, borrowed, replace};
+use crate::commands::sets::take_small;
 use crate::executor::spec::Positions;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Entry, Kind, SetView, SortedSetView, Text};
@@ -347,7 +348,15 @@ fn intersection<'a>(
 }
 
 fn difference<'a>(first: &Source<'a>, others: &[Source<'a>]) -> Vec<(Text<'a>, f64)> {
-    let is_left =
-        |(member, _): &(Text<'_>, f64)| others.iter().all(|other| other.score(member).is_none());
+    let mut others = Vec::from_iter(others);
+    let small = take_small(&mut others, first.len(), |it| it.len());
+    let merged: HashSet<_> = small
+        .into_iter()
+        .flat_map(Source::iter)
+        .map(|it| it.0)
+        .collect();
+    let is_left = |(member, _): &(Text<'a>, f64)| {
+        !merged.contains(member) && others.iter().all(|other| other.score(member).is_none())
+    };
     first.iter().filter(is_left).collect()
 }

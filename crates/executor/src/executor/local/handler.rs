@@ -83,11 +83,37 @@ pub(crate) fn prepare_data(
         reserve_for_siblings(transaction, database, (spec, request))?;
     }
     if spec.flags.contains(Flags::WHOLE_VALUES) {
-        let keys = spec.keys.of(request);
-        let entries = keys.filter_map(|key| transaction.find(database, key));
-        haste.allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
+        haste.allow_bytes(visited_bytes(transaction, database, (spec, request)))?;
     }
     Ok(())
+}
+
+/// Returns how much of its values a command goes through. An intersection or a difference goes through one source, and
+/// looks its members up in the others.
+fn visited_bytes(
+    transaction: &Transaction<'_>,
+    database: DatabaseId,
+    (spec, request): (&CommandSpec, Request<'_>),
+) -> usize {
+    let size = |key| {
+        transaction
+            .find(database, key)
+            .map_or(0, |it| it.allocated_bytes())
+    };
+    let sizes = || spec.keys.of(request).map(size);
+    let destinations = usize::from(spec.flags.contains(Flags::WRITE));
+    let mut sources = sizes().skip(destinations);
+    let driver = if spec.flags.contains(Flags::INTERSECTION) {
+        sources.min()
+    } else if spec.flags.contains(Flags::DIFFERENCE) {
+        sources.next()
+    } else {
+        return sizes().sum();
+    };
+    let visited = sizes()
+        .skip(destinations)
+        .map(|it| it.min(driver.unwrap_or(0)));
+    sizes().take(destinations).chain(visited).sum()
 }
 
 /// Reserves room in the log for a write that also deletes the siblings of its keys one by one.
