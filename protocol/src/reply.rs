@@ -1,6 +1,8 @@
 //! Encoding of replies, straight into a connection's output buffer.
 
 use std::fmt::{self, Display, Write};
+use std::ops::RangeInclusive;
+use std::panic::RefUnwindSafe;
 
 use crate::error::ProtocolError;
 use crate::text::{DoubleFormat, format_double};
@@ -22,6 +24,13 @@ pub enum RespVersion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Mark(usize);
+
+/// Decides how far the buffer of a [`ReplyWriter`] may grow.
+#[doc(hidden)]
+pub trait GrowthLimit: fmt::Debug + Send + Sync + RefUnwindSafe {
+    /// Grants one of these capacities, which the buffer needs for its last reply to reach `reply_bytes`.
+    fn grant(&mut self, capacities: RangeInclusive<usize>, reply_bytes: usize) -> Option<usize>;
+}
 
 /// Appends replies to a buffer, in the form that Redis 7.0 gives them in either protocol version.
 ///
@@ -49,6 +58,7 @@ pub struct ReplyWriter<'a> {
     room: usize,
     has_overflowed: bool,
     version: RespVersion,
+    growth: Option<&'a mut dyn GrowthLimit>,
 }
 
 impl<'a> ReplyWriter<'a> {
@@ -69,7 +79,16 @@ impl<'a> ReplyWriter<'a> {
             has_overflowed: false,
             out,
             version,
+            growth: None,
         }
+    }
+
+    /// Makes a writer with a limit ask before its buffer grows, and overflow if it may not.
+    #[doc(hidden)]
+    #[inline]
+    pub fn within(self, growth: &'a mut dyn GrowthLimit) -> Self {
+        let growth = Some(growth);
+        ReplyWriter { growth, ..self }
     }
 
     /// Whether something did not fit. All later writes are discarded, and what was written must not be sent.
@@ -212,10 +231,15 @@ impl<'a> ReplyWriter<'a> {
         } else if wanted > self.out.capacity() {
             // The share of earlier replies doubles in any case, or many small limits would each copy the buffer.
             let doubled = (2 * self.out.capacity()).min(self.end.saturating_add(self.start));
-            // After a failure, the first write that lacks room overflows.
-            let _ = self
-                .out
-                .try_reserve_exact(wanted.max(doubled).max(16) - self.out.len());
+            let most = wanted.max(doubled).max(16);
+            let granted = match &mut self.growth {
+                Some(growth) => growth.grant(wanted..=most, wanted - self.start),
+                None => Some(most),
+            };
+            // After a refusal or a failure, the first write that lacks room overflows.
+            if let Some(capacity) = granted {
+                let _ = self.out.try_reserve_exact(capacity - self.out.len());
+            }
         }
         self.room = self.out.capacity().min(self.end);
     }

@@ -172,6 +172,21 @@ impl Scanner {
         }
     }
 
+    /// Forgets the scanned part of an unfinished request of which `arrived` bytes are in the buffer, so that its end can
+    /// be found without keeping it. Returns how many bytes the caller has to remove.
+    #[doc(hidden)]
+    pub fn discard(&mut self, arrived: usize) -> usize {
+        let mut scanned = std::mem::take(&mut self.position);
+        if let State::Bulk(left) = &mut self.state {
+            let skipped = (*left).min(arrived - scanned);
+            *left -= skipped;
+            scanned += skipped;
+        }
+        self.searched = 0;
+        self.arguments.clear();
+        scanned
+    }
+
     /// The heap memory this scanner keeps, in bytes.
     pub fn allocated_bytes(&self) -> usize {
         self.arguments.capacity() * size_of::<Span>() + self.inline.capacity()

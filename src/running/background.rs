@@ -17,6 +17,7 @@ use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::latency::EXPIRE_CYCLE;
 use coterie_executor::node::resources::Resources;
+use coterie_executor::node::slow_clients::SlowClients;
 use coterie_executor::node::{last_backup, rates};
 use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
@@ -259,22 +260,27 @@ pub async fn tell_emptied(node: Arc<Node>) {
     }
 }
 
-/// Keeps the buffers of all clients together within `maxmemory-clients`, by disconnecting the clients with the largest.
+/// Disconnects the clients with the largest buffers if all exceed `maxmemory-clients`, or if working memory is short.
 pub async fn evict_clients(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_millis(100));
+    let mut slow = SlowClients::default();
     loop {
         ticks.tick().await;
         let config = node.config.load();
         let limit = config.maxmemory_clients.bytes(config.maxmemory);
         drop(config);
-        let Some(limit_bytes) = limit else {
-            continue;
+        let (clients, setting) = match limit.map(|bytes| node.clients.above_memory_limit(bytes)) {
+            Some(above) if !above.is_empty() => (above, "maxmemory-clients"),
+            _ => (
+                slow.choose(&node.clients, node.engine.working_memory(), node.now_ms()),
+                "max-working-memory",
+            ),
         };
-        for client in node.clients.above_memory_limit(limit_bytes) {
+        for client in clients {
             tracing::warn!(
                 client = client.id,
                 address = client.address,
-                "evicted a client: clients use more than maxmemory-clients"
+                "evicted a client: clients use more than {setting}"
             );
             node.clients.kill(&client);
             node.statistics.evicted_clients.fetch_add(1, Relaxed);

@@ -2,6 +2,8 @@
 //!
 //! The pool only counts. Its users reserve bytes before they allocate them, and hold the [`Reservation`] until they are freed.
 
+use std::cell::Cell;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -10,6 +12,45 @@ use tokio::sync::Notify;
 
 /// Reservations count in whole steps, so small ones cannot fail, and growing ones seldom touch the shared counters.
 pub const STEP_BYTES: usize = 16 << 10;
+/// Size up to which a request, its reply and its changes each reserve nothing, and so work while the pool is full.
+pub const SMALL_BYTES: usize = 64 << 10;
+
+thread_local! {
+    static UNMET_DEMAND: Cell<usize> = const { Cell::new(0) };
+    static MAY_OVERDRAW: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns the bytes that this thread was last refused, plus those that it has returned since. Once a refused command has
+/// dropped all its reservations, this is the room that its next attempt needs to get further.
+pub fn unmet_demand() -> usize {
+    UNMET_DEMAND.get()
+}
+
+/// Lets every reservation of this thread succeed until it is dropped, for commands that were committed elsewhere.
+#[must_use]
+pub struct Overdraft {
+    is_nested: bool,
+    _not_send: PhantomData<*const ()>,
+}
+
+impl Overdraft {
+    pub fn is_allowed() -> bool {
+        MAY_OVERDRAW.get()
+    }
+
+    pub fn allow() -> Self {
+        Overdraft {
+            is_nested: MAY_OVERDRAW.replace(true),
+            _not_send: PhantomData,
+        }
+    }
+}
+
+impl Drop for Overdraft {
+    fn drop(&mut self) {
+        MAY_OVERDRAW.set(self.is_nested);
+    }
+}
 
 /// The purpose of a reservation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,6 +109,7 @@ pub struct MemoryPool {
     used_by: [AtomicUsize; Consumer::ALL.len()],
     peak: AtomicUsize,
     refusals: AtomicU64,
+    awaited: AtomicUsize,
     changed: Notify,
 }
 
@@ -80,6 +122,7 @@ impl MemoryPool {
             used_by: Default::default(),
             peak: AtomicUsize::new(0),
             refusals: AtomicU64::new(0),
+            awaited: AtomicUsize::new(0),
             changed: Notify::new(),
         })
     }
@@ -120,6 +163,11 @@ impl MemoryPool {
         self.refusals.load(Relaxed)
     }
 
+    /// Returns the bytes that have to be freed to end an overdraft and the waits for room.
+    pub fn shortage(&self) -> usize {
+        (self.used().saturating_add(self.awaited.load(Relaxed))).saturating_sub(self.limit())
+    }
+
     /// Returns an empty reservation.
     pub fn reservation(self: &Arc<Self>, consumer: Consumer) -> Reservation {
         Reservation {
@@ -142,7 +190,11 @@ impl MemoryPool {
             let changed = self.changed.notified();
             match reservation.resize_within(bytes, self.limit()) {
                 Ok(()) => return Ok(reservation),
-                Err(error) if error.is_temporary() => changed.await,
+                Err(error) if error.is_temporary() => {
+                    self.awaited.fetch_add(bytes, Relaxed);
+                    let _awaited = Awaited(self, bytes);
+                    changed.await;
+                }
                 Err(error) => return Err(self.refuse(error)),
             }
         }
@@ -156,8 +208,11 @@ impl MemoryPool {
 
     /// Fails with the bytes in use if there is no room.
     fn take(&self, consumer: Consumer, bytes: usize, limit: usize) -> Result<(), usize> {
-        let add = |used: usize| used.checked_add(bytes).filter(|&sum| sum <= limit);
-        let before = self.used.fetch_update(SeqCst, SeqCst, add)?;
+        let fits = |&sum: &usize| sum <= limit || MAY_OVERDRAW.get() && sum <= isize::MAX as usize;
+        let add = |used: usize| used.checked_add(bytes).filter(fits);
+        let before = self.used.fetch_update(SeqCst, SeqCst, add);
+        let before = before.inspect_err(|_| UNMET_DEMAND.set(bytes))?;
+        UNMET_DEMAND.set(unmet_demand().saturating_sub(bytes));
         self.used_by[consumer as usize].fetch_add(bytes, Relaxed);
         self.peak.fetch_max(before + bytes, Relaxed);
         Ok(())
@@ -166,7 +221,17 @@ impl MemoryPool {
     fn release(&self, consumer: Consumer, bytes: usize) {
         self.used_by[consumer as usize].fetch_sub(bytes, Relaxed);
         self.used.fetch_sub(bytes, SeqCst);
+        UNMET_DEMAND.set(unmet_demand().saturating_add(bytes));
         self.changed.notify_waiters();
+    }
+}
+
+/// Bytes that count as awaited until this is dropped.
+struct Awaited<'p>(&'p MemoryPool, usize);
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        self.0.awaited.fetch_sub(self.1, Relaxed);
     }
 }
 
@@ -204,6 +269,15 @@ impl Reservation {
     #[inline]
     pub fn resize(&mut self, bytes: usize) {
         (self.resize_within(bytes, usize::MAX)).expect("existing memory fits the address space");
+    }
+
+    /// Changes the size unless it exceeds the whole pool, for work that can't wait for room.
+    pub fn try_overdraw(&mut self, bytes: usize) -> Result<(), PoolExhausted> {
+        if bytes > self.pool.limit() {
+            return self.try_resize(bytes);
+        }
+        self.resize(bytes);
+        Ok(())
     }
 
     #[inline]
@@ -273,6 +347,18 @@ mod tests {
         assert_eq!(small.try_grow(STEP_BYTES - 1), Ok(()));
         assert!(small.try_grow(1).is_err());
         assert_eq!(reply.try_resize(2 * MIB), Ok(()));
+    }
+
+    #[test]
+    fn the_demand_of_a_refused_command_includes_its_other_reservations() {
+        let (pool, reply) = pool_with_reply(4 * MIB, 3 * MIB);
+        let mut rows = pool.reservation(Consumer::Command);
+        let overdraft = Overdraft::allow();
+        rows.try_grow(2 * MIB).unwrap();
+        drop(overdraft);
+        rows.try_grow(MIB).unwrap_err();
+        drop((rows, reply));
+        assert_eq!(unmet_demand(), 6 * MIB);
     }
 
     #[test]

@@ -95,7 +95,7 @@ const ROWS: &[Row] = &[
     ("total_reads_processed", Counter, "redis_total_reads_processed", "Reads from the sockets of clients."),
     ("total_writes_processed", Counter, "redis_total_writes_processed", "Writes to the sockets of clients."),
     ("evicted_keys", Counter, "redis_evicted_keys_total", "Keys evicted because of maxmemory."),
-    ("evicted_clients", Counter, "redis_evicted_clients_total", "Connections closed because of maxmemory-clients."),
+    ("evicted_clients", Counter, "redis_evicted_clients_total", "Connections closed because of maxmemory-clients or max-working-memory."),
     ("total_eviction_exceeded_time", Counter, "redis_eviction_exceeded_time_ms_total", "Time above maxmemory."),
     ("expire_cycle_cpu_milliseconds", Counter, "redis_expire_cycle_cpu_time_ms_total", "Time spent removing expired keys."),
     ("expired_time_cap_reached_count", Counter, "redis_expired_time_cap_reached_total", "Cycles of expiry that ran out of time."),

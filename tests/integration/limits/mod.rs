@@ -12,3 +12,4 @@ mod progress;
 mod replies;
 mod rounds;
 mod scripts;
+mod working_memory;

@@ -7,7 +7,9 @@ use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use hashbrown::HashSet;
 
 use crate::executor::offload::Haste;
+use crate::executor::working_memory;
 use crate::executor::{CommandError, CommandResult};
+use crate::node::Node;
 use crate::store::{HashView, Score, SetView, SortedSetView, Weighed};
 
 /// A collection is sampled if it has more than this many times the requested elements. Otherwise it is listed.
@@ -183,10 +185,10 @@ impl Choice {
     }
 }
 
-/// Replies with random elements. The reply may have up to `limit` bytes.
+/// Replies with random elements.
 pub(super) fn answer<'h>(
     reply: &mut ReplyWriter<'_>,
-    (limit, haste): (u64, &Haste),
+    (node, haste): (&Node, &Haste),
     elements: Option<impl Sampled<'h>>,
     choice: Option<Choice>,
     write_value: fn(&mut ReplyWriter<'_>, &[u8]),
@@ -213,12 +215,15 @@ pub(super) fn answer<'h>(
         write_value: with_values.then_some(write_value),
     };
     let wanted = choice.drawn_from(elements.len());
+    let listed = wanted.saturating_mul(SAMPLED_SHARE).min(elements.len());
+    let _memory = working_memory::reserve(node, 2 * listed * size_of::<Pair<'_>>())?;
     if count > 0 {
         let chosen = distinct(elements, wanted);
         answer.begin(chosen.len());
         chosen.into_iter().for_each(|pair| answer.write(pair));
         return Ok(());
     }
+    let limit = node.config.load().proto_max_bulk_len;
     let too_long = || CommandError::line("ERR the reply would be longer than proto-max-bulk-len");
     // A request with a few digits must not fill the memory.
     if wanted as u64 > limit / ELEMENT_BYTES_MIN {

@@ -7,8 +7,10 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_protocol::PartitionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::loads::Load;
 use crate::lock::Mutex;
@@ -76,7 +78,7 @@ impl Default for LongCommands {
 }
 
 /// The end of a long command; or, if it has no locks yet, the moment at which it has them and may have narrowed them.
-/// Or the end of a read from disk.
+/// Or the end of a read from disk, or of a wait for working memory.
 #[derive(Clone, Debug)]
 pub struct End(Of);
 
@@ -84,6 +86,7 @@ pub struct End(Of);
 enum Of {
     Command(watch::Receiver<bool>),
     Load(Box<Load>),
+    Memory(Box<(Arc<MemoryPool>, usize, Instant)>),
 }
 
 impl End {
@@ -97,13 +100,19 @@ impl End {
         End(Of::Load(Box::new(load)))
     }
 
+    /// Returns the moment at which a pool has room for this many bytes, or else the deadline.
+    #[doc(hidden)]
+    pub fn of_shortage(pool: Arc<MemoryPool>, bytes: usize, deadline: Instant) -> End {
+        End(Of::Memory(Box::new((pool, bytes, deadline))))
+    }
+
     pub fn is_of_load(&self) -> bool {
         matches!(self.0, Of::Load(_))
     }
 
     pub fn load_mut(&mut self) -> Option<&mut Load> {
         match &mut self.0 {
-            Of::Command(_) => None,
+            Of::Command(_) | Of::Memory(_) => None,
             Of::Load(load) => Some(load),
         }
     }
@@ -118,6 +127,14 @@ impl End {
         match self.0 {
             Of::Command(mut progress) => _ = progress.changed().await,
             Of::Load(load) => Box::pin(load.run()).await,
+            Of::Memory(wanted) => {
+                let (pool, bytes, deadline) = &*wanted;
+                _ = Box::pin(timeout_at(
+                    *deadline,
+                    pool.reserve(Consumer::Command, *bytes),
+                ))
+                .await;
+            }
         }
     }
 }

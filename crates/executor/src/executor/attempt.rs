@@ -24,7 +24,7 @@ use super::session::{Session, multi, track_read};
 use super::spec::{Flags, Handler, Parts};
 use super::statistics::{self, Pending};
 use super::table::{self, Command};
-use super::{CommandError, Deferred, blocking, catalog, distributed, offload};
+use super::{CommandError, Deferred, blocking, catalog, distributed, offload, working_memory};
 use crate::node::Node;
 use crate::node::outstanding::Order;
 
@@ -249,6 +249,10 @@ impl<'c> Context<'c> {
         error: &CommandError,
     ) -> Option<Outcome> {
         let ((command, request), freshness) = (call, here.and_then(|(_, it)| it.follower));
+        if error.lacks_memory() {
+            self.out.shrink_to_fit();
+            (self.session.outstanding.memory).track(self.node.engine.working_memory(), self.out);
+        }
         if matches!((error, freshness), (CommandError::NotLocked, None))
             && distributed::takes_over(self.node, &self.session.origin, request)
         {
@@ -257,7 +261,7 @@ impl<'c> Context<'c> {
         // The leader also takes what is long, or damaged here.
         if let Some(freshness) = freshness
             && (matches!(error, CommandError::NotLed | CommandError::NotLocked)
-                || freshness == follower::Freshness::Linearizable && !error.is_miss())
+                || freshness == follower::Freshness::Linearizable && !error.lacks_resources())
         {
             follower::decline(self.session, freshness);
             return Some(Outcome::Later(Delay::EarlierReplies));
@@ -317,6 +321,11 @@ impl<'c> Context<'c> {
     fn enqueue(&mut self, (command, request): Found<'_>) -> Outcome {
         let (node, session, start) = (self.node, &mut *self.session, self.out.len());
         if let Err(error) = multi::enqueue(node, session, command, request, self.out, self.batch) {
+            if error.lacks_memory()
+                && let Some(delay) = working_memory::delay(node, session, request)
+            {
+                return Outcome::Later(delay);
+            }
             return self.reject(Some(command), &error);
         }
         self.batch.ticks = node.ticks.raw();
@@ -415,7 +424,7 @@ impl<'c> Context<'c> {
 
     /// Replies with an error to a request that is not executed.
     #[cold]
-    fn reject(&mut self, command: Option<&Command>, error: &CommandError) -> Outcome {
+    pub fn reject(&mut self, command: Option<&Command>, error: &CommandError) -> Outcome {
         if let Some(command) = command {
             let counters = self.node.statistics.command(command.index);
             counters.rejected.fetch_add(1, Relaxed);

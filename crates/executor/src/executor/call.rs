@@ -5,9 +5,11 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use coterie_base::working_memory::Overdraft;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 use futures_util::{FutureExt, TryFutureExt};
 
+use super::admission::resources::{check_allocation, record_bytes};
 use super::blocking::Patience;
 use super::offload::Haste;
 use super::reply::{encoded, error};
@@ -123,7 +125,7 @@ impl Call<'_, '_> {
         }
     }
 
-    /// Makes sure, before the first change, that the log has room for these effects and `more` bytes. For commands
+    /// Makes sure, before the first change, that the log and the pool have room for these effects and `more` bytes. For commands
     /// whose effects are larger than their arguments.
     pub fn reserve(&mut self, effects: &[impl AsEffect], more: usize) -> CommandResult {
         let effects = &*AsEffect::as_effects(effects);
@@ -142,6 +144,7 @@ impl Call<'_, '_> {
     /// Like [`Call::reserve`], for effects of at most this many bytes.
     #[inline]
     pub fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
+        (self.transaction).reserve_changes(bytes, || record_bytes(self.request))?;
         let mut reserved = self.transaction.reserve(bytes);
         if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste)
             && bytes >= COSTLY_BYTES
@@ -202,7 +205,7 @@ impl Call<'_, '_> {
         self.load_values(self.database, &keys)
     }
 
-    /// Asks whether an edit of a string may be made on this thread.
+    /// Asks whether an edit of a string may be made on this thread, and fits in memory.
     #[inline]
     pub fn allow_edit(&self, effect: &Effect<'_>) -> CommandResult {
         if let Effect::Splice { key, offset, bytes } | Effect::PutPadded { key, offset, bytes } =
@@ -222,6 +225,17 @@ impl Call<'_, '_> {
         {
             // The string has to move, or gets many zeros.
             return Err(long);
+        }
+        if let Effect::Splice { key, offset, .. } | Effect::PutPadded { key, offset, .. } = *effect
+            && let limit = self.node.engine.working_memory().limit()
+            && offset as usize > limit
+        {
+            // Zeros may exceed `maxmemory` only as far as the bytes of a request could.
+            let found = self.transaction.find(self.database, key);
+            let zeros = (offset as usize).saturating_sub(found.map_or(0, |it| it.value().len()));
+            if zeros > limit && !Overdraft::is_allowed() {
+                check_allocation(self.node, self.transaction, zeros)?;
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use coterie_base::working_memory::Overdraft;
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
 use smallvec::SmallVec;
@@ -157,13 +158,13 @@ pub fn begin<'a>(
     };
     let outcome = execution.attempt_here(node);
     if execution.is_done() && commit::try_settle(node, &mut execution.session.outstanding) {
-        execution.session.haste = earlier;
+        execution.end(earlier);
         return None;
     }
     execution.first = Some(outcome);
     Some(Box::pin(async move {
         execution.finish(node).await;
-        execution.session.haste = earlier;
+        execution.end(earlier);
     }))
 }
 
@@ -229,6 +230,12 @@ impl Execution<'_, '_> {
         self.next() == self.pipeline.requests.len()
     }
 
+    /// Gives the session its earlier haste back. The replies are the caller's from now on.
+    fn end(&mut self, haste: Haste) {
+        self.session.haste = haste;
+        self.session.outstanding.memory.release();
+    }
+
     /// Lends out the front end of the loop, the session and the output.
     fn split(&mut self) -> (Cursor<'_>, &mut Session, &mut Vec<u8>) {
         let cursor = Cursor {
@@ -270,6 +277,9 @@ impl Execution<'_, '_> {
 
     /// Executes requests until one has to wait.
     fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
+        let is_committed =
+            self.session.origin.is_link || matches!(self.pipeline.caller, Caller::Replay(..));
+        let _overdraft = is_committed.then(Overdraft::allow);
         let (mut cursor, session, out) = self.split();
         let rest = cursor.pipeline.requests[cursor.ends.len()..].iter();
         let mut requests = rest.take(BATCH_REQUESTS).map(OwnedRequest::request);
@@ -301,7 +311,8 @@ impl Execution<'_, '_> {
         cursor.end(session, out);
     }
 
-    fn count_replies(&mut self) {
+    fn count_replies(&mut self, node: &Node) {
+        (self.session.outstanding.memory).track(node.engine.working_memory(), &self.replies.bytes);
         if let Some(held) = &mut self.pipeline.held {
             held.set(self.replies.bytes.len());
         }
@@ -309,13 +320,13 @@ impl Execution<'_, '_> {
 
     /// Waits until the replies so far are final.
     async fn commit(&mut self, node: &Arc<Node>) {
-        self.count_replies();
+        self.count_replies(node);
         let outstanding = self.session.outstanding.take();
         if !outstanding.is_empty() && !matches!(self.pipeline.caller, Caller::Replay(..)) {
             let (origin, written) = (&self.session.origin, self.replies.bytes.len());
             let edits = commit::corrections(outstanding, node, origin, written).await;
             self.replies.correct(self.committed, edits);
-            self.count_replies();
+            self.count_replies(node);
         }
         self.committed = self.next();
     }

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use coterie_base::working_memory::PoolExhausted;
+
 use super::blocking::Wait;
 use crate::wal::NoRoom;
 
@@ -60,8 +62,8 @@ pub enum CommandError {
     /// The command would hold up other clients. It is executed again on another thread; clients never see this error.
     #[error("ERR This command takes too long here")]
     TakesLong,
-    /// There is no data yet, so the client must wait. Sent as an error only where nobody can wait.
-    #[error("ERR This command can't wait here")]
+    /// There is no data or no working memory yet, so the client must wait. Sent as an error only where it can't.
+    #[error("{}", blocked_line(.0))]
     Blocked(Box<Wait>),
     /// The log has no room yet for this many bytes. The command is retried; clients see this error only if the log
     /// can't make room.
@@ -83,10 +85,29 @@ fn no_room_line(reason: &NoRoom) -> String {
     }
 }
 
+fn blocked_line(wait: &Wait) -> String {
+    match wait.shortage {
+        Some(shortage) => shortage.to_string(),
+        None => "ERR This command can't wait here".to_owned(),
+    }
+}
+
+#[doc(hidden)]
+impl From<PoolExhausted> for CommandError {
+    #[cold]
+    fn from(shortage: PoolExhausted) -> Self {
+        CommandError::Blocked(Box::new(Wait::for_memory(shortage)))
+    }
+}
+
 impl CommandError {
-    /// Returns whether the command has met a value that must be read from disk first.
-    pub(crate) fn is_miss(&self) -> bool {
-        matches!(self, CommandError::Blocked(wait) if wait.missing.is_some())
+    /// Returns whether the command lacks working memory, or a value that must be read from disk first.
+    pub(crate) fn lacks_resources(&self) -> bool {
+        matches!(self, CommandError::Blocked(wait) if wait.restarts())
+    }
+
+    pub(crate) fn lacks_memory(&self) -> bool {
+        matches!(self, CommandError::Blocked(wait) if wait.shortage.is_some())
     }
 
     /// Returns whether this is no reply: the request is undone, and attempted again after a delay.
@@ -94,7 +115,7 @@ impl CommandError {
         matches!(
             self,
             CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _)
-        ) || self.is_miss()
+        ) || self.lacks_resources()
     }
 
     /// Returns an error with the general code `ERR` and this text.

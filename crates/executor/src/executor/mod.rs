@@ -45,6 +45,7 @@ pub mod spec;
 pub mod statistics;
 pub mod table;
 pub mod upgrade;
+pub mod working_memory;
 
 pub use entry::{Pipeline, begin, execute, execute_one};
 

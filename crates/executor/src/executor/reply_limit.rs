@@ -13,6 +13,7 @@ use rustix::process::{Resource, getrlimit};
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::node::reply_memory::{ReplyMemory, TINY_BYTES};
 use crate::node::usable_memory;
 
 /// The encoded error that replaces a reply.
@@ -22,8 +23,6 @@ pub const TOO_LARGE: &[u8] =
 const LIMIT_MIN: u64 = 1 << 20;
 /// Largest default limit, unless strings may be larger than half of it.
 const DEFAULT_MAX: u64 = 1 << 30;
-/// Size up to which a reply is never replaced, since the error would save next to nothing.
-const SMALL_BYTES: usize = 256;
 
 /// Memory that the process can get, in bytes.
 static MEMORY_BYTES: LazyLock<u64> = LazyLock::new(|| {
@@ -62,6 +61,14 @@ pub fn build(resp: RespVersion, limit: usize, write: impl FnOnce(&mut ReplyWrite
     match reply.has_overflowed() {
         true => TOO_LARGE.to_vec(),
         false => out,
+    }
+}
+
+/// Returns the error for a read whose reply has overflowed within this memory.
+pub fn overflow_error(resp: RespVersion, memory: &mut ReplyMemory) -> Vec<u8> {
+    match memory.take_refusal() {
+        Some(refusal) => super::reply::error(resp, refusal.to_string().as_bytes()),
+        None => TOO_LARGE.to_vec(),
     }
 }
 
@@ -110,14 +117,14 @@ impl Budget {
     pub fn room(&self) -> usize {
         match self.is_exceeded {
             // Otherwise each later command might fill the rest again, only to be discarded.
-            true => SMALL_BYTES,
-            false => self.left.max(SMALL_BYTES),
+            true => TINY_BYTES,
+            false => self.left.max(TINY_BYTES),
         }
     }
 
     /// Counts the reply that begins at `start`, and replaces it if earlier ones have used the budget up.
     pub fn charge(&mut self, out: &mut Vec<u8>, start: usize) {
-        if self.left == 0 && out.len() - start > SMALL_BYTES {
+        if self.left == 0 && out.len() - start > TINY_BYTES {
             replace(out, start);
         }
         self.left = self.left.saturating_sub(out.len() - start);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use coterie_protocol::Request;
 
-use super::CommandError;
 use super::cold::delay::after_miss;
 use super::delay::Delay;
 use super::offload::needs;
-use super::session::Session;
+use super::session::{Session, multi};
 use super::spec::CommandSpec;
+use super::{CommandError, working_memory};
 use crate::node::Node;
 use crate::node::long_commands::Needs;
 use crate::wal::NoRoom;
@@ -75,6 +75,14 @@ pub(super) fn delay_after(
     match *error {
         CommandError::NoRoom(NoRoom::Preparing, bytes) => Some(Delay::Room(bytes)),
         CommandError::TakesLong => Some(Delay::Aside(Some(needs(node, session, spec, request)))),
+        _ if error.lacks_memory() => {
+            let delay = working_memory::delay(node, session, request);
+            if delay.is_none() && multi::is_exec(spec) {
+                // It has kept its queue for another attempt.
+                session.end_transaction();
+            }
+            delay
+        }
         CommandError::Blocked(ref wait) => match &wait.missing {
             Some(missing) => Some(after_miss(node, session, (spec, request), missing)),
             None => wait.lock.clone().map(Delay::Behind),

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 
@@ -15,6 +16,7 @@ use crate::acl::Account;
 use crate::config::OutputBufferLimit;
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
+use crate::node::reply_memory::counted_bytes;
 use crate::node::tracking::{KeySet, Mode};
 
 /// The part of a connection's state that other connections can see, and the means to end it.
@@ -165,6 +167,7 @@ pub struct Buffers {
 pub struct Charge {
     /// A client can own its charges.
     client: Weak<Client>,
+    memory: Option<Reservation>,
     bytes: usize,
 }
 
@@ -172,6 +175,7 @@ impl Charge {
     pub fn new(client: &Arc<Client>, bytes: usize) -> Charge {
         let mut charge = Charge::default();
         charge.client = Arc::downgrade(client);
+        charge.memory = client.outbox.another_reservation();
         charge.set(bytes);
         charge
     }
@@ -182,6 +186,9 @@ impl Charge {
 
     pub fn set(&mut self, bytes: usize) {
         let earlier = std::mem::replace(&mut self.bytes, bytes);
+        if let Some(memory) = &mut self.memory {
+            memory.resize(counted_bytes(bytes, bytes));
+        }
         if let Some(client) = self.client.upgrade() {
             let sum = &client.buffers.charged_bytes;
             sum.fetch_add(bytes.wrapping_sub(earlier), Ordering::Relaxed);
@@ -389,6 +396,18 @@ impl Client {
     pub fn buffer_bytes(&self) -> usize {
         let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
         self.buffers.sizes().total() + self.outbox.bytes() + charged
+    }
+
+    /// Returns the part of that which counts as working memory: for its requests, and for what it has yet to read.
+    pub(super) fn working_bytes(&self) -> (usize, usize) {
+        let (sizes, counted) = (self.buffers.sizes(), |bytes| counted_bytes(bytes, bytes));
+        let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
+        (
+            counted_bytes(sizes.query_bytes, sizes.query_capacity) + counted(sizes.queued_bytes),
+            counted_bytes(sizes.output_bytes, sizes.output_capacity)
+                + counted(self.outbox.bytes())
+                + counted(charged),
+        )
     }
 
     /// Returns whether it is logged in as this account.

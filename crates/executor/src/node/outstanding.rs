@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::forward_batch::ForwardBatch;
+use super::reply_memory::ReplyMemory;
 use super::turns::Served;
 use crate::engine::loads::Loads;
 use crate::node::messages::PendingMessages;
@@ -55,6 +56,11 @@ pub struct Outstanding {
     pub(crate) has_linked_read: bool,
     /// The cold values that the next requests need.
     pub loads: Loads,
+    /// The reservation for the output.
+    #[doc(hidden)]
+    pub memory: ReplyMemory,
+    /// The time at which the current request stops waiting for working memory.
+    pub(crate) memory_deadline: Option<Instant>,
     guards: SmallVec<[Arc<EpochGuard>; 1]>,
 }
 
@@ -195,6 +201,8 @@ impl Outstanding {
     pub fn take(&mut self) -> Self {
         let mut taken = std::mem::take(self);
         self.loads = std::mem::take(&mut taken.loads);
+        self.memory = std::mem::take(&mut taken.memory);
+        self.memory_deadline = taken.memory_deadline;
         self.awaited_wakeups = taken.awaited_wakeups;
         taken
     }

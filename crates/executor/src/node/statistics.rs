@@ -163,7 +163,7 @@ pub struct Statistics {
     pub expire_cycle_microseconds: AtomicU64,
     /// Number of evicted keys.
     pub evicted_keys: AtomicU64,
-    /// Number of connections closed because of `maxmemory-clients`.
+    /// Number of connections closed because of `maxmemory-clients` or `max-working-memory`.
     pub evicted_clients: AtomicU64,
     /// Number of error replies.
     pub error_replies: AtomicU64,

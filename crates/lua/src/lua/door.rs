@@ -13,14 +13,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::ptr::NonNull;
 use std::rc::Rc;
 
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{OwnedRequest, Request};
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
 use super::error::Raised;
+use super::heap;
 use super::request;
-use super::watch::{MEMORY_BYTES_MAX, Watch, no_memory};
+use super::watch::{Watch, no_memory};
 
 /// Maximum size of a buffer that is kept after a script, in bytes.
 const KEPT_BYTES_MAX: usize = 64 << 10;
@@ -189,7 +191,7 @@ fn words(state: *mut lua_State, request: &mut OwnedRequest) -> Result<(), Asked>
                     std::slice::from_raw_parts(start.cast::<u8>(), length)
                 };
                 bytes += length;
-                if bytes > MEMORY_BYTES_MAX {
+                if bytes > SMALL_BYTES && bytes > heap::bytes_max() {
                     return Err(Asked::Ended);
                 }
                 request.push(word);

@@ -11,14 +11,14 @@ use std::ffi::c_int;
 use mlua::Lua;
 use mlua::ffi::{self, lua_State};
 
-use super::watch::MEMORY_BYTES_MAX;
+use super::heap;
 
-/// Up to this many bytes Lua's default pace is sufficient: there is room for the garbage, and it is collected
+/// Up to this fraction of the limit, Lua's default pace is sufficient: there is room for the garbage, and it is collected
 /// in small steps.
-const SMALL_BYTES_MAX: usize = MEMORY_BYTES_MAX / 8;
-/// Minimum number of bytes allocated between two collections. A script whose data leaves less room fails for
+const SMALL_DIVISOR: usize = 8;
+/// Minimum fraction of the limit allocated between two collections. A script whose data leaves less room fails for
 /// lack of memory instead of spending all its time on collections.
-const ROOM_BYTES_MIN: usize = MEMORY_BYTES_MAX / 32;
+const ROOM_DIVISOR: usize = 32;
 /// Lua's defaults, in percent.
 const PAUSE: c_int = 200;
 const STEP_MULTIPLIER: c_int = 200;
@@ -27,12 +27,12 @@ const AT_ONCE: c_int = 0;
 
 /// Returns the pause until the next collection, in percent of the memory in use, and the step multiplier. Half
 /// of the free memory is left as a reserve, since a single allocation may be large.
-fn pace(used: usize) -> (c_int, c_int) {
-    if used <= SMALL_BYTES_MAX {
+fn pace(used: usize, limit: usize) -> (c_int, c_int) {
+    if used <= limit / SMALL_DIVISOR {
         return (PAUSE, STEP_MULTIPLIER);
     }
-    let free = MEMORY_BYTES_MAX.saturating_sub(used);
-    let room = used.min((free / 2).max(ROOM_BYTES_MIN));
+    let free = limit.saturating_sub(used);
+    let room = used.min((free / 2).max(limit / ROOM_DIVISOR));
     (100 + (100 * room / used) as c_int, AT_ONCE)
 }
 
@@ -61,7 +61,7 @@ unsafe extern "C-unwind" fn collected(state: *mut lua_State) -> c_int {
     // (LUA_MINSTACK).
     unsafe {
         let kilobytes = ffi::lua_gc(state, ffi::LUA_GCCOUNT, 0);
-        let (pause, step_multiplier) = pace(kilobytes as usize * 1024);
+        let (pause, step_multiplier) = pace(kilobytes as usize * 1024, heap::bytes_max());
         ffi::lua_gc(state, ffi::LUA_GCSETPAUSE, pause);
         ffi::lua_gc(state, ffi::LUA_GCSETSTEPMUL, step_multiplier);
         ffi::lua_newuserdata(state, 0);
@@ -77,14 +77,15 @@ mod tests {
 
     #[test]
     fn a_collection_comes_before_the_end_of_memory_and_not_after_every_step() {
+        let limit = 512 << 20;
         for used in (1..=512).map(|megabytes| megabytes << 20) {
-            let (pause, _) = pace(used);
+            let (pause, _) = pace(used, limit);
             let due = used / 100 * pause as usize;
-            let has_room = used + ROOM_BYTES_MIN <= MEMORY_BYTES_MAX;
-            assert!(!has_room || due <= MEMORY_BYTES_MAX, "{used}: {due}");
+            let has_room = used + limit / ROOM_DIVISOR <= limit;
+            assert!(!has_room || due <= limit, "{used}: {due}");
             let room = due - used;
             // The pause is rounded down to whole percents.
-            let least = used.min(ROOM_BYTES_MIN) * 3 / 4;
+            let least = used.min(limit / ROOM_DIVISOR) * 3 / 4;
             assert!(room >= least, "{used}: {room}");
         }
     }

@@ -17,16 +17,12 @@ use super::library::Callbacks;
 use super::request;
 use super::sandbox::Sandbox;
 use super::usage::Usage;
-use super::value;
-use super::watch::{Budget, MEMORY_BYTES_MAX, MayGoOn, no_memory};
+use super::watch::{Budget, MEMORY_BYTES_MAX, MayGoOn, NO_MEMORY, no_memory};
+use super::{heap, value};
 
 /// Maximum number of compiled scripts in the cache of an interpreter.
 pub(super) const COMPILED_MAX: usize = 1_000;
 
-/// Memory above which an interpreter is discarded after a script, in bytes.
-const KEPT_BYTES_MAX: usize = 128 << 20;
-/// Error of a script that has exceeded its memory limit.
-const NO_MEMORY: &str = "ERR Script stopped: not enough memory; its changes were rolled back.";
 /// Error of `redis.register_function` outside of `FUNCTION LOAD`.
 const ONLY_WHILE_LOADING: &str =
     "ERR redis.register_function can only be called on FUNCTION LOAD command";
@@ -246,7 +242,10 @@ impl Interpreter {
             (Some(text), _) => Err(ended(text.into(), true)),
             (None, Ok(outcome)) => outcome.map_err(|text| ended(on_one_line(text), false)),
             // This is not an error of the script: the interpreter could not continue.
-            (None, Err(mlua::Error::MemoryError(_))) => Err(ended(NO_MEMORY.into(), true)),
+            (None, Err(mlua::Error::MemoryError(_))) => {
+                heap::note_exhausted();
+                Err(ended(NO_MEMORY.into(), true))
+            }
             (None, Err(error)) => {
                 let text = format!("ERR Script stopped: {error}");
                 Err(ended(on_one_line(text.into_bytes()), true))
@@ -256,7 +255,7 @@ impl Interpreter {
         let bytes = self.sandbox.lua.used_memory();
         self.usage.note(bytes);
         self.is_spent
-            .set(self.is_spent.get() || is_stopped || bytes > KEPT_BYTES_MAX);
+            .set(self.is_spent.get() || is_stopped || bytes > heap::bytes_max() / 4);
         if outcome.is_err() {
             reply.truncate_to(mark);
         }

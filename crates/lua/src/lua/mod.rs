@@ -9,6 +9,7 @@ mod garbage;
 #[cfg(test)]
 mod generated;
 mod guards;
+mod heap;
 mod interpreter;
 mod launcher;
 mod libraries;

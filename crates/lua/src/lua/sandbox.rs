@@ -10,8 +10,8 @@ use super::door::{self, CLOSED, Door};
 use super::error::{self, Raised};
 use super::launcher::Launcher;
 use super::random::Random;
-use super::watch::{MEMORY_BYTES_MAX, Watch};
-use super::{garbage, guards, libraries};
+use super::watch::Watch;
+use super::{garbage, guards, heap, libraries};
 use crate::redis_version::RedisVersion;
 
 /// Number of instructions between two checks of the time. It is low since a single instruction may copy or
@@ -72,7 +72,11 @@ impl Sandbox {
         let watched = watch.clone();
         lua.set_global_hook(
             HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_LOOK),
-            move |_, _| watched.look().map(|()| VmState::Continue),
+            move |lua, _| {
+                // The watch stops the script after a refusal.
+                let _ = heap::reserve(lua.used_memory());
+                watched.look().map(|()| VmState::Continue)
+            },
         )?;
         let sandbox = Sandbox {
             lua,
@@ -110,7 +114,7 @@ impl Sandbox {
     /// # Errors
     /// The error of `run`.
     pub fn limited<R>(&self, run: impl FnOnce() -> mlua::Result<R>) -> mlua::Result<R> {
-        self.lua.set_memory_limit(MEMORY_BYTES_MAX)?;
+        self.lua.set_memory_limit(heap::bytes_max())?;
         let result = run();
         self.lua.set_memory_limit(0)?;
         result

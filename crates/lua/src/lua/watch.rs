@@ -3,10 +3,16 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use coterie_base::working_memory::SMALL_BYTES;
 use mlua::Lua;
+
+use super::heap;
 
 /// Memory limit of an interpreter, and of the data written on behalf of a script, in bytes.
 pub(super) const MEMORY_BYTES_MAX: usize = 512 << 20;
+/// Error of a script that has exceeded its memory limit.
+pub(super) const NO_MEMORY: &str =
+    "ERR Script stopped: not enough memory; its changes were rolled back.";
 /// Number of steps of a native loop between two checks of the time.
 const STEPS_PER_LOOK: usize = 1_000;
 /// Number of bytes that can be compared or copied in the time of one such step.
@@ -79,7 +85,10 @@ impl Watch {
             return Ok(());
         };
         if running.stopped.is_none() {
-            running.stopped = (running.may_go_on)().err();
+            running.stopped = match heap::refusal() {
+                Some(_) => Some(NO_MEMORY),
+                None => (running.may_go_on)().err(),
+            };
         }
         match running.stopped {
             Some(text) => Err(mlua::Error::RuntimeError(text.to_owned())),
@@ -105,13 +114,19 @@ pub(super) fn no_memory() -> mlua::Error {
 pub(super) struct Budget {
     watch: Watch,
     bytes_max: usize,
+    /// The size of the heap, if the data is reserved with it.
+    heap_bytes: Option<usize>,
     steps: usize,
 }
 
 impl Budget {
     /// A budget for data that will become a Lua string: the memory that the interpreter has left.
     pub fn of_string(lua: &Lua) -> Self {
-        Budget::of_bytes(lua, MEMORY_BYTES_MAX.saturating_sub(lua.used_memory()))
+        let used = lua.used_memory();
+        Budget {
+            heap_bytes: Some(used),
+            ..Budget::of_bytes(lua, MEMORY_BYTES_MAX.saturating_sub(used))
+        }
     }
 
     /// A budget of this many bytes.
@@ -119,6 +134,7 @@ impl Budget {
         Budget {
             watch: Watch::of(lua),
             bytes_max,
+            heap_bytes: None,
             steps: 0,
         }
     }
@@ -131,6 +147,11 @@ impl Budget {
     pub fn step(&mut self, bytes: usize) -> mlua::Result<()> {
         if bytes > self.bytes_max {
             return Err(no_memory());
+        }
+        if bytes > SMALL_BYTES
+            && let Some(used) = self.heap_bytes
+        {
+            heap::reserve(used + bytes)?;
         }
         self.steps(1)
     }

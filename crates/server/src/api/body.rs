@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
+use coterie_executor::executor::{CommandError, working_memory};
 use flate2::bufread::MultiGzDecoder;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
@@ -55,9 +57,14 @@ async fn read_rest(
     limit: u64,
 ) -> Result<Bytes, ApiError> {
     let _in_progress = connection.begin_request()?;
-    let deadline = Instant::now() + connection.request_timeout();
+    let mut deadline = Instant::now() + connection.request_timeout();
+    let mut memory = connection
+        .node
+        .engine
+        .working_memory()
+        .reservation(Consumer::Client);
     loop {
-        let _charge = connection.charge(bytes.len());
+        let _charge = connection.charge_reserved(bytes.len());
         let earned = Duration::from_millis((bytes.len() / BYTES_PER_MS) as u64);
         let more = timeout_at(deadline + earned, next(body)).await;
         let Some(more) = more.map_err(|_| ApiError::too_slow())?? else {
@@ -66,7 +73,17 @@ async fn read_rest(
         check_size((bytes.len() + more.len()) as u64, limit)?;
         connection.check_memory(more.len())?;
         bytes.extend_from_slice(&more);
+        if bytes.len() > SMALL_BYTES {
+            let began = Instant::now();
+            admit(&mut memory, bytes.len() + body.size_hint().lower() as usize).await?;
+            deadline += began.elapsed();
+        }
     }
+}
+
+/// Reserves room for a body, and for the commands that are made of it.
+async fn admit(memory: &mut Reservation, bytes: usize) -> Result<(), CommandError> {
+    Ok(working_memory::admit(memory, 2 * bytes).await?)
 }
 
 /// Drops what has arrived of a body. Returns whether that was all of it.
@@ -118,15 +135,32 @@ pub async fn decompress(
         .len()
         .saturating_mul(GZIP_RATIO_MAX)
         .min(limit as usize);
-    let held = (connection.begin_request()?, connection.charge(most));
+    let held = (
+        connection.begin_request()?,
+        connection.charge_reserved(most),
+    );
+    let mut memory = connection
+        .node
+        .engine
+        .working_memory()
+        .reservation(Consumer::Client);
     let work = move || {
         let (_held, mut bytes) = (held, Vec::new());
-        let mut decoder = MultiGzDecoder::new(&compressed[..]).take(limit + 1);
-        match decoder.read_to_end(&mut bytes) {
-            Ok(size) => check_size(size as u64, limit).map(|()| Bytes::from(bytes)),
-            Err(error) => Err(ApiError::invalid(format!(
-                "The body is not valid gzip: {error}."
-            ))),
+        let mut decoder = MultiGzDecoder::new(&compressed[..]);
+        loop {
+            let read = (&mut decoder)
+                .take(SMALL_BYTES as u64)
+                .read_to_end(&mut bytes);
+            let read = read.map_err(|error| {
+                ApiError::invalid(format!("The body is not valid gzip: {error}."))
+            })?;
+            check_size(bytes.len() as u64, limit)?;
+            if read < SMALL_BYTES {
+                return Ok(Bytes::from(bytes));
+            }
+            memory
+                .try_resize(2 * bytes.len())
+                .map_err(CommandError::from)?;
         }
     };
     convert(most, work).await

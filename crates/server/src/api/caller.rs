@@ -4,12 +4,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use coterie_base::lock::Mutex;
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{HeaderMap, Uri};
 use tokio::runtime::Handle;
 
+use super::connection::Charge;
 use super::query::Query;
 use super::{ApiError, Connection, ErrorKind, console, cors, credentials};
 use crate::acl::Account;
@@ -35,6 +38,8 @@ pub struct Caller {
     database: DatabaseId,
     consistency: Consistency,
     resp: RespVersion,
+    /// The last large replies, which count against the connection while its response is made of them.
+    replies: Arc<Mutex<Option<Charge>>>,
 }
 
 /// Whether commands are executed between `MULTI` and `EXEC`.
@@ -57,6 +62,7 @@ impl Caller {
             database: DatabaseId(0),
             consistency: Consistency::default(),
             resp: RespVersion::Resp3,
+            replies: Arc::default(),
         })
     }
 
@@ -202,7 +208,7 @@ impl Caller {
     pub async fn run(&self, request: OwnedRequest) -> Result<Reply, ApiError> {
         let bytes = self
             .begin(vec![request], Mode::Pipeline)?
-            .await
+            .await?
             .into_bytes();
         ApiError::check(&bytes)?;
         Ok(Reply::new(bytes))
@@ -210,12 +216,12 @@ impl Caller {
 
     /// Executes commands in their order, but not atomically. Their errors are among the replies.
     pub async fn pipeline(&self, requests: Vec<OwnedRequest>) -> Result<Replies, ApiError> {
-        Ok(self.begin(requests, Mode::Pipeline)?.await)
+        self.begin(requests, Mode::Pipeline)?.await
     }
 
     /// Executes commands atomically, and returns the reply of `EXEC`.
     pub async fn transaction(&self, requests: Vec<OwnedRequest>) -> Result<Reply, ApiError> {
-        let replies = self.begin(requests, Mode::Transaction)?.await;
+        let replies = self.begin(requests, Mode::Transaction)?.await?;
         let mut last: &[u8] = &[];
         for reply in replies.iter() {
             ApiError::check(reply.bytes)?;
@@ -229,12 +235,14 @@ impl Caller {
         mut requests: Vec<OwnedRequest>,
         mode: Mode,
     ) -> Result<Execution<'_>, ApiError> {
-        let (mut may_block, mut shares_wakeups) = (false, true);
+        let (mut may_block, mut shares_wakeups, mut only_reads) = (false, true, true);
         for request in &requests {
             let flags = self.admit(request, mode)?;
+            only_reads &= flags.contains(Flags::READONLY);
             may_block |= flags.contains(Flags::BLOCKING);
             shares_wakeups &= flags.intersects(Flags::WRITE | Flags::READONLY);
         }
+        *self.replies.lock() = None;
         let connection = self.connection.clone();
         let bytes = requests.iter().map(OwnedRequest::allocated_bytes).sum();
         may_block &= mode == Mode::Pipeline;
@@ -277,11 +285,24 @@ impl Caller {
             replies
         };
         Ok(Execution {
-            connection: &self.connection,
+            caller: self,
+            only_reads,
             work: Some(Box::pin(work)),
             may_block,
             shares_wakeups,
         })
+    }
+
+    /// Counts large replies. Requests that arrive together all begin below the connection's limit, so reads are checked again.
+    fn keep(&self, replies: Replies, only_reads: bool) -> Result<Replies, ApiError> {
+        let bytes = replies.allocated_bytes();
+        if bytes > SMALL_BYTES {
+            if only_reads {
+                self.connection.check_memory(0)?;
+            }
+            *self.replies.lock() = self.connection.charge(bytes);
+        }
+        Ok(replies)
     }
 
     /// Makes the checks that must refuse all commands of a request. Returns the command's flags.
@@ -325,7 +346,8 @@ fn log_in(
 
 /// Commands that come to their end although hyper drops the request of a client that has left, unless it is killed.
 struct Execution<'c> {
-    connection: &'c Connection,
+    caller: &'c Caller,
+    only_reads: bool,
     work: Option<Pin<Box<dyn Future<Output = Replies> + Send>>>,
     /// Such work is dropped with its session instead, so that nothing is popped for a client that has left.
     may_block: bool,
@@ -334,15 +356,15 @@ struct Execution<'c> {
 }
 
 impl Future for Execution<'_> {
-    type Output = Replies;
+    type Output = Result<Replies, ApiError>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Replies> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         // Taken out, so that work which panics is not resumed.
         let mut work = self
             .work
             .take()
             .expect("a future is not polled after its end");
-        let connection = self.connection;
+        let connection = &self.caller.connection;
         let (node, client) = (&connection.node, connection.client().id);
         let polled = match std::mem::take(&mut self.shares_wakeups) {
             true => share_wakeups(node, client, || work.as_mut().poll(context)),
@@ -351,7 +373,7 @@ impl Future for Execution<'_> {
         if polled.is_pending() {
             self.work = Some(work);
         }
-        polled
+        polled.map(|replies| self.caller.keep(replies, self.only_reads))
     }
 }
 
@@ -361,7 +383,7 @@ impl Drop for Execution<'_> {
             && !self.may_block
             && let Ok(runtime) = Handle::try_current()
         {
-            let client = self.connection.client().clone();
+            let client = self.caller.connection.client().clone();
             runtime.spawn(async move {
                 tokio::select! {
                     biased;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, Reservation};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -173,9 +174,14 @@ impl Connection {
         Err(ApiError::new(ErrorKind::Unavailable, message))
     }
 
-    /// Counts a request's memory against the connection's limit, and against `maxmemory-clients`.
+    /// Counts a request's memory against the connection's limit, `maxmemory-clients` and the pool.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         (bytes > SMALL_BYTES).then(|| Charge::new(self, bytes))
+    }
+
+    /// The same for memory that the caller has reserved in the pool.
+    pub fn charge_reserved(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
+        (bytes > SMALL_BYTES).then(|| Charge::with(self, bytes, None))
     }
 
     /// Returns the same bytes, charged until they are dropped.
@@ -214,20 +220,42 @@ impl Drop for InProgress {
 }
 
 /// A number of bytes that count against a connection until this is dropped.
-pub struct Charge(Arc<Connection>, usize);
+pub struct Charge {
+    connection: Arc<Connection>,
+    bytes: usize,
+    _memory: Option<Reservation>,
+}
 
 impl Charge {
     fn new(connection: &Arc<Connection>, bytes: usize) -> Charge {
+        let mut memory = connection
+            .node
+            .engine
+            .working_memory()
+            .reservation(Consumer::Client);
+        memory.resize(bytes);
+        Charge::with(connection, bytes, Some(memory))
+    }
+
+    fn with(connection: &Arc<Connection>, bytes: usize, memory: Option<Reservation>) -> Charge {
         let total = connection.buffered_bytes.fetch_add(bytes, Relaxed) + bytes;
         connection.client().buffers.set_query(total, total);
-        Charge(connection.clone(), bytes)
+        Charge {
+            connection: connection.clone(),
+            bytes,
+            _memory: memory,
+        }
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let total = self.0.buffered_bytes.fetch_sub(self.1, Relaxed) - self.1;
-        self.0.client().buffers.set_query(total, total);
+        let total = self
+            .connection
+            .buffered_bytes
+            .fetch_sub(self.bytes, Relaxed)
+            - self.bytes;
+        self.connection.client().buffers.set_query(total, total);
     }
 }
 

@@ -80,6 +80,7 @@ impl Registered {
     /// Registers a client; `None` if there are too many.
     pub fn new(node: Arc<Node>, arrival: Arrival) -> Option<Registered> {
         let client = Arc::new(arrival.into_client(node.now_ms()));
+        client.outbox.attach(node.engine.working_memory());
         let most = node.config.load().maxclients as usize;
         if !node.clients.add(client.clone(), most) {
             node.statistics.rejected_connections.fetch_add(1, Relaxed);

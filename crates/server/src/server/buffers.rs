@@ -4,9 +4,10 @@
 use std::cell::RefCell;
 
 use bytes::BytesMut;
+use coterie_executor::node::reply_memory::SPARE_BYTES;
 
 /// Capacity, in bytes, above which an empty buffer is freed.
-pub const RETAINED_BYTES: usize = 256 * 1024;
+pub const RETAINED_BYTES: usize = SPARE_BYTES;
 /// Bytes that a connection reads or sends before others get their turn.
 pub const TURN_BYTES: usize = 256 * 1024;
 /// Free space that a read is offered, in bytes.
@@ -95,10 +96,10 @@ pub fn expect_more(input: &mut BytesMut, last_read_bytes: usize) {
     }
 }
 
-/// Returns whether [`make_room`] would copy for longer than a turn.
+/// Returns whether [`make_room`] would copy for a turn or longer.
 #[inline]
 pub fn is_outgrown(input: &BytesMut) -> bool {
-    input.len() > TURN_BYTES && input.len() == input.capacity()
+    input.len() >= TURN_BYTES && input.len() == input.capacity()
 }
 
 /// Like [`make_room`] for such a buffer. Other tasks run in between.
@@ -109,6 +110,11 @@ pub async fn grow(input: &mut BytesMut, announced: usize) {
         tokio::task::yield_now().await;
     }
     *input = grown;
+}
+
+/// Returns the size that such a buffer has once the announced bytes have arrived.
+pub fn final_size(input: &BytesMut, announced: usize) -> usize {
+    next_size(input.len(), announced).max(announced + READ_BYTES)
 }
 
 fn next_size(length: usize, announced: usize) -> usize {

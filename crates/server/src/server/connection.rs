@@ -5,6 +5,7 @@ mod batch;
 mod dormant;
 mod idle;
 mod input;
+mod memory;
 mod native;
 mod offload;
 mod pushes;
@@ -19,6 +20,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
@@ -99,6 +101,8 @@ pub struct Connection<S> {
     /// Upper bound of the input buffer's memory, in bytes. The buffer's capacity does not count the part that was
     /// consumed already.
     input_held: usize,
+    /// The reservation for the input buffer, and for the rest of an argument that is arriving.
+    input_memory: Reservation,
     last_read_bytes: usize,
     output: Output,
     /// Whether replies in the output are still being completed.
@@ -120,6 +124,7 @@ impl<S: Stream> Connection<S> {
     pub fn new(stream: S, node: Arc<Node>, session: Session) -> Self {
         Connection {
             stream,
+            input_memory: node.engine.working_memory().reservation(Consumer::Client),
             node,
             blocked: None,
             session: Session {
@@ -239,6 +244,9 @@ impl<S: Stream> Connection<S> {
                 self.wake_others().await;
             }
             match progress {
+                Progress::NeedInput if self.needs_admission() => {
+                    Box::pin(self.admit_request()).await?
+                }
                 Progress::NeedInput => break,
                 Progress::Flush => self.flush().await?,
                 Progress::Yield => {
@@ -289,12 +297,6 @@ impl<S: Stream> Connection<S> {
             Some(local) => local.is_reached(self.node.engine.log()),
             None => outstanding.is_empty(),
         }
-    }
-
-    fn show_buffers(&self) {
-        let buffers = &self.session.origin.client.buffers;
-        buffers.set_query(self.input.len(), self.input.capacity());
-        buffers.set_output(self.output.unsent(), self.output.bytes.capacity());
     }
 
     /// Has the records and calls of a batch synced and sent. If replies wait for that, the thread's other connections go
@@ -438,6 +440,7 @@ impl<S: Stream> Connection<S> {
             outstanding.orders_commands() || !outstanding.barrier.conditions().is_empty();
         commit::settle(&self.node, &mut self.session, &mut self.output.bytes).await;
         self.incomplete = false;
+        self.track_output();
         if self.segment.is_some() {
             Box::pin(self.end_segment()).await;
         }
@@ -490,11 +493,12 @@ impl<S: Stream> Connection<S> {
         let unsent = self.output.unsent();
         let sent = self.output.poll_send(&mut self.stream, context);
         self.note_progress(unsent);
+        self.track_output();
         sent
     }
 
     /// Returns whether anything was sent since `unsent_before` bytes were unsent. A client that reads is not idle.
-    fn note_progress(&self, unsent_before: usize) -> bool {
+    fn note_progress(&mut self, unsent_before: usize) -> bool {
         let has_progressed = self.output.unsent() < unsent_before;
         if has_progressed {
             self.count_sent(unsent_before);
@@ -504,7 +508,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Counts the bytes sent since `unsent_before` bytes were unsent.
-    fn count_sent(&self, unsent_before: usize) {
+    fn count_sent(&mut self, unsent_before: usize) {
         let sent = unsent_before - self.output.unsent();
         count_sent(&self.node, &self.session.origin.client, &self.output, sent);
         self.show_buffers();

@@ -7,12 +7,11 @@ use crate::executor::{Call, CommandResult};
 /// `HRANDFIELD`: returns random fields, with their values on request.
 pub fn hrandfield(call: &mut Call<'_, '_>) -> CommandResult {
     let choice = Choice::parse(call.request, b"withvalues")?;
-    let limit = call.node.config.load().proto_max_bulk_len;
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let hash = hash_of(entry)?;
     answer(
         call.reply,
-        (limit, call.haste),
+        (call.node, call.haste),
         hash,
         choice,
         |reply, value| {

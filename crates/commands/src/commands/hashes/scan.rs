@@ -22,5 +22,11 @@ pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
             hash.scan(cursor, count, |field, value| visit(&[field, value]))
         }
     });
-    elements(call.request, Kind::Hash, call.haste, call.reply, walk)
+    elements(
+        call.request,
+        Kind::Hash,
+        (call.node, call.haste),
+        call.reply,
+        walk,
+    )
 }

@@ -7,6 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use super::expiry::{Change, NOT_POSITIVE, change_fields, fields, resolve};
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
+use crate::executor::working_memory::check_reply;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
@@ -231,6 +232,7 @@ fn get(call: &mut Call<'_, '_>, fields: &[&[u8]], expiry: Expiry) -> CommandResu
         };
         bytes += value.len();
         call.haste.allow_bytes(bytes)?;
+        check_reply(call.node, bytes)?;
         call.reply.bulk(&value);
         let change = match expiry {
             Expiry::At(at) => Change::Until(value.to_vec(), at),

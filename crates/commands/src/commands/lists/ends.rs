@@ -8,9 +8,13 @@ use super::removal::Removal;
 use super::{End, list, removed};
 use crate::commands::value::list_of;
 use crate::executor::cold::shelves::Loader;
+use crate::executor::offload::BULK_BYTES;
 use crate::executor::offload::Haste;
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::check_reply;
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::node::Node;
+use crate::store::Weighed;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{ListChange, ListView, Position, insert_changes};
@@ -137,7 +141,7 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     if let Some(count) = count {
         return pop_many(call, key, end, count);
     }
-    let position = write_end(call.reply, call.haste, loader, list, end)?;
+    let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -154,7 +158,7 @@ fn request_name(end: End) -> &'static str {
 pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
     let loader = call.loader();
     let list = list_of(call.transaction.peek(call.database, key))?;
-    let position = write_end(call.reply, call.haste, loader, list, end)?;
+    let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -162,7 +166,7 @@ pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
 /// Writes the value at an end of a list, or null. Returns its position.
 fn write_end(
     reply: &mut ReplyWriter<'_>,
-    haste: &Haste,
+    (node, haste): (&Node, &Haste),
     loader: Loader<'_>,
     list: Option<ListView<'_>>,
     end: End,
@@ -172,6 +176,7 @@ fn write_end(
         return Ok(None);
     };
     haste.allow_bytes(value.len())?;
+    check_reply(node, value.len())?;
     reply.bulk(&value);
     Ok(Some(position))
 }
@@ -195,6 +200,7 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
     };
     let count = count.min(list.len());
     call.haste.allow_part(list, count)?;
+    check_reply(call.node, count * list.element_bytes())?;
     let indices = end.indices(count, list.len());
     loader.load_next(list, indices.clone(), end.inward())?;
     let values = list.values_at(indices.clone());
@@ -202,6 +208,13 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
     match end {
         End::Left => values.for_each(|value| call.reply.bulk(&value)),
         End::Right => values.rev().for_each(|value| call.reply.bulk(&value)),
+    }
+    if call.reply.has_overflowed() {
+        // These elements may be far larger than the average.
+        let sizes = list
+            .values_at(indices.clone())
+            .map(|it| it.len() + 2 * BULK_BYTES);
+        check_reply(call.node, sizes.sum())?;
     }
     removal.add_range(list, indices)?;
     removal.make(call, key, request_name(end))

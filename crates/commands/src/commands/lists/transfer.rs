@@ -3,6 +3,7 @@
 use super::ends::{push, remove_end};
 use super::{End, removed};
 use crate::commands::value::list_of;
+use crate::executor::working_memory;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Kind;
 use crate::store::effect::Effect;
@@ -47,6 +48,7 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
     let found = from.element(loader, list)?;
     let value = found.map(|(_, value)| value).unwrap_or_default();
     call.haste.allow_bytes(value.len())?;
+    let _memory = working_memory::reserve(call.node, value.len())?;
     let value = value.to_vec();
     list_of(call.transaction.get(database, destination))?;
     reserve(call, &value)?;

@@ -5,6 +5,8 @@ use coterie_protocol::{ReplyWriter, Request};
 use super::ScanOptions;
 use crate::executor::offload::Haste;
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::node::Node;
+use crate::node::reply_memory::ReplyMemory;
 use crate::store::{Kind, POSITION_BITS};
 use coterie_protocol::text::glob::{self, Case};
 
@@ -22,7 +24,7 @@ pub fn element_cursor(call: &Call<'_, '_>) -> Result<u64, CommandError> {
 pub fn elements<W>(
     request: Request<'_>,
     kind: Kind,
-    haste: &Haste,
+    (node, haste): (&Node, &Haste),
     reply: &mut ReplyWriter<'_>,
     walk: Option<W>,
 ) -> CommandResult
@@ -39,7 +41,8 @@ where
     let options = ScanOptions::parse(request, 3, Some(kind))?;
     haste.allow_elements(options.count)?;
     let mut found = Vec::new();
-    let mut writer = reply.part(&mut found);
+    let mut memory = ReplyMemory::new(node.engine.working_memory());
+    let mut writer = reply.part(&mut found).within(&mut memory);
     let (mut length, mut bytes) = (0, 0);
     let next = walk(options.count, &mut |parts| {
         let name = parts.first().copied().unwrap_or_default();
@@ -64,5 +67,7 @@ where
     reply.bulk_display(next.unwrap_or(0));
     reply.array(length);
     reply.append(&writer);
-    Ok(())
+    memory
+        .take_refusal()
+        .map_or(Ok(()), |refusal| Err(refusal.into()))
 }

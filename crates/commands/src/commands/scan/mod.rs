@@ -21,11 +21,12 @@ use crate::executor::call::at_once;
 use crate::executor::forward::scatter::{self, Share, replies_of};
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::{encoded, error};
-use crate::executor::reply_limit::{self, TOO_LARGE};
+use crate::executor::reply_limit;
 use crate::executor::routing::router::MOVING;
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
+use crate::node::reply_memory::ReplyMemory;
 use crate::store::{Entry, Half, View};
 use coterie_protocol::text::glob::{self, Case};
 use walk::{Cursor, Turn, Walk};
@@ -85,10 +86,11 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         control.session.request.partitions.clone(),
     );
     let resp = control.session.origin.resp;
+    let memory = ReplyMemory::new(control.node.engine.working_memory());
     Ok(match control.transaction.as_deref() {
-        Some(transaction) => at_once(names(walk.over(transaction), filter, resp, limit)),
+        Some(transaction) => at_once(names(walk.over(transaction), filter, resp, (limit, memory))),
         None => leased(control, asked(control), |data| {
-            names(walk.over(data), filter, resp, limit)
+            names(walk.over(data), filter, resp, (limit, memory))
         }),
     })
 }
@@ -107,10 +109,10 @@ async fn names<V: View>(
     mut walk: Walk<V>,
     filter: Filter,
     resp: RespVersion,
-    limit: usize,
+    (limit, mut memory): (usize, ReplyMemory),
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut reply = ReplyWriter::with_limit(&mut out, resp, limit);
+    let mut reply = ReplyWriter::with_limit(&mut out, resp, limit).within(&mut memory);
     let start = reply.begin_array();
     let mut found = 0;
     let mut turn = Turn::begin();
@@ -125,7 +127,7 @@ async fn names<V: View>(
     }
     reply.end_array(start, found);
     match reply.has_overflowed() {
-        true => TOO_LARGE.to_vec(),
+        true => reply_limit::overflow_error(resp, &mut memory),
         false => out,
     }
 }
@@ -138,6 +140,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         kind: options.kind.map(<[u8]>::to_vec),
     };
     let slice = Slice {
+        memory: ReplyMemory::new(control.node.engine.working_memory()),
         count: options.count,
         limit: limit_of(control),
         filter,
@@ -216,6 +219,7 @@ fn cursor_without_keys(reply: &[u8]) -> Option<(PartitionId, &[u8])> {
 
 /// Parameters of one `SCAN`.
 struct Slice {
+    memory: ReplyMemory,
     count: usize,
     /// Limit of the reply, in bytes.
     limit: usize,
@@ -234,9 +238,11 @@ impl Slice {
         whole.filter(|it| !it.is_here(partition)).map(|_| partition)
     }
 
-    async fn of<V: View>(self, mut walk: Walk<V>) -> Vec<u8> {
+    async fn of<V: View>(mut self, mut walk: Walk<V>) -> Vec<u8> {
         let mut elements = Vec::new();
-        let mut names = ReplyWriter::with_limit(&mut elements, self.resp, self.limit);
+        let mut memory = std::mem::take(&mut self.memory);
+        let mut names =
+            ReplyWriter::with_limit(&mut elements, self.resp, self.limit).within(&mut memory);
         let mut found = 0;
         let mut left = self.count;
         let mut turn = Turn::begin();
@@ -252,6 +258,9 @@ impl Slice {
                 break;
             }
             turn.end_if_long().await;
+        }
+        if names.has_overflowed() {
+            return reply_limit::overflow_error(self.resp, &mut memory);
         }
         reply_limit::build(self.resp, self.limit, |reply| {
             reply.reserve(names.len() + 64);

@@ -16,6 +16,7 @@ use crate::executor::local::transaction::Unit;
 use crate::executor::{CommandError, reply_limit, table};
 use crate::lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
 use crate::node::Node;
+use crate::node::reply_memory::ReplyMemory;
 
 thread_local! {
     /// Interpreter of this thread, unless it is in use.
@@ -192,31 +193,43 @@ pub fn run_in(
     let (database, resp) = (unit.session().origin.database, unit.session().origin.resp);
     let watch = may_go_on.clone();
     let (start, room) = (out.len(), unit.replies().room());
+    let pool = node.engine.working_memory();
+    // The replies of its commands have a buffer of their own.
+    let mut memory = std::mem::replace(
+        &mut unit.session().outstanding.memory,
+        ReplyMemory::new(pool),
+    );
     let mut host = UnitHost::new(unit, declared, is_read_only, is_out_of_memory, watch);
-    let mut reply = ReplyWriter::with_limit(out, resp, room);
-    let ended = run(&mut interpreter, may_go_on, &mut host, &mut reply);
+    let mut reply = ReplyWriter::with_limit(out, resp, room).within(&mut memory);
+    let ended = interpreter.within(pool, |it| run(it, may_go_on, &mut host, &mut reply));
+    let has_overflowed = reply.has_overflowed();
+    let ended = memory
+        .take_refusal()
+        .filter(|_| has_overflowed)
+        .map_or(ended, Err);
     let (given_up, has_failed) = (host.given_up.take(), host.has_failed);
     let given_up = given_up.or_else(|| IS_MOVING.get().then(|| unit.move_aside()));
     put_back(interpreter);
+    unit.session().outstanding.memory = memory;
     // `SELECT` in a script applies only to the rest of the script.
     unit.session().origin.database = database;
     if has_failed && let Ok(command) = table::lookup(request) {
         let counters = node.statistics.command(command.index);
         counters.failed.fetch_add(1, Relaxed);
     }
-    match (given_up, ended) {
-        (Some(reason), _) => Err(reason),
-        (None, Err(ended)) if ended.is_stopped => Err(CommandError::Stopped(ended.text)),
-        (None, Err(ended)) => {
+    given_up.map_or(Ok(()), Err)?;
+    match ended.map_err(|refusal| unit.abort_for_memory(refusal.into()))? {
+        Err(ended) if ended.is_stopped => Err(CommandError::Stopped(ended.text)),
+        Err(ended) => {
             // As in Redis, the changes made before the error remain.
             ReplyWriter::new(out, resp).error(ended.text);
             Ok(())
         }
-        (None, Ok(())) if reply.has_overflowed() => {
+        Ok(()) if has_overflowed => {
             reply_limit::replace(out, start);
             Ok(())
         }
-        (None, Ok(())) => Ok(()),
+        Ok(()) => Ok(()),
     }
 }
 

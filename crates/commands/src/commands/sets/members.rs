@@ -163,5 +163,11 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, |member| visit(&[member]))
         }
     });
-    elements(call.request, Kind::Set, call.haste, call.reply, walk)
+    elements(
+        call.request,
+        Kind::Set,
+        (call.node, call.haste),
+        call.reply,
+        walk,
+    )
 }

@@ -5,6 +5,7 @@ use coterie_protocol::text::parse_i64;
 use super::{change, removed, set};
 use crate::commands::sampling::{Choice, Pair, answer, distinct};
 use crate::commands::value::set_of;
+use crate::executor::working_memory::reserve_copies;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
@@ -19,14 +20,15 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ => return Err(CommandError::Syntax),
     };
-    let (haste, wanted) = (call.haste, count.unwrap_or(1));
+    let (node, haste, wanted) = (call.node, call.haste, count.unwrap_or(1));
     call.transaction.count_lookups();
-    let chosen = match set(call)? {
+    let (_memory, chosen) = match set(call)? {
         Some(set) => {
             haste.allow_part(set, wanted.min(set.len()))?;
-            owned(distinct(set, wanted))
+            let memory = reserve_copies(node, set, wanted.min(set.len()))?;
+            (memory, owned(distinct(set, wanted)))
         }
-        None => Vec::new(),
+        None => (None, Vec::new()),
     };
     let key = call.request.arg(1);
     let effects: Vec<Effect<'_>> = chosen.iter().map(|member| removed(key, member)).collect();
@@ -57,8 +59,7 @@ pub fn srandmember(call: &mut Call<'_, '_>) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     let choice = Choice::parse(request, b"")?;
-    let limit = call.node.config.load().proto_max_bulk_len;
     let set = set_of(call.transaction.get(call.database, request.arg(1)))?;
     // Members of a set have no values.
-    answer(call.reply, (limit, call.haste), set, choice, |_, _| {})
+    answer(call.reply, (call.node, call.haste), set, choice, |_, _| {})
 }

@@ -144,5 +144,11 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, visit)
         }
     });
-    elements(call.request, Kind::SortedSet, call.haste, call.reply, walk)
+    elements(
+        call.request,
+        Kind::SortedSet,
+        (call.node, call.haste),
+        call.reply,
+        walk,
+    )
 }

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::{Form, Scored, borrowed, change, removed};
 use crate::commands::value::sorted_set_of;
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::{check_reply, reserve_copies};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Text;
 use crate::store::effect::Effect;
@@ -71,8 +72,9 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         End::Min => set.member_at(0),
         End::Max => set.member_at(set.len().checked_sub(1)?),
     });
-    call.haste
-        .allow_bytes(found.map_or(0, |(member, _)| member.len()))?;
+    let bytes = found.map_or(0, |(member, _)| member.len());
+    call.haste.allow_bytes(bytes)?;
+    check_reply(call.node, bytes)?;
     Form::Flat.write(
         call.reply,
         call.node.doubles(),
@@ -95,8 +97,9 @@ pub fn pop(
     count: usize,
 ) -> Result<Vec<Scored>, CommandError> {
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
-    set.map_or(Ok(()), |set| {
-        call.haste.allow_part(set, set.len().min(count))
+    let _memory = set.map_or(Ok(None), |set| {
+        call.haste.allow_part(set, set.len().min(count))?;
+        reserve_copies(call.node, set, set.len().min(count))
     })?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
         let owned = |(member, score): (Text<'_>, f64)| (member.to_vec(), score);

@@ -10,11 +10,10 @@ use crate::store::Score;
 /// `ZRANDMEMBER`: returns random members, with their scores on request.
 pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {
     let choice = Choice::parse(call.request, b"withscores")?;
-    let limit = call.node.config.load().proto_max_bulk_len;
     let set = sorted_set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     answer(
         call.reply,
-        (limit, call.haste),
+        (call.node, call.haste),
         set,
         choice,
         match call.node.doubles() {

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::time::Duration;
 
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::ReplyWriter;
 
 use super::change::Change;
@@ -16,8 +17,13 @@ use super::{no_group, stream};
 use crate::commands::value::stream_of;
 use crate::executor::blocking::Patience;
 use crate::executor::cold::shelves::{Direction, Loader};
+use crate::executor::working_memory::check_reply;
 use crate::executor::{Call, CommandError, CommandResult, Haste};
+use crate::store::Weighed;
 use crate::store::{Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView};
+
+/// Bytes that the id and the headers of an entry take in a reply, roughly.
+const ENTRY_BYTES: usize = 64;
 
 /// Least time until a client that waits with `CLAIM` looks again, so that short idle times don't keep it busy.
 const LOOKS_APART: Duration = Duration::from_millis(100);
@@ -179,7 +185,9 @@ impl Delivery<'_> {
             }
             return Ok(false);
         }
-        if call.haste.allow_part(stream, self.limit).is_err() {
+        if call.haste.allow_part(stream, self.limit).is_err()
+            || self.limit.saturating_mul(stream.element_bytes()) > SMALL_BYTES
+        {
             let available = match wanted {
                 Wanted::History(_) => {
                     (group.consumer(self.consumer)).map_or(0, |it| it.pending().len())
@@ -189,7 +197,13 @@ impl Delivery<'_> {
                     .len(),
             };
             // Deliveries from the streams before this one are undone.
-            call.haste.allow_part(stream, available + idle.len())?;
+            let count = self.limit.min(available + idle.len());
+            call.haste.allow_part(stream, count)?;
+            // The entries are written twice, and take more room in a reply than in the stream.
+            check_reply(
+                call.node,
+                2 * (reply.len() + count * (stream.element_bytes() + ENTRY_BYTES)),
+            )?;
         }
         reply.bulk(key);
         let mut received = Received::Reply;

@@ -7,11 +7,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::working_memory::Reservation;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, Frame, ReplyWriter, Request, RespVersion};
 
 use crate::commands::value::string_of;
 use crate::engine::{Scope, Transaction};
+use crate::executor::working_memory;
 use crate::executor::{CommandError, Control, Deferred, Haste, cold, distributed, reply};
 use crate::node::Node;
 use crate::store::Entry;
@@ -35,6 +37,8 @@ struct Options {
     indexes: bool,
     match_lengths: bool,
     shortest_match: usize,
+    /// The reservation for the comparison.
+    _memory: Option<Reservation>,
 }
 
 impl Options {
@@ -168,7 +172,14 @@ fn check(node: &Node, request: Request<'_>, lengths: [usize; 2]) -> Result<Optio
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
-    Ok(options)
+    let [a, b] = if lengths.contains(&0) {
+        [0, 0]
+    } else {
+        lengths
+    };
+    let rows = a.min(256) + if options.length { 1 } else { a };
+    let _memory = working_memory::reserve(node, a + b + rows * b.div_ceil(64) * size_of::<u64>())?;
+    Ok(Options { _memory, ..options })
 }
 
 fn read_in(

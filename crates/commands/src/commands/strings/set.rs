@@ -5,6 +5,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::compare::Comparison;
 use crate::commands::value::string_of;
+use crate::executor::working_memory::check_reply;
 use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
@@ -237,6 +238,7 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
         match string_of(old)? {
             Some(old) => {
                 call.haste.allow_bytes(old.value().len())?;
+                check_reply(call.node, old.value().len())?;
                 call.reply.bulk(old.value());
             }
             None => call.reply.null(),
@@ -333,7 +335,14 @@ fn set_for(call: &mut Call<'_, '_>, form: TimeForm, command: &str) -> CommandRes
 /// `GETSET`: sets a key to a string, and returns the old one.
 pub fn getset(call: &mut Call<'_, '_>) -> CommandResult {
     call.transaction.count_lookups();
-    get_loaded(call)?;
+    match string_of(call.transaction.get(call.database, call.request.arg(1)))? {
+        Some(old) => {
+            call.haste.allow_bytes(old.value().len())?;
+            check_reply(call.node, old.value().len())?;
+            call.reply.bulk(old.value());
+        }
+        None => call.reply.null(),
+    }
     store(call, call.request.arg(2), None);
     Ok(())
 }
@@ -346,6 +355,7 @@ pub fn getdel(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.null();
         return Ok(());
     };
+    check_reply(call.node, entry.value().len())?;
     call.reply.bulk(entry.value());
     call.transaction
         .apply(call.database, &Effect::Delete { key });
@@ -373,6 +383,7 @@ pub fn getex(call: &mut Call<'_, '_>) -> CommandResult {
             at => Effect::ExpireAt { key, at: Some(at) },
         }),
     };
+    check_reply(call.node, entry.value().len())?;
     call.reply.bulk(entry.value());
     if let Some(effect) = effect {
         call.transaction.apply(call.database, &effect);

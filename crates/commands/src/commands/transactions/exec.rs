@@ -13,7 +13,7 @@ use crate::executor::reply_limit::{self, Budget};
 use crate::executor::routing::router::may_lock_any;
 use crate::executor::session::multi::{Queue, Watched};
 use crate::executor::session::{ReplyMode, Session};
-use crate::executor::spec::{Categories, Flags, Handler};
+use crate::executor::spec::{Categories, Handler};
 use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
 use crate::executor::{CommandError, Deferred};
@@ -135,7 +135,7 @@ pub fn execute_all<'k>(
             .intersects(Categories::TIMESERIES | Categories::KEYSPACE)
     };
     reach.everything |= !is_confined
-        && !commands.iter().all(|it| may_be_repeated(it.0))
+        && !commands.iter().all(|it| it.0.spec.may_be_repeated())
         && commands.iter().any(may_link);
     reach.keys.extend(watched.iter().map(|(_, key, _)| key));
     let (began, start) = (opening.batch.ticks, out.len());
@@ -185,7 +185,7 @@ fn attempt<'k>(
         ReplyWriter::new(out, resp).null_array();
         return Ok(unit.commit(&out[began..]));
     }
-    if transaction.may_have_stubs() && !commands.iter().all(|it| may_be_repeated(it.0)) {
+    if transaction.may_have_stubs() && !commands.iter().all(|it| it.0.spec.may_be_repeated()) {
         forbid_misses(transaction)?;
     }
     if mode == ReplyMode::On {
@@ -213,12 +213,6 @@ fn attempt<'k>(
         }
     }
     Ok(unit.commit(&out[began..]))
-}
-
-/// Returns whether a restart of the transaction undoes all that a command has done.
-fn may_be_repeated(command: &Command) -> bool {
-    matches!(command.spec.handler, Handler::Data(_) | Handler::Script(_))
-        || command.spec.flags.intersects(Flags::FAST | Flags::READONLY)
 }
 
 /// Inserts the deferred replies at their positions.

@@ -1,15 +1,24 @@
 //! Memory that a transaction may allocate. The store counts it only after the unlock, so others have to leave room for it (K5).
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_base::working_memory::{Consumer, PoolExhausted, Reservation, SMALL_BYTES};
 
 use super::Transaction;
 use crate::lock::Mutex;
 
-/// One transaction's share of the claimed bytes, until it is dropped.
+/// One transaction's share of the claimed bytes and of working memory, until it is dropped.
 pub(super) struct Claim<'a> {
     total: &'a Mutex<u64>,
-    own: AtomicU64,
+    own: OnceLock<Box<Own>>,
+}
+
+#[derive(Default)]
+struct Own {
+    data_bytes: AtomicU64,
+    changes: Mutex<Option<Reservation>>,
 }
 
 impl<'a> Claim<'a> {
@@ -17,21 +26,22 @@ impl<'a> Claim<'a> {
     pub fn new(total: &'a Mutex<u64>) -> Self {
         Claim {
             total,
-            own: AtomicU64::new(0),
+            own: OnceLock::new(),
         }
     }
 
     /// Covers `bytes` beyond those that are `gained` already, or returns the room that the other claims leave.
     fn raise(&self, gained: u64, bytes: u64, room: impl FnOnce() -> u64) -> Result<(), u64> {
+        let own = &self.own.get_or_init(Box::default).data_bytes;
         // The room is measured under the lock, or a claim could end unseen after its memory was found to be free.
         let mut total = self.total.lock();
-        let others = *total - self.own.load(Relaxed);
+        let others = *total - own.load(Relaxed);
         let room = room().saturating_sub(others);
         if bytes > room {
             return Err(room);
         }
         *total = (others + bytes).saturating_add(gained).max(*total);
-        self.own.store(*total - others, Relaxed);
+        own.store(*total - others, Relaxed);
         Ok(())
     }
 }
@@ -39,14 +49,42 @@ impl<'a> Claim<'a> {
 impl Drop for Claim<'_> {
     #[inline]
     fn drop(&mut self) {
-        let own = *self.own.get_mut();
-        if own > 0 {
-            *self.total.lock() -= own;
+        if let Some(own) = self.own.take() {
+            *self.total.lock() -= own.data_bytes.load(Relaxed);
         }
     }
 }
 
 impl Transaction<'_> {
+    /// Reserves working memory for the changes so far, their undo records and `more` bytes, until the transaction ends.
+    ///
+    /// Changes of up to `requested` bytes only repeat a request that the pool has admitted. They may overdraw it, or the
+    /// requests that fill it would wait for each other.
+    #[doc(hidden)]
+    #[inline]
+    pub fn reserve_changes(
+        &self,
+        more: usize,
+        requested: impl FnOnce() -> usize,
+    ) -> Result<(), PoolExhausted> {
+        let undo = self.undo.as_deref().map_or(0, size_of_val);
+        match (self.payload.len() + undo).saturating_add(more) {
+            ..=SMALL_BYTES => Ok(()),
+            bytes => self.reserve_large_changes(bytes, requested()),
+        }
+    }
+
+    #[cold]
+    fn reserve_large_changes(&self, bytes: usize, requested: usize) -> Result<(), PoolExhausted> {
+        let pool = self.engine.working_memory();
+        let mut changes = self.claim.own.get_or_init(Box::default).changes.lock();
+        let reservation = changes.get_or_insert_with(|| pool.reservation(Consumer::Command));
+        match bytes <= requested {
+            true => reservation.try_overdraw(bytes),
+            false => reservation.try_resize(bytes),
+        }
+    }
+
     /// Claims memory until the transaction ends. `room` gets the bytes in use, and returns how many may be added.
     ///
     /// # Errors

@@ -18,6 +18,7 @@ mod serve;
 use std::ops::Range;
 use std::time::Duration;
 
+use coterie_base::working_memory::PoolExhausted;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::time::Instant;
 
@@ -50,6 +51,8 @@ pub struct Wait {
     pub(super) lock: Option<End>,
     /// The same for values that are on disk.
     pub(super) missing: Option<Missing>,
+    /// The same for working memory.
+    pub(super) shortage: Option<PoolExhausted>,
 }
 
 impl Wait {
@@ -64,6 +67,7 @@ impl Wait {
             denied_with_null: false,
             lock: None,
             missing: None,
+            shortage: None,
         }
     }
 
@@ -81,6 +85,19 @@ impl Wait {
             missing: Some(missing),
             ..Wait::new(Kind::String, None, 0..0)
         }
+    }
+
+    /// Waits until there is working memory.
+    pub(super) fn for_memory(shortage: PoolExhausted) -> Self {
+        Wait {
+            shortage: Some(shortage),
+            ..Wait::new(Kind::String, None, 0..0)
+        }
+    }
+
+    /// Returns whether the request lacks cold values or working memory, and starts over once it can have them.
+    pub(super) fn restarts(&self) -> bool {
+        self.missing.is_some() || self.shortage.is_some()
     }
 
     /// Sets the request to execute once there may be data, if that differs from the original one: in `XREAD`, `$` means

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::{Request, frame};
 use tokio::time::Instant;
 
 use crate::executor::forward::batch_replies::BatchReplies;
 use crate::executor::forward::{eventual, linearizable};
-use crate::executor::reply::error_line;
+use crate::executor::reply::{error, error_line};
 use crate::executor::reply_limit;
 use crate::executor::session::Origin;
 use crate::executor::session::multi::is_unit_request;
@@ -15,6 +16,7 @@ use crate::executor::statistics::count_forwarded_errors;
 use crate::executor::statistics::load::{is_large_reply, note_relayed};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
+use crate::node::reply_memory::TINY_BYTES;
 use crate::store::Half;
 
 /// Returns whether a reply may be an array with errors in it.
@@ -33,13 +35,40 @@ fn note_errors(node: &Node, origin: &Origin, request: Request<'_>, reply: &[u8])
     }
 }
 
-/// Calls `insert` with each reply that the client wants, and its position in the output.
+/// The working memory of replies that other nodes have sent.
+#[derive(Default)]
+pub(super) struct Collected {
+    bytes: usize,
+    memory: Option<Reservation>,
+}
+
+impl Collected {
+    /// Counts a reply. Waiting would not free it, so it overdraws the pool. That of a read is dropped once the
+    /// pipeline alone exceeds the pool.
+    pub fn admit(&mut self, node: &Node, origin: &Origin, reply: Vec<u8>, writes: bool) -> Vec<u8> {
+        let (pool, bytes) = (node.engine.working_memory(), self.bytes + reply.len());
+        if bytes > SMALL_BYTES {
+            let memory = self
+                .memory
+                .get_or_insert_with(|| pool.reservation(Consumer::Reply));
+            if writes || origin.internal || reply.len() <= TINY_BYTES {
+                memory.resize(bytes);
+            } else if let Err(refusal) = memory.try_overdraw(bytes) {
+                return error(origin.resp, refusal.to_string().as_bytes());
+            }
+        }
+        self.bytes = bytes;
+        reply
+    }
+}
+
+/// Calls `insert` with each reply that the client wants, its position in the output, and whether its request may write.
 pub(super) async fn collect(
     outstanding: &mut Outstanding,
     node: &Arc<Node>,
     origin: &Origin,
     deadline: &mut Instant,
-    mut insert: impl FnMut(usize, Vec<u8>),
+    mut insert: impl FnMut(usize, Vec<u8>, bool),
 ) {
     let (count, config) = (outstanding.forwarded(), node.config.load_full());
     let mut batches = Vec::from_iter(outstanding.batches.drain(..).map(BatchReplies::new));
@@ -63,7 +92,7 @@ pub(super) async fn collect(
                 note_errors(node, origin, batch.last_request().request(), &reply);
             }
             if !withheld {
-                insert(at, reply);
+                insert(at, reply, writes);
             }
         } else if let Some(mut forward) = singles.next() {
             let reply = match forward.half {
@@ -84,7 +113,7 @@ pub(super) async fn collect(
                 note_errors(node, origin, forward.request.request(), &reply);
             }
             if !forward.withheld {
-                insert(forward.at, reply);
+                insert(forward.at, reply, forward.writes);
             }
         }
     }

@@ -125,7 +125,11 @@ pub(super) async fn corrections(
         true => reply_limit::of_server(&node.config.load()).saturating_sub(written_bytes),
         false => reply_limit::of_clients(&node.config.load()),
     });
-    let insert = |at, reply| edits.push((at..at, replies.admit(reply)));
+    let mut collected = forwarded::Collected::default();
+    let insert = |at, reply, writes| {
+        let reply = collected.admit(node, origin, replies.admit(reply), writes);
+        edits.push((at..at, reply));
+    };
     forwarded::collect(&mut outstanding, node, origin, &mut deadline, insert).await;
     await_replicas(
         &mut outstanding,

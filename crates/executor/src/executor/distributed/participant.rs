@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::OwnedRequest;
 use serde::Serialize;
@@ -291,6 +292,8 @@ fn make_room(call: &mut Call<'_, '_>, intent: &Intent) -> CommandResult {
         .map(|(key, value)| Effect::encoded_bytes_max(key, value))
         .sum();
     call.haste.allow_bytes(bytes)?;
+    // Its steps have found room, and it may be decided by now.
+    let _overdraft = Overdraft::allow();
     call.reserve_bytes(bytes + Effect::encoded_bytes_max(call.request.bytes_max(), 0))
 }
 

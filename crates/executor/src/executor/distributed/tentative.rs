@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
@@ -13,6 +14,7 @@ use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
 use crate::executor::reply::write_failure;
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
+use crate::node::reply_memory::ReplyMemory;
 use crate::store::effect::Effects;
 use crate::store::intents::{Changes, Event, KeySet, Staged};
 use crate::store::{Entry, Kind};
@@ -61,6 +63,8 @@ pub(super) struct Tentative {
     pub events: Vec<Event>,
     pub outputs: Vec<Output>,
     replies: Budget,
+    /// The reservation for its outputs.
+    memory: Reservation,
     /// The keys for which working copies stand in.
     attached: Vec<(DatabaseId, Vec<u8>)>,
 }
@@ -78,6 +82,11 @@ impl Tentative {
             events: Vec::new(),
             outputs: Vec::new(),
             replies,
+            memory: call
+                .node
+                .engine
+                .working_memory()
+                .reservation(Consumer::Command),
         };
         call.transaction.begin_tentatively();
         let done = step
@@ -153,10 +162,13 @@ impl Tentative {
                 call.load_values(database, &[&key])?;
                 if let Some(entry) = call.transaction.find(database, &key) {
                     call.haste.allow_bytes(entry.allocated_bytes())?;
+                    self.memory.try_grow(2 * entry.allocated_bytes())?;
                     output.members = entry.members().map(|it| it.to_vec()).collect();
                 }
             }
-            Action::Export(key, extent) => output.changes = export(call, &key, &extent)?,
+            Action::Export(key, extent) => {
+                output.changes = export(call, &key, &extent, &mut self.memory)?
+            }
             Action::Adopt(changes, events) => {
                 let mark = call.transaction.mark();
                 replay(call, &changes)?;
@@ -167,6 +179,8 @@ impl Tentative {
         if call.transaction.changed_bytes() > CHANGED_BYTES_MAX {
             return Err(TOO_MUCH);
         }
+        self.memory
+            .try_overdraw(self.memory.bytes() + output.reply.len())?;
         self.outputs.push(output);
         Ok(())
     }
@@ -338,7 +352,12 @@ fn load_for_export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Comm
     (used.into_iter()).try_for_each(|database| call.load_values(database, &[key]))
 }
 
-fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Changes, CommandError> {
+fn export(
+    call: &mut Call<'_, '_>,
+    key: &[u8],
+    extent: &Extent,
+    memory: &mut Reservation,
+) -> Result<Changes, CommandError> {
     load_for_export(call, key, extent)?;
     let mut copies = Changes::new();
     for (database, entry) in call.transaction.find_everywhere(key) {
@@ -354,6 +373,8 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
             Extent::Whole(source) if *source == database => {
                 call.haste.allow_bytes(entry.allocated_bytes())?;
                 call.loader().load_whole(entry)?;
+                // The copy, and its encoding for the coordinator.
+                memory.try_grow(2 * entry.allocated_bytes())?;
                 entry.encode_as(key, true, &mut copy.effects);
             }
             Extent::Subset {
@@ -399,7 +420,8 @@ pub(super) fn invoke(
     transaction.begin_command(touch, 0);
     let prepared = prepare_data(node, transaction, call.haste, database, (spec, request));
     let mut output = Output::default();
-    let reply = &mut ReplyWriter::with_limit(&mut output.reply, resp, limit);
+    let mut memory = ReplyMemory::new(node.engine.working_memory());
+    let reply = &mut ReplyWriter::with_limit(&mut output.reply, resp, limit).within(&mut memory);
     let mut inner = Call {
         request,
         transaction,
@@ -417,11 +439,12 @@ pub(super) fn invoke(
     }
     match handled {
         Ok(false) => {}
+        Ok(true) if let Some(refusal) = memory.take_refusal() => return Err(refusal.into()),
         Ok(true) => reply_limit::replace(&mut output.reply, 0),
         Err(
             error @ (CommandError::TakesLong | CommandError::NoRoom(..) | CommandError::Stopped(_)),
         ) => return Err(error),
-        Err(error) if error.is_miss() => return Err(error),
+        Err(error) if error.lacks_resources() => return Err(error),
         // The caller asks for the linked keys.
         Err(CommandError::NotLocked) if transaction.is_tentative() => {}
         Err(CommandError::Blocked(wait)) => {

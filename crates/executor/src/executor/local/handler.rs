@@ -12,6 +12,7 @@ use crate::executor::session::Origin;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::{Call, CommandError, Control, Deferred, cold, reply_limit};
 use crate::node::Node;
+use crate::node::reply_memory::ReplyMemory;
 use crate::node::statistics::Tally;
 
 /// The buffer for a reply, and the most bytes that the reply may have.
@@ -43,6 +44,7 @@ pub(super) fn call_data(
     data: &Data<'_>,
     transaction: &mut Transaction<'_>,
     (out, limit): Output<'_>,
+    memory: &mut ReplyMemory,
     tally: &mut Tally,
 ) -> Result<Written, CommandError> {
     let (spec, database, start) = (data.spec, origin.database, out.len());
@@ -50,7 +52,7 @@ pub(super) fn call_data(
     let mut call = Call {
         request: data.request,
         transaction,
-        reply: &mut ReplyWriter::with_limit(out, origin.resp, limit),
+        reply: &mut ReplyWriter::with_limit(out, origin.resp, limit).within(memory),
         database,
         patience: data.patience,
         haste,
@@ -58,8 +60,27 @@ pub(super) fn call_data(
     };
     (data.handler)(&mut call)?;
     let has_overflowed = call.reply.has_overflowed();
+    if has_overflowed {
+        check_refusal(memory, transaction, spec)?;
+    }
     count_lookups(transaction, tally);
     Ok(bound(has_overflowed, out, start))
+}
+
+/// Fails if the pool has refused a command's reply, unless the command would have an effect all the same (I3).
+#[cold]
+fn check_refusal(
+    memory: &mut ReplyMemory,
+    transaction: &Transaction<'_>,
+    spec: &CommandSpec,
+) -> Result<(), CommandError> {
+    let is_undone = spec.flags.contains(Flags::READONLY)
+        || transaction.is_of_several()
+        || !transaction.has_changes();
+    match memory.take_refusal() {
+        Some(refusal) if is_undone && !spec.flags.contains(Flags::TWO_PHASE) => Err(refusal.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Does what the flags of a data command ask for before its handler.

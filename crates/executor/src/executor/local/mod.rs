@@ -310,7 +310,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
     let (origin, tracking) = (&step.cx.session.origin, &step.cx.session.tracking);
     if let Err(CommandError::Blocked(wait)) = &handled
         && spec.flags.contains(Flags::BLOCKING)
-        && wait.missing.is_none()
+        && !wait.restarts()
     {
         cold_path();
         if transaction.may_have_stubs() {

@@ -131,6 +131,10 @@ pub struct Unit<'u> {
     later: Vec<(usize, Pending)>,
     /// What is left for the replies of its commands.
     replies: Budget,
+    /// Size of the changes that the arguments of its queued commands make.
+    requested_bytes: usize,
+    /// Whether a rollback undoes all that its commands have done.
+    is_repeatable: bool,
     /// Identity of the request if it must be executed exactly once.
     once: Option<Once>,
     /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
@@ -206,7 +210,10 @@ impl<'u> Unit<'u> {
             Linking::Confined
         });
         let keys = reach.keys.iter().copied();
+        session.outstanding.memory.may_overdraw = false;
         Ok(Unit {
+            requested_bytes: reach.bytes,
+            is_repeatable: true,
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
             commands: 0,
@@ -342,6 +349,17 @@ impl<'u> Unit<'u> {
         let counted = &mut self.session.outstanding.loads.request.counted;
         *counted = self.commands.max(*counted);
         CommandError::TakesLong
+    }
+
+    /// Returns the error with which a lack of working memory rolls it back: for another attempt, if that is safe.
+    #[doc(hidden)]
+    pub fn abort_for_memory(&mut self, refusal: CommandError) -> CommandError {
+        if !self.is_repeatable || self.remote.is_some() {
+            return CommandError::Stopped(refusal.to_line().into_owned());
+        }
+        let counted = &mut self.session.outstanding.loads.request.counted;
+        *counted = self.commands.max(*counted);
+        refusal
     }
 
     /// Returns the server.

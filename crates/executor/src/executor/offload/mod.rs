@@ -8,6 +8,7 @@ pub mod narrowing;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_base::working_memory::Overdraft;
 use coterie_protocol::{OwnedRequest, Request};
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
@@ -236,6 +237,7 @@ pub async fn attempt_offloaded(
 ) -> Result<Outcome, JoinError> {
     let owned = std::mem::take(request);
     let work = move |node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>| {
+        let _overdraft = session.origin.is_link.then(Overdraft::allow);
         let outcome = Batch::with(node, |batch| {
             batch.reply_limit = batch.reply_limit.min(reply_limit);
             attempt(node, session, owned.request(), out, batch)

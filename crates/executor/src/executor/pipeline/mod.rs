@@ -56,6 +56,7 @@ impl Context<'_> {
         requests: &[(Request<'_>, Prepared)],
         front_end: &mut F,
     ) -> (usize, Outcome) {
+        (self.session.outstanding.memory).attach(self.node.engine.working_memory());
         // The loop is compiled twice, so that a single node pays nothing for routes and quorums.
         match self.batch.routes {
             Some(_) => Run::<F, true>::all(self, requests, front_end),

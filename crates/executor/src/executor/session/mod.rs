@@ -240,6 +240,7 @@ impl Session {
         self.request.is_shown = false;
         self.request.has_given_way = false;
         self.request.log_waits = 0;
+        self.outstanding.memory_deadline = None;
         self.outstanding.loads.request = Default::default();
         if let Some(tracked) = &mut self.tracking
             && self.queue.is_none()

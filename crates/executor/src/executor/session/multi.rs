@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
@@ -11,6 +12,7 @@ use crate::config::Redirect;
 use crate::executor::admission::permissions::is_allowed;
 use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
+use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::routing::router::check_queued;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::table::{self, Command};
@@ -28,6 +30,7 @@ pub struct Queue {
     pub partition: Option<PartitionId>,
     flags: Option<Flags>,
     bytes: usize,
+    memory: Option<Reservation>,
 }
 
 /// A command that waits for `EXEC`.
@@ -60,6 +63,21 @@ impl Queue {
         let request = OwnedRequest::from(request);
         self.bytes += size_of::<Queued>() + request.allocated_bytes();
         self.commands.push(Queued { command, request });
+    }
+
+    /// Reserves working memory for the queue with one more request.
+    fn reserve(&mut self, node: &Node, request: Request<'_>) -> CommandResult {
+        let (pool, bytes) = (
+            node.engine.working_memory(),
+            self.bytes + request_bytes(request),
+        );
+        if bytes > SMALL_BYTES && !self.failed {
+            let memory = self
+                .memory
+                .get_or_insert_with(|| pool.reservation(Consumer::Client));
+            memory.try_resize(bytes)?;
+        }
+        Ok(())
     }
 
     /// Returns the union of all commands' flags.
@@ -143,6 +161,7 @@ pub fn enqueue(
         }
     }
     if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+        queue.reserve(node, request)?;
         queue.push(command, request);
     }
     ReplyWriter::new(out, resp).simple("QUEUED");
@@ -164,6 +183,9 @@ pub fn refused(
     }
     if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
         queue.failed = true;
+        if error.lacks_memory() {
+            (queue.commands, queue.bytes, queue.memory) = (Vec::new(), 0, None);
+        }
     }
     None
 }

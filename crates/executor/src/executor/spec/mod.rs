@@ -272,6 +272,13 @@ pub struct CommandSpec {
 }
 
 impl CommandSpec {
+    /// Returns whether a restart of its transaction undoes all that the command has done.
+    #[doc(hidden)]
+    pub fn may_be_repeated(&self) -> bool {
+        matches!(self.handler, Handler::Data(_) | Handler::Script(_))
+            || self.flags.intersects(Flags::FAST | Flags::READONLY)
+    }
+
     /// Returns whether it reads an index.
     pub fn is_query(&self) -> bool {
         matches!(self.handler, Handler::Deferred(_))

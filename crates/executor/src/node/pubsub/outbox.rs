@@ -2,15 +2,18 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::RespVersion;
 
 use crate::config::OutputBufferLimit;
+use crate::node::reply_memory::counted_bytes;
 
 thread_local!(static PUSHED: Cell<u64> = const { Cell::new(0) });
 
@@ -35,6 +38,7 @@ pub struct Outbox {
 #[derive(Default)]
 struct Queue {
     messages: VecDeque<Bytes>,
+    memory: Option<Reservation>,
     waker: Option<Waker>,
     above_soft_since: Option<Instant>,
     /// Whether messages are discarded, because the client is being disconnected.
@@ -46,6 +50,25 @@ struct Queue {
 pub struct TooSlow;
 
 impl Outbox {
+    /// Has its messages, and the charges of its client, count as working memory.
+    #[doc(hidden)]
+    pub fn attach(&self, pool: &Arc<MemoryPool>) {
+        self.queue.lock().memory = Some(pool.reservation(Consumer::Client));
+    }
+
+    pub(crate) fn another_reservation(&self) -> Option<Reservation> {
+        let queue = self.queue.lock();
+        Some(queue.memory.as_ref()?.pool().reservation(Consumer::Client))
+    }
+
+    #[inline]
+    fn set_bytes(&self, queue: &mut Queue, bytes: usize) {
+        self.bytes.store(bytes, Ordering::Relaxed);
+        if let Some(memory) = &mut queue.memory {
+            memory.resize(counted_bytes(bytes, bytes));
+        }
+    }
+
     /// Adds a message, encoded for [`Outbox::version`].
     ///
     /// `unsent` is the size of the client's other unread output, in bytes.
@@ -71,7 +94,7 @@ impl Outbox {
                 return Err(TooSlow);
             }
             queue.messages.push_back(message.clone());
-            self.bytes.store(bytes, Ordering::Relaxed);
+            self.set_bytes(&mut queue, bytes);
             queue.waker.take()
         };
         if let Some(waker) = waker {
@@ -84,7 +107,7 @@ impl Outbox {
     pub fn answer(&self, message: Bytes) {
         let mut queue = self.queue.lock();
         if !queue.closed {
-            self.bytes.fetch_add(message.len(), Ordering::Relaxed);
+            self.set_bytes(&mut queue, self.bytes() + message.len());
             queue.messages.push_back(message);
         }
     }
@@ -118,7 +141,7 @@ impl Outbox {
     fn close(&self, queue: &mut Queue) {
         queue.closed = true;
         queue.messages = VecDeque::new();
-        self.bytes.store(0, Ordering::Relaxed);
+        self.set_bytes(queue, 0);
     }
 
     /// Returns whether there may be messages. Those that this thread added are always seen.
@@ -143,7 +166,7 @@ impl Outbox {
             taken += message.len();
             out.extend_from_slice(&message);
         }
-        self.bytes.fetch_sub(taken, Ordering::Relaxed);
+        self.set_bytes(&mut queue, self.bytes() - taken);
         if queue.messages.is_empty() && queue.messages.capacity() > RETAINED_MESSAGES {
             queue.messages = VecDeque::new();
         }
@@ -152,7 +175,7 @@ impl Outbox {
     /// Removes all messages, oldest first.
     pub fn take_all(&self) -> VecDeque<Bytes> {
         let mut queue = self.queue.lock();
-        self.bytes.store(0, Ordering::Relaxed);
+        self.set_bytes(&mut queue, 0);
         std::mem::take(&mut queue.messages)
     }
 
@@ -218,7 +241,6 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::task::Wake;
 
     const LIMIT: OutputBufferLimit = OutputBufferLimit {

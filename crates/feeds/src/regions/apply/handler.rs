@@ -1,5 +1,6 @@
 //! Executes the messages for a standby's partitions, under their locks.
 
+use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::DatabaseId;
 use serde::Serialize;
@@ -19,6 +20,7 @@ use crate::store::region::{Access, Mark, Name, Token};
 pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
     let (message, key) = (call.request.arg(1), call.request.arg(2));
     call.haste.allow_bytes(message.len())?;
+    let _overdraft = Overdraft::allow();
     let mark = call.transaction.region(key).mark();
     match postcard::from_bytes(message).map_err(|_| MALFORMED)? {
         Message::Read => return view(call, key, Vec::new()),

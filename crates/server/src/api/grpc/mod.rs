@@ -13,7 +13,7 @@ mod watch;
 use std::sync::Arc;
 
 use coterie_grpc::coterie_server::{self, CoterieServer};
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
@@ -99,10 +99,17 @@ async fn data(
     let message = message::read(connection, &mut head.headers, &mut body).await?;
     // tonic works on a copy.
     let _charge = connection.charge(message.len());
-    let mut server =
-        CoterieServer::new(service::Service(caller)).max_decoding_message_size(message.len());
+    let mut server = CoterieServer::new(service::Service(caller.clone()))
+        .max_decoding_message_size(message.len());
     let Ok(response) = server
         .call(hyper::Request::from_parts(head, Full::new(message)))
         .await;
-    Ok(response)
+    // The caller counts the reply until it is encoded, which waits for the client to have room.
+    let mut caller = Some(caller);
+    Ok(response.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            drop(caller.take());
+            frame
+        }))
+    }))
 }

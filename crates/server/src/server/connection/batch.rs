@@ -170,7 +170,7 @@ impl<S: Stream> Connection<S> {
         delay
     }
 
-    fn refuse(&mut self, error: &ProtocolError) {
+    pub(super) fn refuse(&mut self, error: &ProtocolError) {
         self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
         tracing::debug!(client = self.session.origin.client.id, %error, "protocol error");
         if self.session.reply_mode == ReplyMode::On {
@@ -180,7 +180,7 @@ impl<S: Stream> Connection<S> {
     }
 }
 
-fn limits_of(session: &Session, batch: &Batch) -> Limits {
+pub(super) fn limits_of(session: &Session, batch: &Batch) -> Limits {
     Limits {
         bulk_bytes: batch.config.proto_max_bulk_len as usize,
         authenticated: !session.needs_password(),

@@ -21,6 +21,7 @@ impl<S: Stream> Connection<S> {
         self.stream.socket().is_some()
             && self.input.is_empty()
             && self.output.unsent() <= SENT_BYTES_MAX
+            && session.outstanding.memory.bytes() == 0
             && !(changes_mode || self.incomplete || self.has_read_ahead || self.is_flooded())
             && (session.queued_bytes() == 0 || !self.is_over_query_limit())
             && !is_alone(session.origin.client.id)

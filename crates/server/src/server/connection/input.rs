@@ -90,6 +90,7 @@ impl<S: Stream> Connection<S> {
             std::mem::take(&mut self.input),
             std::mem::take(&mut self.input_held),
         );
+        self.input_memory.resize(0);
         if self.scanner.allocated_bytes() > RETAINED_BYTES {
             self.scanner = Scanner::new();
         }

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 
 use bytes::Buf;
+use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_executor::executor::working_memory;
 use coterie_protocol::RespVersion;
 use coterie_protocol::internal::client::BODY_LIMIT;
 use coterie_protocol::internal::{FrameError, Kind, PREAMBLE, Scan, Service, frame};
@@ -40,6 +42,7 @@ struct Calls {
     /// Closed once the next call may begin.
     turn: Option<oneshot::Receiver<()>>,
     request_bytes: Arc<AtomicUsize>,
+    request_memory: Option<Reservation>,
     reply_bytes: Arc<AtomicUsize>,
 }
 
@@ -152,7 +155,12 @@ impl<S: Stream> Connection<S> {
             let body = body.ok_or(End::Closed)?;
             frame::encode(Kind::Reply, 0, number, &body, &mut self.output.bytes);
         }
-        let held = calls.request_bytes.load(Relaxed) + calls.reply_bytes.load(Relaxed);
+        let requests = calls.request_bytes.load(Relaxed);
+        match &mut calls.request_memory {
+            Some(memory) => memory.resize(requests),
+            none => *none = working_memory::charge(&self.node, Consumer::Client, requests),
+        }
+        let held = requests + calls.reply_bytes.load(Relaxed);
         self.session.origin.client.buffers.set_queued(held);
         if read.is_pending() && self.output.unsent() == unsent {
             let _ = self.output.poll_send(&mut self.stream, context)?;

@@ -28,9 +28,11 @@ impl<S: Stream> Connection<S> {
         } else {
             Bytes::new()
         };
-        if self.input.is_empty() {
+        let memory = self.input.is_empty().then(|| {
+            let memory = self.take_input_memory();
             self.give_back();
-        }
+            memory
+        });
         let node = self.node.clone();
         let mut long = Long {
             connection: self,
@@ -38,6 +40,7 @@ impl<S: Stream> Connection<S> {
             keepable,
         };
         let deferred = retry(&node, &mut long, Thread::Offloaded(needs)).await?;
+        drop((long, memory));
         self.session.outstanding.loads.unpin();
         self.suspend(deferred.map_or(Outcome::Replied, Outcome::Deferred))
             .await

@@ -38,7 +38,11 @@ impl Reply {
             put_ends(ends, &mut out);
         }
         if !from.try_reply(call, &out) {
-            tokio::spawn(async move { from.reply_when_writable(call, &out).await });
+            let memory = self.outstanding.memory;
+            tokio::spawn(async move {
+                from.reply_when_writable(call, &out).await;
+                drop(memory);
+            });
         }
     }
 
@@ -49,7 +53,7 @@ impl Reply {
 
     /// Waits until its conditions are met, and sends it.
     pub async fn complete(mut self, node: &Arc<Node>) {
-        let (outstanding, out) = (std::mem::take(&mut self.outstanding), &mut self.out);
+        let (outstanding, out) = (self.outstanding.take(), &mut self.out);
         match &mut self.ends {
             Some(ends) => commit::wait_each(outstanding, node, &self.origin, (out, ends)).await,
             None => commit::wait(outstanding, node, &self.origin, out).await,

@@ -239,6 +239,7 @@ impl Forwarded {
 
     /// Sends the reply once its conditions are met.
     pub async fn answer(mut self, node: &Arc<Node>, executed: Executed, turn: Turn) {
+        let mut memory = std::mem::take(&mut self.session.outstanding.memory);
         let (outstanding, (from, call)) = (std::mem::take(&mut self.session.outstanding), self.to);
         // A read may have to be executed again, and a later write must wait for that.
         let _turn = Some(turn).filter(|_| !outstanding.reads.is_empty());
@@ -252,6 +253,7 @@ impl Forwarded {
             }
             Executed::Lost => return,
         }
+        memory.track(node.engine.working_memory(), &self.out);
         node.announce(self.out.len());
         from.reply_when_writable(call, &self.out).await;
     }

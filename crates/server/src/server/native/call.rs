@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::Consumer;
 use coterie_protocol::internal::client::{ClientCall, executed, read_call};
 use coterie_protocol::internal::execute::{ExecuteHead, Malformed};
 use coterie_protocol::internal::login::{SignedBlock, split_signed};
@@ -93,6 +94,13 @@ impl Call {
             if !user::owns(node, account, &ids) {
                 return user::refuse_ids(&ids, count);
             }
+        }
+        // The calls behind it may have filled the pool, so it does not wait for room.
+        let mut memory = node.engine.working_memory().reservation(Consumer::Command);
+        if let Err(refusal) =
+            memory.try_overdraw(requests.iter().flatten().map(|it| it.len()).sum())
+        {
+            return errors(&refusal.into(), count);
         }
         let owned = Vec::from_iter(requests.into_iter().map(|it| OwnedRequest::new(&it)));
         let pipeline = Pipeline::new(owned).with_ids(&ids.ids);

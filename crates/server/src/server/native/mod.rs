@@ -14,6 +14,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use bytes::Bytes;
+use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_executor::executor::working_memory;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -47,6 +49,7 @@ struct Received {
     call: CallId,
     body: Bytes,
     _held: Held,
+    _memory: Option<Reservation>,
 }
 
 impl NativeClients {
@@ -74,6 +77,7 @@ impl NativeClients {
             call,
             body,
             _held: Held::new(&queue.bytes, count),
+            _memory: working_memory::charge(node, Consumer::Client, count),
         };
         if before > QUEUED_BYTES_MAX || queue.sender.try_send(received).is_err() {
             tracing::warn!(client = %from.address(), "disconnected a client whose calls arrive faster than they are executed");
@@ -121,7 +125,10 @@ async fn reply(node: &Arc<Node>, origin: Origin, received: Received, turn: onesh
         replies: None,
     };
     match context.answer(node, body).await {
-        Some(reply) => from.reply_when_writable(*call, &reply).await,
+        Some(reply) => {
+            let _memory = working_memory::charge(node, Consumer::Reply, reply.len());
+            from.reply_when_writable(*call, &reply).await;
+        }
         None => from.close(),
     }
 }

@@ -146,7 +146,11 @@ impl Unit<'_> {
             {
                 return Err(CommandError::Stopped(LINK_OUT_OF_REACH.into()));
             }
-            Err(error) if error.is_miss() || matches!(error, CommandError::NotLocked) => {
+            Err(error) if error.lacks_memory() => {
+                self.commands -= 1;
+                return Err(self.abort_for_memory(error));
+            }
+            Err(error) if error.lacks_resources() || matches!(error, CommandError::NotLocked) => {
                 let counted = &mut session.outstanding.loads.request.counted;
                 *counted = (self.commands - 1).max(*counted);
                 return Err(error);
@@ -260,6 +264,7 @@ impl Unit<'_> {
             };
             return self.handle_data(&data, limit, out).map(|()| None);
         }
+        self.is_repeatable &= spec.may_be_repeated();
         if self.moves_at.is_none() {
             self.haste = Haste::None;
         } else if !spec.flags.contains(Flags::FAST)
@@ -313,16 +318,17 @@ impl Unit<'_> {
             (origin, &self.haste),
             discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),
         );
-        match call_data(self.node, caller, data, transaction, (out, limit), tally) {
+        let (output, memory) = ((&mut *out, limit), &mut self.session.outstanding.memory);
+        match call_data(self.node, caller, data, transaction, output, memory, tally) {
             Ok(_) => {}
-            Err(CommandError::Blocked(wait)) if wait.missing.is_none() => {
+            Err(CommandError::Blocked(wait)) if !wait.restarts() => {
                 wait.deny(&mut ReplyWriter::new(out, origin.resp));
                 count_lookups(transaction, tally);
             }
             Err(error) => return Err(error),
         }
         tally.changes += u64::from(transaction.changed_bytes() > before);
-        Ok(())
+        Ok(transaction.reserve_changes(0, || self.requested_bytes)?)
     }
 
     /// Returns whether the current command was counted by an attempt that a cold value has ended.

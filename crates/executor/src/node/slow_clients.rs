@@ -1,0 +1,112 @@
+//! Chooses the clients to disconnect when working memory is short.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use coterie_base::working_memory::{Consumer, MemoryPool};
+
+use super::clients::{Client, Registry};
+
+/// Time without progress after which a client loses the memory that others lack.
+const STALLED_AFTER_MS: u64 = 1000;
+
+/// The clients that held working memory during the last shortage.
+#[derive(Default)]
+pub struct SlowClients {
+    seen: HashMap<u64, Progress>,
+    /// Whether the last check has found clients to hold far more than the pool.
+    was_overrun: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Progress {
+    traffic_bytes: u64,
+    held_bytes: usize,
+    at_ms: u64,
+}
+
+impl SlowClients {
+    /// Returns the largest of the stalled clients, as many as end the shortage. If clients keep overdrawing the pool by
+    /// half, even those that make progress are chosen. To be called several times a second.
+    pub fn choose(
+        &mut self,
+        clients: &Registry,
+        pool: &MemoryPool,
+        now_ms: u64,
+    ) -> Vec<Arc<Client>> {
+        let buffers = pool.used_by(Consumer::Client) + pool.used_by(Consumer::Reply);
+        let mut overrun = buffers.saturating_sub(pool.limit().saturating_add(pool.limit() / 2));
+        // A message to many subscribers overdraws it for a moment, however fast they read.
+        let was_overrun = std::mem::replace(&mut self.was_overrun, overrun > 0);
+        let (mut shortage, mut chosen) = (pool.shortage().min(buffers), Vec::new());
+        if shortage == 0 {
+            return chosen;
+        }
+        for (client, progress) in self.holders(clients, now_ms) {
+            let is_stalled = now_ms >= progress.at_ms + STALLED_AFTER_MS;
+            if shortage > 0 && is_stalled || overrun > 0 && was_overrun {
+                shortage = shortage.saturating_sub(progress.held_bytes);
+                overrun = overrun.saturating_sub(progress.held_bytes);
+                chosen.push(client);
+            }
+        }
+        chosen
+    }
+
+    /// Returns the clients that hold memory and may be disconnected, largest first.
+    fn holders(&mut self, clients: &Registry, now_ms: u64) -> Vec<(Arc<Client>, Progress)> {
+        let (earlier, mut holders) = (std::mem::take(&mut self.seen), Vec::new());
+        for client in clients.all() {
+            let (requests, replies) = client.working_bytes();
+            let details = client.details.lock();
+            if requests + replies == 0 || details.no_evict || details.is_replica {
+                continue;
+            }
+            let waits_for_server = replies == 0 && (details.blocked || details.is_busy);
+            drop(details);
+            let mut progress = Progress {
+                traffic_bytes: client.traffic.input_bytes.get() + client.traffic.output_bytes.get(),
+                held_bytes: requests + replies,
+                at_ms: now_ms,
+            };
+            if let Some(last) = earlier.get(&client.id)
+                && last.traffic_bytes == progress.traffic_bytes
+                && last.held_bytes <= progress.held_bytes
+                && !waits_for_server
+            {
+                progress.at_ms = last.at_ms;
+            }
+            self.seen.insert(client.id, progress);
+            holders.push((client, progress));
+        }
+        holders.sort_by_key(|(_, progress)| Reverse(progress.held_bytes));
+        holders
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_reads_stays_until_the_pool_is_overrun() {
+        let (clients, pool) = (Registry::default(), MemoryPool::unlimited());
+        for (id, bytes) in [(1, 4 << 20), (2, 3 << 20), (3, 2 << 20)] {
+            let client = Client::new(id, String::new(), String::new(), true, 0, 0);
+            client.buffers.set_output(bytes, bytes);
+            clients.add(Arc::new(client), 3);
+        }
+        let (mut replies, mut slow) = (pool.reservation(Consumer::Reply), SlowClients::default());
+        replies.resize(9 << 20);
+        let mut chosen = |limit_mib: usize, now_ms| {
+            pool.set_limit(limit_mib << 20);
+            clients.get(1).unwrap().traffic.output_bytes.add(1);
+            Vec::from_iter(slow.choose(&clients, &pool, now_ms).iter().map(|it| it.id))
+        };
+        assert!(chosen(8, 0).is_empty() && chosen(9, 1000).is_empty());
+        assert_eq!(chosen(8, 1000), [2]);
+        assert_eq!(chosen(5, 1100), [2, 3]);
+        assert_eq!(chosen(5, 1200), [1]);
+    }
+}
