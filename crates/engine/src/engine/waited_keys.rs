@@ -209,10 +209,31 @@ impl WaitedKeys {
         kind: Kind,
         after: PlaceId,
     ) -> Option<PlaceId> {
+        self.next_places((database, key), kind, after, 1).pop()
+    }
+
+    /// The same for up to `count` places.
+    #[doc(hidden)]
+    pub fn next_places(
+        &self,
+        (database, key): (DatabaseId, &[u8]),
+        kind: Kind,
+        after: PlaceId,
+        count: usize,
+    ) -> Vec<PlaceId> {
         let tables = self.tables.lock();
-        let number = tables.keys.get(&database)?.get(key)?.number;
+        let Some(&Key { number, .. }) = tables.keys.get(&database).and_then(|it| it.get(key))
+        else {
+            return Vec::new();
+        };
         let later = (number, kind, PlaceId(after.0 + 1))..=(number, kind, PlaceId(u64::MAX));
-        tables.places.range(later).next().map(|&(.., place)| place)
+        Vec::from_iter(
+            tables
+                .places
+                .range(later)
+                .take(count)
+                .map(|&(.., place)| place),
+        )
     }
 }
 

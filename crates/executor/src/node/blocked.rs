@@ -217,14 +217,29 @@ impl BlockedClients {
     /// Returns the next client after `after`, by arrival, that waits for a key and a kind of value.
     pub fn next(
         &self,
-        (database, key): (DatabaseId, &[u8]),
+        key: (DatabaseId, &[u8]),
+        kind: Kind,
+        after: PlaceId,
+    ) -> Option<Arc<Waiter>> {
+        self.find(key, kind, after, |_| true)
+    }
+
+    /// The same for a client that meets a condition.
+    pub(crate) fn find(
+        &self,
+        key: (DatabaseId, &[u8]),
         kind: Kind,
         mut after: PlaceId,
+        is_wanted: impl Fn(&Waiter) -> bool,
     ) -> Option<Arc<Waiter>> {
+        let mut count = 1;
         loop {
-            after = self.keys.next(database, key, kind, after)?;
+            let places = self.keys.next_places(key, kind, after, count);
+            (after, count) = (*places.last()?, 2 * count);
+            let tables = self.tables.lock();
             // A client that is missing here is about to leave its queues.
-            if let Some(waiter) = self.tables.lock().waiters.get(&after) {
+            let mut waiters = places.iter().filter_map(|id| tables.waiters.get(id));
+            if let Some(waiter) = waiters.find(|it| is_wanted(it)) {
                 return Some(waiter.clone());
             }
         }

@@ -62,11 +62,18 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
     let mut after = PlaceId::default();
     let mut is_for_streams = false;
     while *left > 0 {
-        let kind = match look_at(node, database, key, |entry| entry.map(Entry::kind)) {
-            Some(kind) if !is_for_streams => kind,
-            _ => Kind::Stream,
-        };
-        let Some(waiter) = node.blocked.next((database, key), kind, after) else {
+        let (kind, next) = look_at(node, database, key, |entry| {
+            let kind = entry
+                .filter(|_| !is_for_streams)
+                .map_or(Kind::Stream, Entry::kind);
+            let now_ms = node.now_ms();
+            let is_due = |it: &Waiter| kind != Kind::Stream || has_reply(it, key, entry, now_ms);
+            (
+                kind,
+                node.blocked.find((database, key), kind, after, is_due),
+            )
+        });
+        let Some(waiter) = next else {
             if kind == Kind::Stream {
                 return;
             }
@@ -93,6 +100,14 @@ fn look_at<R>(
     look(partition.find(database, key, node.now_ms()))
 }
 
+/// Returns whether a reader of a stream may get a reply. A stream stays when it is read, so most consumers of a group would be
+/// tried in vain. A turn that finds nothing would also have the queue served anew, for ever.
+fn has_reply(waiter: &Waiter, key: &[u8], entry: Option<&Entry>, now_ms: u64) -> bool {
+    let request = awaited(waiter.interest.request.request());
+    entry.is_some_and(Entry::is_cold)
+        || (Registry::installed().stream_has_reply)(request, key, entry, now_ms)
+}
+
 /// Returns whether a client only reads a stream, so that later ones need not wait for the end of its turn.
 fn takes_nothing(waiter: &Waiter) -> bool {
     waiter.interest.kind == Kind::Stream
@@ -107,20 +122,6 @@ fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8], left: &mut usize) ->
     };
     let interest = &waiter.interest;
     if interest.origin.forwarded {
-        // A turn that finds nothing has the queue served anew, so this client would get the next one, too.
-        let has_reply = |entry: Option<&Entry>| {
-            entry.is_some_and(Entry::is_cold)
-                || (Registry::installed().stream_has_reply)(
-                    awaited(interest.request.request()),
-                    key,
-                    entry,
-                    node.now_ms(),
-                )
-        };
-        if interest.kind == Kind::Stream && !look_at(node, interest.origin.database, key, has_reply)
-        {
-            return true;
-        }
         // The client's own node sends the request again once it is told.
         begin_turn(node, waiter, claim, key);
         return takes_nothing(waiter);
