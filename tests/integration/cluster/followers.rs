@@ -322,3 +322,26 @@ fn a_pause_of_writes_lets_reading_transactions_and_scripts_pass() {
     admin.expect_ok("CLIENT UNPAUSE");
     assert_eq!(writer.read().items()[0].integer(), Some(2));
 }
+
+#[test]
+fn blocked_clients_cause_no_traffic() {
+    const CLIENTS: u64 = 200;
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    let mut workers = Vec::from_iter((0..CLIENTS).map(|_| cluster.client(followers[0])));
+    for worker in &mut workers {
+        worker.send(b"BRPOP jobs 0\r\n").unwrap();
+    }
+    let mut observer = cluster.client(followers[0]);
+    wait_until("all wait", || observer.info("blocked_clients") == CLIENTS);
+    wait_until("less than one message for each", || {
+        let before = observer.info("total_net_repl_output_bytes");
+        // Longer than the leader keeps a place that nobody asks about.
+        std::thread::sleep(Duration::from_millis(3200));
+        observer.info("total_net_repl_output_bytes") - before < 70 * CLIENTS
+    });
+    (cluster.client(leader)).run(&format!("LPUSH jobs{}", " job".repeat(workers.len())));
+    for worker in &mut workers {
+        assert_eq!(worker.read().items()[1].text(), "job");
+    }
+}

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::{Actor, Epoch, OwnedRequest};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::sleep;
 
 use super::park::{Parked, ended};
-use super::places::{AWAIT_MAX, Answer, Verb, as_parked};
+use super::places::{AWAIT_MAX, Answer, UNTIL_TURN, Verb, as_parked};
 use crate::executor::admission::permissions;
 use crate::executor::forward::eventual::{RETRY_AFTER, TRIES_MAX};
 use crate::executor::forward::linearizable::told_last;
@@ -84,15 +84,33 @@ impl Place<'_> {
             && leader_beyond(self.parked, self.peer) == self.beyond
     }
 
+    /// Resolves once the answer to an `AWAIT` is no longer worth waiting for.
+    async fn outdated(&self) {
+        // The failure of a connection beyond the peer does not end the call.
+        if self.beyond.is_some() {
+            return sleep(AWAIT_MAX + ANSWER_MARGIN + tolerance(&self.parked.node)).await;
+        }
+        loop {
+            sleep(AWAIT_MAX).await;
+            if !self.is_right() {
+                return;
+            }
+        }
+    }
+
     fn call(
         &self,
         verb: Verb,
         operation: Option<&Operation>,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
         let Parked { node, origin, .. } = self.parked;
-        let mut request = verb.request(self.id, &self.parked.request());
+        let mut request = match verb {
+            Verb::Try => verb.request(self.id, self.parked.request().request().iter()),
+            Verb::Await if self.beyond.is_none() => verb.request(self.id, [UNTIL_TURN]),
+            _ => verb.request(self.id, []),
+        };
         if let Some(leader) = self.beyond {
-            request = Verb::Pass.request(leader.0.into(), &request);
+            request = Verb::Pass.request(leader.0.into(), request.request().iter());
         }
         // Only requests that execute something can be too old.
         let sent_ms = if verb == Verb::Try { node.now_ms() } else { 0 };
@@ -137,23 +155,19 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
         let deadline = parked.deadline(timeout);
         let _counted = deadline.map(|_| parked.node.statistics.limited_waits.enter());
         loop {
-            let awaited = timeout_at(
-                Instant::now() + AWAIT_MAX + ANSWER_MARGIN + tolerance(&parked.node),
-                place.call(Verb::Await, None),
-            );
             let answer = tokio::select! {
                 biased;
                 end = ended(&absence, deadline) => return Some(parked.tell(end).await),
-                answer = awaited => answer,
+                answer = place.call(Verb::Await, None) => answer.ok(),
+                () = place.outdated() => None,
                 () = peer.lost() => return None,
             };
-            let answer = answer.ok().and_then(Result::ok);
             match answer.as_deref().and_then(Answer::read) {
                 Some(Answer::Turn) => break,
                 Some(Answer::Patience) if place.is_right() => {}
                 // The node has forgotten the place, has failed, or no longer executes the request. It has done nothing.
                 _ => {
-                    tokio::time::sleep(RETRY_AFTER).await;
+                    sleep(RETRY_AFTER).await;
                     return None;
                 }
             }
@@ -189,7 +203,7 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
         if parked.is_tired(TRIES_MAX) {
             return Tried::Over(error(origin.resp, READ_FAILED));
         }
-        tokio::time::sleep(RECONNECT_PAUSE).await;
+        sleep(RECONNECT_PAUSE).await;
         return Tried::Lost;
     }
     let operation = parked.operation();
@@ -211,7 +225,7 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
             operation.give_up();
         }
         if (operation.is_some() || !writes) && !parked.is_tired(LEADER_TRIES_MAX) {
-            tokio::time::sleep(RETRY_AFTER).await;
+            sleep(RETRY_AFTER).await;
             return Tried::Lost;
         }
         let line = if writes { WRITE_UNKNOWN } else { READ_FAILED };
@@ -235,7 +249,7 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
     if Answer::read(&reply) == Some(Answer::Gone)
         || is_passing && !parked.is_tired(LEADER_TRIES_MAX)
     {
-        tokio::time::sleep(RETRY_AFTER).await;
+        sleep(RETRY_AFTER).await;
         return Tried::Lost;
     }
     Tried::Over(told_last(origin, operation.as_ref(), Reply::new(reply.to_vec())).bytes)

@@ -2,7 +2,7 @@
 //!
 //! Other nodes send requests of service `Execute` whose first argument is a verb, and whose second is the number of a
 //! place (0 for a new one). `TRY` executes the client's request, which follows. `AWAIT` is answered when the place has
-//! its turn, or after a moment in any case. `LEAVE` gives the place up. Answers other than replies to the client are
+//! its turn, or after a moment unless [`UNTIL_TURN`] follows. `LEAVE` gives the place up. Answers other than replies to the client are
 //! errors that no command returns: `-PARKED number milliseconds` (0 for no limit), `-TURN`, `-PATIENCE`, `-GONE`.
 //! `-PARKED` may go on with `index=word` for each argument that was spelled out, which earlier versions ignore.
 //!
@@ -26,7 +26,9 @@ use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::blocked::{Waiting, Wake};
 
-/// Maximum time until `AWAIT` is answered.
+/// The argument of an `AWAIT` that lasts as long as its connection. Earlier versions ignore it.
+pub const UNTIL_TURN: &[u8] = b"TURN";
+/// Maximum time until any other `AWAIT` is answered.
 pub const AWAIT_MAX: Duration = Duration::from_secs(1);
 /// Time without any request about a place after which it is given up.
 const KEPT: Duration = Duration::from_secs(3);
@@ -58,16 +60,19 @@ const VERBS: [(Verb, &[u8]); 4] = [
 
 impl Verb {
     /// Returns the request to send.
-    pub fn request(self, place: u64, request: &OwnedRequest) -> OwnedRequest {
+    pub fn request<'a>(
+        self,
+        place: u64,
+        arguments: impl IntoIterator<Item = &'a [u8]>,
+    ) -> OwnedRequest {
         let name = VERBS.iter().find(|(verb, _)| *verb == self);
         let mut digits = itoa::Buffer::new();
         let mut words: Vec<&[u8]> = vec![
             name.map_or(b"", |(_, name)| name),
             digits.format(place).as_bytes(),
         ];
-        let request = request.request();
-        if matches!(self, Verb::Try | Verb::Pass) {
-            words.extend(request.iter());
+        for argument in arguments {
+            words.push(argument);
         }
         OwnedRequest::new(&words)
     }
@@ -266,8 +271,24 @@ impl Places {
         }
     }
 
+    /// Answers an `AWAIT` with these arguments.
+    pub async fn wait(
+        &self,
+        id: u64,
+        arguments: &OwnedRequest,
+        is_connected: impl Fn() -> bool,
+    ) -> Answer {
+        let is_lasting = arguments.request().get(0) == Some(UNTIL_TURN);
+        loop {
+            match self.wait_briefly(id).await {
+                Answer::Patience if is_lasting && is_connected() => {}
+                answer => return answer,
+            }
+        }
+    }
+
     /// Waits until a place has its turn, but at most for [`AWAIT_MAX`].
-    pub async fn wait(&self, id: u64) -> Answer {
+    async fn wait_briefly(&self, id: u64) -> Answer {
         let Some(place) = self.get(id) else {
             return Answer::Gone;
         };
@@ -333,10 +354,10 @@ mod tests {
     fn what_is_sent_is_read() {
         let request = OwnedRequest::new(&["BLPOP", "k", "0"]);
         for verb in [Verb::Try, Verb::Await, Verb::Leave] {
-            let (read, place, rest) = Verb::read(&verb.request(7, &request)).expect("a verb");
+            let (read, place, rest) =
+                Verb::read(&verb.request(7, request.request().iter())).expect("a verb");
             assert_eq!((read, place), (verb, 7));
-            let expected = if verb == Verb::Try { 3 } else { 0 };
-            assert_eq!(rest.request().len(), expected);
+            assert!(rest.request().iter().eq(request.request().iter()));
         }
         assert!(Verb::read(&request).is_none());
         let timeout = Some(Duration::from_millis(1500));

@@ -115,7 +115,7 @@ fn command(replication: &Replication, name: &str, body: &[u8], beyond: Option<&P
         words.push(body);
     }
     if let Some(leader) = beyond {
-        words = Verb::Pass.request(leader.actor().0.into(), &words);
+        words = Verb::Pass.request(leader.actor().0.into(), words.request().iter());
     }
     let head = wire::ExecuteHead {
         epoch: replication.routes().epoch,

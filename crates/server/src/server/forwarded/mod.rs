@@ -254,7 +254,8 @@ impl Dispatcher<'_> {
             Verb::Await => {
                 let (places, node) = (self.places.clone(), self.node.clone());
                 tokio::spawn(async move {
-                    let answer = places.wait(id).await;
+                    let is_connected = || from.is_open() && !is_lost(&node, from.node());
+                    let answer = places.wait(id, &inner, is_connected).await;
                     from.reply(call, &answer.encode());
                     if answer == Answer::Turn {
                         places.watch_turn(id, || is_lost(&node, from.node())).await;
