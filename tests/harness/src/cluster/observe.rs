@@ -131,6 +131,12 @@ impl Cluster {
                     "node {node} merges {found:?} partitions, not {wanted}"
                 )),
             });
+            // A replica takes writes by itself only once it knows that a majority has switched.
+            let mut client = self.client(node);
+            self.eventually(|| match client.run("DEBUG SWITCHING").integer() {
+                Some(count @ 1..) => Err(format!("node {node} still switches {count} partitions")),
+                _ => Ok(()),
+            });
         }
     }
 

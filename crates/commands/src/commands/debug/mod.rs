@@ -86,6 +86,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
         (b"breakpoint", 2) => breakpoint(call),
         (b"breakpoint", 3) => transaction_breakpoint(call),
         (b"spill", 2 | 3) => spill(call),
+        (b"switching", 2) if call.transaction.is_none() => switching(call),
         (b"log", 3) => log(call),
         // `POPULATE` runs transactions of its own, one after the other.
         (b"populate", 3..=5) if call.transaction.is_some() => Err(CommandError::line(
@@ -177,6 +178,15 @@ fn peek<'t>(
         .load(database, key)
         .map_err(|error| unreadable(key, error))?;
     Ok(transaction.peek(database, key))
+}
+
+fn switching(call: &mut Control<'_, '_>) -> Outcome {
+    let engine = &call.node.engine;
+    let closed = engine.store().ids().map(|id| engine.modes_in(id).1);
+    let count = closed.filter(|databases| !databases.is_empty()).count();
+    Ok(answer(call.session.origin.resp, |reply| {
+        reply.integer(count as i64)
+    }))
 }
 
 fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
@@ -372,6 +382,8 @@ fn write_help(reply: &mut ReplyWriter<'_>) {
             "    Let this connection wait; others go on.",
             "SPILL [<key>]",
             "    Move all values, or one, to the disk tier.",
+            "SWITCHING",
+            "    Count the partitions here in which a database is changing its consistency.",
         ],
     );
 }
