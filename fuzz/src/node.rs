@@ -107,8 +107,10 @@ impl Fixture {
         self.records(self.node.engine.log().started_at(), |record| {
             let effects = Effects::new(record.database, record.payload);
             for (database, effect) in effects.filter(|_| record.kind == EFFECTS).flatten() {
-                let needs_order =
-                    matches!(effect, Effect::BlockSet { .. } | Effect::RangeDelete { .. });
+                let needs_order = matches!(
+                    effect,
+                    Effect::BlockSet { .. } | Effect::Rename { .. } | Effect::RangeDelete { .. }
+                );
                 let Some(key) = effect.key().filter(|_| !needs_order) else {
                     continue;
                 };

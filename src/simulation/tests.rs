@@ -7,6 +7,7 @@ mod group;
 mod idle;
 mod reboots;
 mod regions;
+mod renames;
 mod resync;
 #[cfg(feature = "search")]
 mod search;

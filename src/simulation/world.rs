@@ -8,6 +8,7 @@ mod idle;
 pub mod layouts;
 mod reboots;
 pub mod regions;
+mod renames;
 pub mod resync;
 #[cfg(feature = "search")]
 mod search;

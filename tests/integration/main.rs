@@ -34,3 +34,4 @@ mod search;
 mod start;
 mod tls;
 mod undeclared_keys;
+mod whole_values;

@@ -18,6 +18,8 @@ const CASES: &[(&[&str], &str, &str)] = &[
     (&["HSET hash # a", "HEXPIREAT hash 4000000000 FIELDS 1 #"], "HEXPIRETIME hash FIELDS 1 #", "4000000000"),
     (&["RPUSH list:# a # b c", "LTRIM list:# 1 2"], "LINDEX list:# 0", "#"),
     (&["SADD set #"], "SISMEMBER set #", "1"),
+    (&["SADD members:# #", "COPY members:# copied:#"], "SISMEMBER copied:# #", "1"),
+    (&["SETRANGE {#}long 5000 #", "RENAME {#}long {#}near", "RENAME {#}near far:#"], "GETRANGE far:# 5000 -1", "#"),
     (&["ZINCRBY ranks # #"], "ZSCORE ranks #", "#"),
     (&["GEOADD places:# 13 52 #"], "GEOSEARCH places:# FROMLONLAT 13 52 BYRADIUS 1 km", "#"),
     (&["XADD stream:# * a b", "XGROUP CREATE stream:# g 0", "XREADGROUP GROUP g c STREAMS stream:# >"], "XPENDING stream:# g", "1"),

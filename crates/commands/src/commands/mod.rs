@@ -54,6 +54,7 @@ mod transactions;
 mod value;
 mod wait;
 mod watch;
+mod whole_values;
 
 pub use acl::{configured_users, reload_users};
 pub use acl::{known_commands, load_at_start as load_users};

@@ -198,7 +198,7 @@ impl Engine {
             let mut effects = Effects::new(change.database, effects).flatten();
             effects.any(|(database, effect)| guard.takes_long(database, &effect))
         };
-        let is_long = checked.effects > EFFECTS_MAX || checked.may_take_long && has_long_effect();
+        let is_long = checked.steps > EFFECTS_MAX || checked.may_take_long && has_long_effect();
         let pinned = (!is_long)
             .then(|| self.pin_for(&guard, change.database, effects))
             .flatten();

@@ -5,8 +5,8 @@ use std::io::Write;
 use coterie_protocol::{DatabaseId, Stamp};
 
 use super::explain;
-use crate::store::ValueType;
 use crate::store::effect::{Effect, Stamped};
+use crate::store::{ValueType, element_effect};
 
 /// Writes the effects of a record, given the database and stamp of the first. Keys and values are cut after `limit` bytes.
 pub fn print_effects(
@@ -97,6 +97,23 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
         Effect::ElementDelete { kind, key, element } => {
             let (key, element) = (text(key), text(element));
             write!(output, " remove {kind:?} {key} {element}")
+        }
+        Effect::Rename { key, within, from } => write!(
+            output,
+            " rename {} from {} {}",
+            text(key),
+            within.0,
+            text(from)
+        ),
+        Effect::BlockSet { kind, key, .. } if let Some(block) = effect.element_block() => {
+            let mut printed = Ok(());
+            block.for_each(|name, value, at| {
+                if printed.is_ok() {
+                    printed =
+                        print_effect(&element_effect(kind, key, (name, value, at)), limit, output);
+                }
+            });
+            printed
         }
         Effect::BlockSet { kind, key, block } => match effect.copied_key() {
             Some((database, source)) => write!(

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
+use super::moved::Moved;
 use super::records::FOLLOWED;
 use super::{Engine, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Position, Term};
@@ -62,6 +63,10 @@ impl Change {
 pub(super) struct Checked {
     /// Their number. Each takes a version.
     pub effects: u64,
+    /// The same with each element that a block inserts by itself.
+    pub steps: u64,
+    /// Whether any are marked as moved from another key.
+    pub has_moves: bool,
     /// Whether they are logged expiries, which take none.
     pub is_expiry: bool,
     /// Whether any may take long, though it is short.
@@ -145,23 +150,30 @@ impl Engine {
         effects: &[u8],
     ) -> Option<Version> {
         let before = take(guard, change)?;
-        Some(self.apply_taken(guard, before, change, effects))
+        Some(self.apply_taken(guard, before, change, effects, &mut Moved::default()))
     }
 
     /// Applies a change that a copy has taken at a position.
-    pub(super) fn apply_taken(
+    pub(super) fn apply_taken<'r>(
         &self,
         guard: &mut Partition,
         before: Position,
         change: &Change,
-        effects: &[u8],
+        effects: &'r [u8],
+        moved: &mut Moved<'r>,
     ) -> Version {
         guard.note_overwritten(
             change.database,
             effects,
             Timing::of(effects).time_or(change.version),
         );
-        let version = self.apply_effects(guard, (change.version, change.database), effects);
+        let version = self.apply_selected(
+            guard,
+            (change.version, change.database),
+            effects,
+            |_| true,
+            Some(moved),
+        );
         // With the leader's version, which may tell its time.
         let kept = (change.end, change.version, change.database);
         guard.keep_change(before, kept, effects, change.everywhere);
@@ -189,7 +201,8 @@ impl Engine {
         effects: &[u8],
     ) -> Result<Checked, MalformedEffect> {
         let (mut checked, mut last_key) = (Checked::default(), None);
-        for effect in Effects::new(database, effects).of(Half::Ordered) {
+        let mut reader = Effects::new(database, effects).of(Half::Ordered);
+        while let Some(effect) = reader.next() {
             let (_, effect) = effect?;
             if let Some(key) = effect.key()
                 && last_key.replace(key) != Some(key)
@@ -198,6 +211,8 @@ impl Engine {
                 return Err(MalformedEffect { at: 0 });
             }
             checked.effects += 1;
+            checked.steps += effect.element_block().map_or(1, |it| u64::from(it.count()));
+            checked.has_moves |= reader.moved_from().is_some();
             checked.may_take_long |= effect.may_take_long();
         }
         checked.is_expiry = is_expiry(effects);
@@ -211,17 +226,18 @@ impl Engine {
         first: (Version, DatabaseId),
         effects: &[u8],
     ) -> Version {
-        self.apply_selected(guard, first, effects, |_| true)
+        self.apply_selected(guard, first, effects, |_| true, None)
     }
 
-    /// The same for only some of the effects.
+    /// The same for only some of the effects. Only a copy that is in step may use its own entries for `moved` values.
     #[inline]
-    pub(super) fn apply_selected(
+    pub(super) fn apply_selected<'r>(
         &self,
         guard: &mut Partition,
         (version, database): (Version, DatabaseId),
-        effects: &[u8],
+        effects: &'r [u8],
         is_selected: impl Fn(&Effect<'_>) -> bool,
+        mut moved: Option<&mut Moved<'r>>,
     ) -> Version {
         let timing = Timing::of(effects);
         let own = version.max(guard.next_version(0));
@@ -232,9 +248,20 @@ impl Engine {
         let access = self.access_at(timing.time_or(version));
         let version = guard.adopt(version);
         let mut next = version;
-        for (database, effect) in Effects::new(database, effects).flatten() {
+        let mut effects = Effects::new(database, effects);
+        while let Some(Ok((database, effect))) = effects.next() {
             if is_selected(&effect) {
                 guard.apply(database, &effect, next, &access);
+            }
+            if let Effect::Delete { key } = effect
+                && let Some((from, moved)) = effects.moved_from().zip(moved.as_mut())
+                && let Some(entry) = moved.take(guard, from)
+            {
+                next = effects
+                    .by_ref()
+                    .take(from.effects)
+                    .fold(next, |it, _| it.successor());
+                guard.put_moved((database, key), entry, next);
             }
             next = next.successor();
         }

@@ -3,7 +3,8 @@
 use coterie_protocol::{Actor, PartitionId, Version};
 
 use super::backlog::{BYTES_MAX, EFFECTS_MAX};
-use super::followed::{Change, Checked};
+use super::followed::{Change, Checked, take};
+use super::moved::Moved;
 use super::ordered::{encode_copy, next_header, start_of};
 use super::records::{COPY, EFFECTS, START};
 use super::sections::{self, Section};
@@ -209,7 +210,7 @@ impl Engine {
             return Err(TakesLong);
         }
         let mut guards = self.lock_parts(&parts);
-        let effects: u64 = parts.iter().map(|part| part.checked.effects).sum();
+        let effects: u64 = parts.iter().map(|part| part.checked.steps).sum();
         let pinned: Option<Vec<_>> = (parts.iter().zip(&guards))
             .filter(|_| self.store.may_have_stubs() && effects <= EFFECTS_MAX)
             .map(|(part, guard)| self.pin_for(guard, part.change.database, part.effects))
@@ -302,12 +303,14 @@ impl Engine {
             .iter()
             .map(|it| 2 * sections::HEADER_BYTES + it.effects.len());
         let (mut payload, mut skipped) = (Vec::with_capacity(bytes.sum()), Vec::new());
+        let mut moved = Moved::take_all(&self.store, parts, guards);
         for (part, guard) in parts.iter().zip(guards) {
             let (change, effects) = (&part.change, part.effects);
-            let Some(version) = self.apply_next(guard, change, effects) else {
+            let Some(before) = take(guard, change) else {
                 skipped.push(change.partition);
                 continue;
             };
+            let version = self.apply_taken(guard, before, change, effects, &mut moved);
             part.encode(version, &mut payload);
             crate::seams::plant!(
                 LogsSectionsApart,

@@ -25,6 +25,7 @@ pub mod long_commands;
 mod modes;
 #[cfg(test)]
 mod modes_tests;
+mod moved;
 mod ordered;
 mod parallel;
 mod past;
@@ -218,6 +219,8 @@ pub struct Engine {
     peers_read_modules: AtomicBool,
     /// See [`Engine::set_peers_copy_keys`].
     peers_copy_keys: AtomicBool,
+    /// Shared with each full resynchronization that this node sends.
+    fillings: Arc<()>,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.
@@ -275,6 +278,16 @@ impl Engine {
     /// The same for the effect of [`Transaction::can_copy`].
     pub fn set_peers_copy_keys(&self, all_do: bool) {
         self.peers_copy_keys.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Has renames log their values while the result lives. A full resynchronization could have to begin again after each otherwise.
+    #[doc(hidden)]
+    pub fn announce_filling(&self) -> Arc<()> {
+        self.fillings.clone()
+    }
+
+    fn is_filling_replica(&self) -> bool {
+        Arc::strong_count(&self.fillings) > 1
     }
 
     /// Sets whether module values may be written: no other node is known to be too old for them.

@@ -14,6 +14,7 @@ use smallvec::{SmallVec, smallvec};
 use super::backlog::EFFECTS_MAX;
 use super::followed::{Change, take};
 use super::group::Part;
+use super::moved::Moved;
 use super::{Engine, MANY};
 use crate::order::Position;
 use crate::seams::has_threads;
@@ -183,7 +184,7 @@ impl Engine {
             }
             _ => return None,
         };
-        let effects: u64 = parts.iter().map(|it| it.checked.effects).sum();
+        let effects: u64 = parts.iter().map(|it| it.checked.steps).sum();
         (!parts.is_empty() && effects <= EFFECTS_MAX).then_some(parts)
     }
 
@@ -205,8 +206,13 @@ impl Engine {
                     version,
                 } in steps.iter_mut()
                 {
-                    *version =
-                        Some(self.apply_taken(partition, *before, &part.change, part.effects));
+                    *version = Some(self.apply_taken(
+                        partition,
+                        *before,
+                        &part.change,
+                        part.effects,
+                        &mut Moved::default(),
+                    ));
                 }
             }
         };

@@ -184,6 +184,7 @@ pub(super) fn open(
         tracks_written_keys: Default::default(),
         peers_read_modules: true.into(),
         peers_copy_keys: Default::default(),
+        fillings: Default::default(),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,
         claimed_bytes: Default::default(),

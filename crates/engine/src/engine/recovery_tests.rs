@@ -3,6 +3,7 @@
 mod checkpoints;
 mod copies;
 mod history;
+mod moves;
 mod strategies;
 mod tiered;
 
@@ -11,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_protocol::{DatabaseId, Partitions, Version};
 use proptest::prelude::*;
 
@@ -77,6 +79,8 @@ enum Act {
     Change(Change),
     /// A key of a database gets the value of the next key of its partition that exists in another.
     Copy(u16, u8, u16),
+    /// It takes the value of the next key of any partition.
+    Move(u16, u8, u16),
     Clear(u16),
     Swap(u16, u16),
 }
@@ -92,6 +96,8 @@ enum Step {
     Unit(Vec<Act>, bool),
     Clear(u16),
     ClearAll,
+    /// A key takes the value of the next key of its partition, by a leader's effects.
+    FollowedRename(u16, u8, u16),
     Swap(u16, u16),
     /// Time passes, in milliseconds.
     Pass(u64),
@@ -233,9 +239,13 @@ impl<'d> World<'d> {
                 }
             }
             Step::Unit(acts, keep) => {
+                engine
+                    .raise_cluster_version(ClusterVersion::NEWEST)
+                    .unwrap();
                 let room = |act: &Act| match act {
                     Act::Change(change) => change.room(),
                     Act::Copy(..) => 2000,
+                    Act::Move(..) => moves::MOVE_BYTES,
                     Act::Clear(_) | Act::Swap(..) => Effect::encoded_bytes_max(0, 0),
                 };
                 wait_for_room(&engine, acts.iter().map(room).sum());
@@ -248,6 +258,11 @@ impl<'d> World<'d> {
                         Act::Copy(to, key, from) => {
                             copy(&mut transaction, DatabaseId(*to), *key, DatabaseId(*from))
                         }
+                        Act::Move(to, key, from) => moves::move_here(
+                            &mut transaction,
+                            (DatabaseId(*to), *key),
+                            DatabaseId(*from),
+                        ),
                         Act::Clear(database) => transaction.clear(DatabaseId(*database)),
                         Act::Swap(a, b) => {
                             let with = DatabaseId(*b);
@@ -266,6 +281,9 @@ impl<'d> World<'d> {
                 self.everywhere(*a..*a + 1, &Effect::Swap { with });
             }
             Step::Swap(..) => {}
+            Step::FollowedRename(to, key, from) => {
+                moves::follow_rename(self, (DatabaseId(*to), *key), DatabaseId(*from))
+            }
             Step::Pass(ms) => self.now_ms += ms,
             Step::Look(database, key) => {
                 let key = key_of(*key);

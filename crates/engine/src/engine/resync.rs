@@ -176,8 +176,13 @@ impl Engine {
         let pinned = self.pin_for(&guard, database, effects);
         let is_long = effects.len() > SLICE_BYTES || checked.may_take_long || pinned.is_none();
         let held = is_long.then(|| self.hold_for_long(&guard));
-        let version =
-            self.apply_selected(&mut guard, (change.version, database), effects, is_replayed);
+        let version = self.apply_selected(
+            &mut guard,
+            (change.version, database),
+            effects,
+            is_replayed,
+            None,
+        );
         let (term, end) = change.position.to_bits();
         let origin = [term, end, change.version.to_bits()].map(u64::to_le_bytes);
         let header = RecordHeader {

@@ -40,7 +40,7 @@ use crate::store::effect::Kind;
 pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use long::Payloads;
-pub use module::{AnyValue, decode_any, module_type, module_version};
+pub use module::{AnyValue, decode_any, decode_reserved, module_type, module_version};
 #[doc(hidden)]
 pub use parts::split_collection;
 pub use reader::{BYTES_MAX, DecodeError, Reader};

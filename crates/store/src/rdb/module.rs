@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::{PoolExhausted, Reservation};
 use coterie_types::{RdbField, RdbPlace};
 
 use super::reader::{Read, Reader};
@@ -32,6 +33,20 @@ pub fn decode_any((value, dialect): (&[u8], Dialect)) -> Read<AnyValue> {
     let mut reader = Reader::new(value, BYTES_MAX);
     let kind = reader.byte()?;
     decode_as(&mut reader, kind, dialect)
+}
+
+/// Like [`decode_any`], and grows a reservation ahead of the value.
+#[doc(hidden)]
+pub fn decode_reserved(
+    (value, dialect): (&[u8], Dialect),
+    memory: Reservation,
+) -> Result<(Read<AnyValue>, Reservation), PoolExhausted> {
+    let mut reader = Reader::new(value, BYTES_MAX);
+    reader.memory = Some(Ok(memory));
+    let value = reader
+        .byte()
+        .and_then(|kind| decode_as(&mut reader, kind, dialect));
+    Ok((value, reader.memory.expect("it was set")?))
 }
 
 /// Returns the name of the module type that a payload has; `None` for any other payload.

@@ -2,12 +2,16 @@
 
 use std::borrow::Cow;
 
+use coterie_base::working_memory::{PoolExhausted, Reservation};
+
 use super::{Dialect, lzf};
 
 /// Maximum size of all elements of a value in the log, in bytes: a record can't be larger.
 pub const BYTES_MAX: usize = 1 << 30;
 /// Size of an element in a record besides its own bytes.
 const ELEMENT_BYTES: usize = 40;
+/// Further memory of a decoded element: its vectors, and its place in the search for duplicates.
+const ELEMENT_MEMORY_BYTES: usize = 88;
 
 /// Reason why a payload can't be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -41,6 +45,8 @@ pub type Read<T> = Result<T, DecodeError>;
 pub struct Reader<'a> {
     bytes: &'a [u8],
     budget: usize,
+    /// The memory of what was decoded, if that is reserved, or the refusal that has ended the reading.
+    pub(super) memory: Option<Result<Reservation, PoolExhausted>>,
 }
 
 enum Length {
@@ -52,7 +58,11 @@ enum Length {
 impl<'a> Reader<'a> {
     /// Creates a reader for a value that may take up to `budget` bytes in the log.
     pub fn new(bytes: &'a [u8], budget: usize) -> Self {
-        Reader { bytes, budget }
+        Reader {
+            bytes,
+            budget,
+            memory: None,
+        }
     }
 
     /// Returns the bytes that have not been read.
@@ -68,11 +78,22 @@ impl<'a> Reader<'a> {
     pub fn charge(&mut self, bytes: usize) -> Read<()> {
         let left = self.budget.checked_sub(bytes);
         self.budget = left.ok_or(DecodeError::TooLarge)?;
+        self.reserve(bytes)
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Read<()> {
+        if let Some(Ok(memory)) = &mut self.memory
+            && let Err(refusal) = memory.try_grow(bytes)
+        {
+            self.memory = Some(Err(refusal));
+            return Err(DecodeError::TooLarge);
+        }
         Ok(())
     }
 
     /// Deducts an element from the budget. `bytes` is its length, including its value.
     pub fn charge_element(&mut self, bytes: usize) -> Read<()> {
+        self.reserve(ELEMENT_MEMORY_BYTES)?;
         self.charge(bytes.saturating_add(ELEMENT_BYTES))
     }
 

@@ -79,9 +79,10 @@ impl Continuation {
     }
 
     pub(super) fn effects<'a>(&'a self, key: &'a [u8]) -> Vec<Effect<'a>> {
-        let mut effects = self.0.effects(key);
-        effects.retain(|effect| !matches!(effect, Effect::Delete { .. }));
-        effects
+        self.0
+            .effects(key)
+            .filter(|effect| !matches!(effect, Effect::Delete { .. }))
+            .collect()
     }
 }
 
@@ -147,7 +148,7 @@ pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
         rdb::verified(&payload).map_err(CommandError::err)?;
         return append_module(call, key, length, &part);
     }
-    let rdb::AnyValue::Core(mut part) = decode(call, &payload)? else {
+    let (rdb::AnyValue::Core(mut part), _memory) = decode(call, &payload)? else {
         return Err(CommandError::WrongType);
     };
     if let rdb::Value::Elements { elements, .. } = &mut part {

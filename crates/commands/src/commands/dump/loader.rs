@@ -163,7 +163,12 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
         return Ok(Put::Expired);
     };
     let copied = Copied { value, expire_at };
-    Ok(apply(transaction, log, key, &copied.effects(&key.name)))
+    Ok(apply(
+        transaction,
+        log,
+        key,
+        &Vec::from_iter(copied.effects(&key.name)),
+    ))
 }
 
 /// Continues a long list, stream or module value.

@@ -5,11 +5,13 @@ pub(crate) mod loader;
 mod migrate;
 mod table;
 
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_i64;
 
 use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
+use super::whole_values;
 use crate::config::Config;
 use crate::executor::admission::resources::{check_allocation, check_buffers};
 use crate::executor::{Call, CommandError, CommandResult};
@@ -143,7 +145,7 @@ fn store(
     if ttl < 0 {
         return Err(CommandError::line("ERR Invalid TTL value, must be >= 0"));
     }
-    let value = decode(call, payload)?;
+    let (value, _memory) = decode(call, payload)?;
     // A backup's siblings follow its policy at once, and a partition that is still strict would drop them.
     call.keeps_siblings()?;
     let now_ms = call.transaction.now_ms();
@@ -161,10 +163,8 @@ fn store(
         value,
         expire_at: expire_at.map(|at| at as u64),
     };
-    let effects = copied.effects(key);
-    call.reserve(&effects, 0)?;
     let old = call.transaction.overwritten_kind(database, key);
-    call.transaction.apply_all(database, &effects);
+    whole_values::write(call, key, copied.effects(key))?;
     if let Some(access) = options.access(&call.transaction.moment().access) {
         call.transaction.set_access(database, key, access);
     }
@@ -243,15 +243,20 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
 }
 
 /// Decodes a payload. A short one can have enough elements to make the command a long one.
-fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError> {
-    let value = rdb::verified(payload)
-        .and_then(rdb::decode_any)
-        .map_err(|error| match (&error, rdb::module_type(payload)) {
-            (rdb::DecodeError::Module, Some(name)) => {
-                CommandError::err(format!("{error} (type {name})"))
-            }
-            _ => CommandError::err(error),
-        })?;
+fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation), CommandError> {
+    let verified = rdb::verified(payload).map_err(CommandError::err)?;
+    let memory = call
+        .node
+        .engine
+        .working_memory()
+        .reservation(Consumer::Command);
+    let (value, memory) = rdb::decode_reserved(verified, memory)?;
+    let value = value.map_err(|error| match (&error, rdb::module_type(payload)) {
+        (rdb::DecodeError::Module, Some(name)) => {
+            CommandError::err(format!("{error} (type {name})"))
+        }
+        _ => CommandError::err(error),
+    })?;
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
@@ -264,7 +269,7 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
             }
             check_allocation(call.node, call.transaction, module.allocated_bytes())?;
             call.haste.allow_bytes(module.encoded_bytes_max())?;
-            return Ok(value);
+            return Ok((value, memory));
         }
     };
     call.haste.allow_elements(match core {
@@ -276,5 +281,5 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<AnyValue, CommandError>
             ..
         } => elements.len() + attributes.len(),
     })?;
-    Ok(value)
+    Ok((value, memory))
 }

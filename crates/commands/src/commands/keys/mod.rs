@@ -1,6 +1,7 @@
 //! Commands on keys of any type, such as `DEL`, `RENAME` and `COPY`, and on whole databases.
 
 mod table;
+mod transfer;
 
 use std::collections::BTreeSet;
 
@@ -8,13 +9,12 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
 use super::value::kind_name;
-use crate::config::Config;
-use crate::executor::admission::resources::check_allocation;
 use crate::executor::routing::router::MOVING;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::{Effect, Effects, Kind, StringEncoding};
+use crate::store::effect::{Effect, Kind, StringEncoding};
+use crate::store::element_effect;
 use crate::store::events::EventClasses;
-use crate::store::{CopiedKey, Entry, element_effect};
+use transfer::{copy_value, move_value};
 
 pub use table::COMMANDS;
 
@@ -91,15 +91,13 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     let relinked = coterie_modules::modules::host::prepare_rename(call, from, to)?;
     call.transaction.note_change(from);
     let old = call.transaction.overwritten_kind(database, to);
-    // The copy replaces what `to` had, and gets the edits of the value itself.
+    // The value replaces what `to` had, and gets its own edits there.
     let relinked = relinked
         .iter()
         .filter(|it| it.0 != to)
         .map(|(key, write)| (if key == from { to } else { key }, write));
-    copy_value(call, from, database, to, Source::Deleted)?;
+    move_value(call, from, (database, to))?;
     coterie_modules::modules::writes::change(call, relinked)?;
-    call.transaction
-        .apply(database, &Effect::Delete { key: from });
     if replaces {
         call.notify(EventClasses::NEW, "new", to);
     }
@@ -125,17 +123,8 @@ fn copy(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
-    let module = call
-        .transaction
-        .find(call.database, from)
-        .and_then(|it| it.module());
-    check_allocation(
-        call.node,
-        call.transaction,
-        module.map_or(0, |it| it.allocated_bytes()),
-    )?;
     let old = call.transaction.overwritten_kind(database, to);
-    copy_value(call, from, database, to, Source::Kept)?;
+    copy_value(call, from, (database, to))?;
     let transaction = &mut *call.transaction;
     if replaces {
         transaction.notify(database, EventClasses::NEW, "new", to);
@@ -188,9 +177,7 @@ fn move_key(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
-    copy_value(call, key, target, key, Source::Deleted)?;
-    call.transaction
-        .apply(call.database, &Effect::Delete { key });
+    move_value(call, key, (target, key))?;
     call.notify(EventClasses::GENERIC, "move_from", key);
     call.transaction
         .notify(target, EventClasses::GENERIC, "move_to", key);
@@ -220,100 +207,35 @@ pub(super) enum Value {
 
 impl Copied {
     /// Returns the effects that give a key this value and expiry, whatever it held before.
-    pub fn effects<'a>(&'a self, key: &'a [u8]) -> Vec<Effect<'a>> {
-        let expire_at = self.expire_at;
-        match &self.value {
-            Value::String(value, encoding) => vec![Effect::Put {
+    pub fn effects<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Effect<'a>> {
+        let (expire_at, mut rest) = (self.expire_at, None);
+        let first = match &self.value {
+            Value::String(value, encoding) => Effect::Put {
                 key,
                 value,
                 encoding: *encoding,
                 expire_at,
-            }],
-            Value::Module(tag, value) => vec![Effect::ModulePut {
+            },
+            Value::Module(tag, value) => Effect::ModulePut {
                 tag: *tag,
                 key,
                 value,
                 expire_at,
-            }],
+            },
             Value::Collection(kind, elements, attributes) => {
-                let kind = *kind;
-                let sets = elements
-                    .iter()
-                    .map(|(element, value, at)| element_effect(kind, key, (element, value, *at)));
-                let attributes = attributes.iter().map(|(name, value)| Effect::AttributeSet {
-                    key,
-                    name,
-                    value,
+                let sets = elements.iter().map(move |(element, value, at)| {
+                    element_effect(*kind, key, (element, value, *at))
                 });
+                let attributes = attributes
+                    .iter()
+                    .map(move |(name, value)| Effect::AttributeSet { key, name, value });
                 let expires = expire_at.map(|at| Effect::ExpireAt { key, at: Some(at) });
-                let effects = std::iter::once(Effect::Delete { key });
-                effects
-                    .chain(sets)
-                    .chain(attributes)
-                    .chain(expires)
-                    .collect()
+                rest = Some(sets.chain(attributes).chain(expires));
+                Effect::Delete { key }
             }
-        }
+        };
+        std::iter::once(first).chain(rest.into_iter().flatten())
     }
-}
-
-/// The fate of the key that is copied.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Kept,
-    Deleted,
-}
-
-/// Returns whether a value is so large, or so much of it on disk, that its name is logged instead, which restarts copies of its partition.
-fn is_copied_by_name(entry: &Entry, source: Source, config: &Config) -> bool {
-    const BYTES_MAX: u64 = 64 << 20;
-    // Two keys must not go on sharing their derived state.
-    let is_large = source == Source::Deleted
-        && entry
-            .module()
-            .is_some_and(|it| it.encoded_bytes_max() as u64 > BYTES_MAX);
-    !entry.is_partial()
-        && (is_large
-            || entry.cold_shelf_bytes() as u64 > (config.maxmemory / 32).clamp(2 << 20, BYTES_MAX))
-}
-
-/// Gives the key `to` the value and expiry of the key `from`. Also reserves room in the log for deleting the latter.
-fn copy_value(
-    call: &mut Call<'_, '_>,
-    from: &[u8],
-    database: DatabaseId,
-    to: &[u8],
-    source: Source,
-) -> CommandResult {
-    let entry = call.transaction.find(call.database, from);
-    let entry = entry.ok_or(CommandError::NoSuchKey)?;
-    let deletion = Effect::encoded_bytes_max(from.len(), 0);
-    if (entry.has_cold_shelves() || entry.is_large_module())
-        && is_copied_by_name(entry, source, &call.node.config.load())
-        && call.transaction.can_copy(from, to)
-    {
-        let source = CopiedKey::new(call.database, from);
-        let effects = [Effect::Delete { key: to }, source.effect(to)];
-        call.reserve(&effects, deletion)?;
-        call.transaction.apply_all(database, &effects);
-        return Ok(());
-    }
-    call.loader().load_whole(entry)?;
-    let mut encoded = Vec::with_capacity(entry.allocated_bytes());
-    if entry.kind() != Kind::String {
-        Effect::Delete { key: to }.encode(&mut encoded);
-    }
-    entry.encode_as(to, call.transaction.takes_bulk(), &mut encoded);
-    let effects = Effects::new(database, &encoded).map(|read| read.map(|(_, effect)| effect));
-    let effects: Vec<Effect<'_>> = effects
-        .collect::<Result<_, _>>()
-        .map_err(CommandError::err)?;
-    let siblings = call.transaction.overwriting_bytes(call.database, from)
-        + call.transaction.overwriting_bytes(database, to);
-    call.reserve(&effects, deletion + siblings)?;
-    call.transaction.expect_bytes(encoded.len() + deletion);
-    call.transaction.apply_all(database, &effects);
-    Ok(())
 }
 
 fn swapdb(call: &mut Call<'_, '_>) -> CommandResult {

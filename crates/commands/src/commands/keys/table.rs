@@ -188,7 +188,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "rename",
         arity: 3,
         handler: Handler::Data(rename),
-        flags: Flags::WRITE.union(Flags::WHOLE_VALUES),
+        flags: Flags::WRITE,
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -210,7 +210,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "renamenx",
         arity: 3,
         handler: Handler::Data(renamenx),
-        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
+        flags: WRITE_FAST,
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -233,9 +233,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "copy",
         arity: -3,
         handler: Handler::Data(copy),
-        flags: Flags::WRITE
-            .union(Flags::DENYOOM)
-            .union(Flags::WHOLE_VALUES),
+        flags: Flags::WRITE.union(Flags::DENYOOM),
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -269,7 +267,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         arity: 3,
         handler: Handler::Data(move_key),
         locks: Locks::KeysWithUndo,
-        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
+        flags: WRITE_FAST,
         categories: Categories::KEYSPACE,
         keys: Keys::FIRST,
         key_specs: &[one_key(

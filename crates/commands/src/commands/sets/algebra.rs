@@ -4,14 +4,13 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 use hashbrown::HashSet;
 
-use super::added;
 use crate::commands::value::set_of;
+use crate::commands::whole_values;
 use crate::executor::offload::BULK_BYTES;
 use crate::executor::spec::Positions;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{SetView, Text};
+use crate::store::{Kind, SetView, Text};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq)]
@@ -43,7 +42,7 @@ impl Members {
         self.0.iter().map(|part| part.bytes.len()).sum()
     }
 
-    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+    fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
         self.0.iter().flat_map(|part| {
             let mut rest = &part.bytes[..];
             (part.lengths.iter()).map_while(move |length| rest.split_off(..*length as usize))
@@ -110,16 +109,8 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let members = combine(call, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
     let old = call.transaction.overwritten_kind(call.database, key);
-    let is_there = call.transaction.is_there(call.database, key);
-    let deletion = (is_there || call.transaction.is_replicated()).then_some(Effect::Delete { key });
-    if deletion.is_some() || members.len() > 0 {
-        let each = Effect::encoded_bytes_max(key.len(), 0);
-        call.reserve_bytes((members.len() + 1) * each + members.bytes())?;
-        let about = members.len() * (key.len() + 8) + members.bytes();
-        call.transaction.expect_bytes(about);
-        let additions = members.iter().map(|member| added(key, member));
-        (call.transaction).apply_each(call.database, deletion.into_iter().chain(additions));
-    }
+    let elements = members.iter().map(|member| (member, &[][..]));
+    let is_there = whole_values::store(call, (key, Kind::Set), members.len(), elements)?;
     let event = match operation {
         Operation::Intersection => "sinterstore",
         Operation::Union => "sunionstore",

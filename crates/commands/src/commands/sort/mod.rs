@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::{DatabaseId, Request};
 
+use super::whole_values;
 use crate::engine::Transaction;
 use crate::executor::spec::Positions;
 use crate::executor::{Call, CommandError, CommandResult, reply_limit};
-use crate::store::effect::{Effect, Kind};
+use crate::store::effect::Kind;
 use crate::store::events::EventClasses;
-use crate::store::{Entry, Text, insert_changes};
+use crate::store::{Entry, Position, Text};
 use options::Options;
 use order::{Weighed, Weight};
 
@@ -230,18 +231,15 @@ fn copies<'e>(
 /// Stores the results as a list. An empty result deletes the key.
 fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResult {
     let old = call.transaction.overwritten_kind(call.database, key);
-    let is_there = call.transaction.is_there(call.database, key);
-    let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
-    let changes = insert_changes(None, 0, &texts, call.transaction.actor());
-    let mut effects = Vec::with_capacity(changes.len() + 1);
-    if is_there || call.transaction.is_replicated() {
-        effects.push(Effect::Delete { key });
-    }
-    effects.extend(changes.iter().map(|change| change.to_effect(key)));
-    if !effects.is_empty() {
-        call.reserve(&effects, 0)?;
-        call.transaction.apply_all(call.database, &effects);
-    }
+    let positions = Vec::from_iter(Position::of_new_list(
+        values.len(),
+        call.transaction.actor(),
+    ));
+    let elements = positions
+        .iter()
+        .zip(values)
+        .map(|(position, value)| (position.as_bytes(), &value[..]));
+    let is_there = whole_values::store(call, (key, Kind::List), values.len(), elements)?;
     call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::LIST, "sortstore", key, is_there);
     call.reply.integer(values.len() as i64);

@@ -18,6 +18,7 @@ pub use add::{Options, add, has_no_options};
 pub use table::{ALGEBRA_COMMANDS, BLOCKING_COMMANDS, MEMBER_COMMANDS, RANGE_COMMANDS};
 
 use super::value::{is_compact_sorted_set, sorted_set_of};
+use super::whole_values;
 use crate::config::Config;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
@@ -103,15 +104,12 @@ pub fn replace(
     members.iter().for_each(|(member, _)| packing.add(member));
     let encoded = |(_, score): &Scored| Score::encode(packing.kept(*score));
     let scores: Vec<[u8; 8]> = members.iter().map(encoded).collect();
-    let mut effects = Vec::with_capacity(members.len() + 1);
     let old = call.transaction.overwritten_kind(call.database, key);
-    let is_there = call.transaction.is_there(call.database, key);
-    if is_there || call.transaction.is_replicated() {
-        effects.push(Effect::Delete { key });
-    }
-    let pairs = members.iter().zip(&scores);
-    effects.extend(pairs.map(|((member, _), score)| scored(key, member, score)));
-    change(call, &effects)?;
+    let elements = members
+        .iter()
+        .zip(&scores)
+        .map(|((member, _), score)| (&member[..], &score[..]));
+    let is_there = whole_values::store(call, (key, Kind::SortedSet), members.len(), elements)?;
     call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::SORTED_SET, event, key, is_there);
     call.reply.integer(members.len() as i64);

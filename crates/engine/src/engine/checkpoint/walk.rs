@@ -4,6 +4,7 @@
 //! everything that existed then, in its state at any moment since, unless the log records its removal.
 
 mod large;
+mod renamed;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -146,6 +147,7 @@ impl<'a> Walk<'a, '_> {
         }
         let latest = partition.version();
         partition.show(Half::Ordered);
+        partition.keep_renamed(self.walker, self.engine.working_memory());
         self.swaps = partition.swaps();
         let (start, databases) = (partition.version(), partition.databases());
         let (mut copy, mut modes) = (Vec::new(), Vec::new());
@@ -239,6 +241,7 @@ impl<'a> Walk<'a, '_> {
                 self.write_large(database, &key)?;
             }
             self.write_values()?;
+            self.write_renamed()?;
         }
         self.write_block()
     }
@@ -280,6 +283,9 @@ impl<'a> Walk<'a, '_> {
         let mut entries = 0;
         let mut encode = |entry: &Entry, is_live| {
             entries += 1;
+            if partition.was_renamed(self.walker, database, entry.key()) {
+                return false;
+            }
             if partition.has_parts(entry) {
                 large.push(entry.key().to_vec());
             } else {

@@ -41,6 +41,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
     let act = prop_oneof![
         8 => change().prop_map(Act::Change),
         2 => (0..DATABASES, 0..KEYS, 0..DATABASES).prop_map(|(to, key, from)| Act::Copy(to, key, from)),
+        3 => (0..DATABASES, 0..KEYS, 0..DATABASES).prop_map(|(to, key, from)| Act::Move(to, key, from)),
         1 => (0..DATABASES).prop_map(Act::Clear),
         1 => (0..DATABASES, 1..DATABASES).prop_map(|(a, n)| Act::Swap(a, (a + n) % DATABASES)),
     ];
@@ -51,6 +52,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         2 => changes().prop_map(Step::Abandoned),
         4 => (acts, any::<bool>()).prop_map(|(acts, keep)| Step::Unit(acts, keep)),
         1 => (0..DATABASES).prop_map(Step::Clear),
+        5 => (0..DATABASES, 0..KEYS, 0..DATABASES).prop_map(|(to, key, from)| Step::FollowedRename(to, key, from)),
         1 => Just(Step::ClearAll),
         1 => (0..DATABASES, 0..DATABASES).prop_map(|(a, b)| Step::Swap(a, b)),
         4 => (1u64..60).prop_map(Step::Pass),

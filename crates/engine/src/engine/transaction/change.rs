@@ -158,7 +158,12 @@ impl Transaction<'_> {
     }
 
     /// Applies effects to a key of a partition that is not replicated. All are recorded before the first is applied.
-    fn change_all(&mut self, index: usize, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
+    pub(super) fn change_all(
+        &mut self,
+        index: usize,
+        database: DatabaseId,
+        effects: &[Effect<'_>],
+    ) -> usize {
         let Some(first) = effects.first() else {
             return 0;
         };

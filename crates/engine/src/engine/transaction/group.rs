@@ -7,7 +7,7 @@ use crate::engine::records::EFFECTS;
 use crate::engine::sections;
 use crate::order::Term;
 use crate::store::PartitionGuard;
-use crate::store::effect::{Effect, Effects, encode_database};
+use crate::store::effect::{Effect, Effects, MovedFrom, encode_database};
 use crate::wal::{LogOffset, RecordHeader};
 
 /// Returns the grouped term in which this node leads a partition.
@@ -48,14 +48,17 @@ impl Transaction<'_> {
         }
     }
 
-    /// Returns the effects by the index of their partition's guard. One on a whole database belongs to each.
-    fn effects_by_partition(&self) -> Vec<(usize, DatabaseId, Effect<'_>)> {
+    /// Returns the effects with their markers, by the index of their partition's guard. One on a whole database belongs to each.
+    fn effects_by_partition(&self) -> Vec<(usize, DatabaseId, Effect<'_>, Option<MovedFrom<'_>>)> {
         let mut all = Vec::new();
-        for effect in Effects::new(self.record_database, self.payload) {
+        let mut effects = Effects::new(self.record_database, self.payload);
+        while let Some(effect) = effects.next() {
             let (database, effect) = effect.expect("the transaction has encoded it");
             match effect.key() {
-                Some(key) => all.push((self.guard(key), database, effect)),
-                None => all.extend((0..self.guards.len()).map(|index| (index, database, effect))),
+                Some(key) => all.push((self.guard(key), database, effect, effects.moved_from())),
+                None => {
+                    all.extend((0..self.guards.len()).map(|index| (index, database, effect, None)))
+                }
             }
         }
         all.sort_by_key(|(index, ..)| *index);
@@ -72,7 +75,7 @@ impl Transaction<'_> {
             .effects_by_partition()
             .chunk_by(|one, next| one.0 == next.0)
         {
-            let (index, mut database, _) = effects[0];
+            let (index, mut database, ..) = effects[0];
             let guard = &self.guards[index];
             let header = RecordHeader {
                 version: Version::from_bits(guard.version().to_bits() + 1 - effects.len() as u64),
@@ -85,11 +88,12 @@ impl Transaction<'_> {
                 self.engine
                     .timing(header.version, self.moment.now_ms)
                     .encode(out);
-                for (_, next, effect) in effects {
+                for (_, next, effect, marker) in effects {
                     if std::mem::replace(&mut database, *next) != *next {
                         encode_database(database, out);
                     }
                     effect.encode(out);
+                    marker.iter().for_each(|it| it.encode(out));
                 }
             });
             written.push((index, header, start..payload.len()));

@@ -10,6 +10,7 @@ mod loading;
 mod long_write;
 mod lookup;
 mod merge;
+mod moving;
 mod narrowing;
 mod notices;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, Version};
 use smallvec::SmallVec;
 
 use super::Transaction;
+use super::moving::Move;
 use crate::engine::MANY;
 use crate::engine::records::{COORDINATED, EFFECTS, effects_of};
 use crate::engine::watch::Notice;
@@ -35,6 +36,8 @@ pub(super) enum Undo {
     },
     /// Swaps two databases again, in every partition.
     Swap(DatabaseId, DatabaseId),
+    /// Gives an entry back to its former key.
+    Move(Box<Move>),
 }
 
 impl Transaction<'_> {
@@ -161,7 +164,7 @@ impl Transaction<'_> {
             match change {
                 Undo::Key { guard, before, .. } => self.guards[guard].discard(before),
                 Undo::Clear { guard, before, .. } => self.guards[guard].discard_keyspace(before),
-                Undo::Swap(..) => {}
+                Undo::Swap(..) | Undo::Move(_) => {}
             }
         }
     }
@@ -180,6 +183,7 @@ impl Transaction<'_> {
                 database,
                 before,
             } => self.guards[guard].put_keyspace(database, before),
+            Undo::Move(moved) => self.move_back(*moved),
             Undo::Swap(one, other) => self.guards.iter_mut().for_each(|it| it.swap(one, other)),
         }
     }

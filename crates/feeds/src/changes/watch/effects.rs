@@ -63,7 +63,11 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
             emit(element_set(Kind::Hash, field, value).with_number(Field::ExpiresAt, Some(at)));
         }
         Effect::BlockSet { kind, block, .. } => {
-            if let Some(block) = BlockView::checked(kind, block) {
+            if let Some(block) = effect.element_block() {
+                block.for_each(|name, value, at| {
+                    emit(element_set(kind, name, value).with_number(Field::ExpiresAt, at))
+                });
+            } else if let Some(block) = BlockView::checked(kind, block) {
                 block.for_each(|element, value| emit(element_set(kind, element, value)));
             }
         }
@@ -95,6 +99,7 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
         }
         // The first changes no key. In place of the others, the feed has whole values.
         Effect::Operation { .. }
+        | Effect::Rename { .. }
         | Effect::Count { .. }
         | Effect::HashCount { .. }
         | Effect::Sketch { .. }

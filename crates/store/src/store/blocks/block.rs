@@ -91,7 +91,7 @@ impl Block {
     }
 
     /// Whether a value of this length should be added at an end, and not begin another block.
-    pub(super) fn has_room(&self, length: usize) -> bool {
+    pub(in crate::store) fn has_room(&self, length: usize) -> bool {
         let most = match self.len() {
             len if len < LEN_FULL.get() => BYTES_MAX.get(),
             len if len < LEN_MAX.get() => self.bytes.capacity().min(BYTES_MAX.get()),

@@ -23,7 +23,7 @@ mod source;
 mod spilling;
 #[cfg(test)]
 mod tests;
-mod varint;
+pub(super) mod varint;
 mod view;
 
 pub use block::Block;

@@ -50,6 +50,7 @@ impl Effect<'_> {
             Effect::Put { .. }
             | Effect::PutPadded { .. }
             | Effect::ModulePut { .. }
+            | Effect::Rename { .. }
             | Effect::ExpireAt { .. }
             | Effect::Assertion { .. }
             | Effect::Lapsed { .. }

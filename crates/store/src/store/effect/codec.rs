@@ -30,19 +30,21 @@
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
-//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`); with kind 0, the database (2 bytes) and key to copy |
+//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`, `element_block.rs`); with kind 0, the database (2 bytes) and key to copy |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
 //! | 27 | states the [time](super::Timing) of all effects; only at the start | time (8 bytes) |
 //! | 28 | sets the partition's time back to that; only after 27 | the time before (8 bytes) |
 //! | 29 | `ModulePut` | type byte, key, value |
 //! | 30 | `ModulePut` with an expiry | type byte, expiry, key, value |
 //! | 31 | `ModuleEdit` | type byte, key, edit |
+//! | 32 | `Rename` | key, the other key's database, the other key |
+//! | 33 | marks the next effects as [`MovedFrom`] another key | database, key, number of effects |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::Effect;
+use super::{Effect, MovedFrom};
 
 impl Effect<'_> {
     /// Appends the encoded effect.
@@ -135,6 +137,12 @@ impl Effect<'_> {
                 out.extend_from_slice(&[25, kind as u8]);
                 put_bytes(out, key);
                 put_bytes(out, block);
+            }
+            Effect::Rename { key, within, from } => {
+                out.push(32);
+                put_bytes(out, key);
+                put_varint(out, within.0.into());
+                put_bytes(out, from);
             }
             Effect::RangeDelete {
                 kind,
@@ -242,6 +250,17 @@ pub fn encode_database(database: DatabaseId, out: &mut Vec<u8>) {
     put_varint(out, database.0.into());
 }
 
+pub(super) const MOVED_FROM: u8 = 33;
+
+impl MovedFrom<'_> {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.push(MOVED_FROM);
+        put_varint(out, self.database.0.into());
+        put_bytes(out, self.key);
+        put_varint(out, self.effects as u64);
+    }
+}
+
 /// Appends a marker that sets the stamp of the next effect.
 pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
     out.push(15);
@@ -257,7 +276,7 @@ pub fn encode_expiry(version: Version, out: &mut Vec<u8>) {
     encode_stamp(Stamp::new(version, EXPIRY), out);
 }
 
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;

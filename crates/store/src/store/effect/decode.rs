@@ -2,8 +2,10 @@
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::codec::{DATABASE, EXPIRY};
-use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding, Timing};
+use super::codec::{DATABASE, EXPIRY, MOVED_FROM};
+use super::{
+    Effect, Kind, MalformedEffect, MovedFrom, OperationId, OperationKind, StringEncoding, Timing,
+};
 use crate::store::Half;
 use crate::store::blocks::BlockView;
 use crate::store::module::{hides_unknown_type, known_tag};
@@ -84,6 +86,28 @@ impl<'a> Effects<'a> {
     /// Number of bytes read so far.
     pub fn consumed(&self) -> usize {
         self.at
+    }
+
+    /// Returns the marker that follows the effect which was just read, if there is one.
+    #[inline]
+    pub fn moved_from(&self) -> Option<MovedFrom<'a>> {
+        self.payload
+            .get(self.at)
+            .filter(|tag| **tag == MOVED_FROM)?;
+        Effects {
+            at: self.at + 1,
+            ..*self
+        }
+        .read_moved_from()
+    }
+
+    #[cold]
+    fn read_moved_from(&mut self) -> Option<MovedFrom<'a>> {
+        Some(MovedFrom {
+            database: self.database_id()?,
+            key: self.bytes()?,
+            effects: usize::try_from(self.varint()?).ok().filter(|it| *it > 0)?,
+        })
     }
 
     fn read(&mut self) -> Option<(DatabaseId, Effect<'a>)> {
@@ -217,10 +241,22 @@ impl<'a> Effects<'a> {
                     let kind = Kind::from_u8(self.byte()?)?;
                     let (key, block) = (self.bytes()?, self.bytes()?);
                     let effect = Effect::BlockSet { kind, key, block };
-                    if effect.copied_key().is_none() {
+                    if let Some(block) = effect.element_block() {
+                        // Whoever applies foreign effects has named their half. Most others only look at keys.
+                        (self.half.is_none() || block.is_valid()).then_some(())?;
+                    } else if effect.copied_key().is_none() {
                         BlockView::checked(kind, block)?;
                     }
                     effect
+                }
+                32 => Effect::Rename {
+                    key: self.bytes()?,
+                    within: self.database_id()?,
+                    from: self.bytes()?,
+                },
+                MOVED_FROM => {
+                    self.read_moved_from()?;
+                    continue;
                 }
                 26 => Effect::RangeDelete {
                     kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,

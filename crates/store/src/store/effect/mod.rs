@@ -7,10 +7,12 @@
 
 mod codec;
 mod decode;
+mod element_block;
 pub mod released;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod whole_value;
 
 use std::borrow::Cow;
 
@@ -21,7 +23,9 @@ use super::module::Tag;
 
 pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_stamp};
 pub use decode::{Effects, Stamped, is_expiry, split_actor};
+pub use element_block::ElementBlock;
 pub use timing::Timing;
+pub use whole_value::{BlockKinds, EncodedValue, ValueEncoder};
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -222,15 +226,25 @@ pub enum Effect<'a> {
         /// The element, as in [`Effect::ElementSet`].
         element: &'a [u8],
     },
-    /// Neighbouring elements of a list or stream are set, each as by [`Effect::ElementSet`]. Not in replicated
+    /// Several elements are set, each as by [`Effect::ElementSet`] or [`Effect::FieldUntil`]. Not in replicated
     /// partitions. With [`Kind::String`], the key becomes a copy of [another](Effect::copied_key) instead.
     BlockSet {
         /// Type of the collection.
         kind: Kind,
         /// The key.
         key: &'a [u8],
-        /// The elements, packed as in memory.
+        /// Neighbouring elements of a list or stream, packed as in memory, or else an [`ElementBlock`].
         block: &'a [u8],
+    },
+    /// The key takes the value and expiry away from another key of its partition. It stands between a `Delete` of the key and
+    /// one of the other key, for readers that only ask which keys change. Not in replicated partitions.
+    Rename {
+        /// The key.
+        key: &'a [u8],
+        /// Database of the other key.
+        within: DatabaseId,
+        /// The other key.
+        from: &'a [u8],
     },
     /// All elements of a list, stream or sorted set within two bounds are deleted, and the key with the last one. Not
     /// in replicated partitions.
@@ -359,6 +373,16 @@ pub enum Effect<'a> {
     },
 }
 
+/// A marker after a `Delete`: the next effects give that key the value which another key had before the record, and the record's
+/// first change of the other key deletes it. Any reader may ignore or drop this.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MovedFrom<'a> {
+    pub database: DatabaseId,
+    pub key: &'a [u8],
+    /// The number of those effects; at least 1.
+    pub effects: usize,
+}
+
 /// An [`Effect`], or the enum that was released under that name and can't get new variants. Released functions take both.
 pub trait AsEffect: Sized {
     /// Returns the effect that it stands for.
@@ -408,6 +432,7 @@ impl<'a> Effect<'a> {
                 | Effect::ModuleEdit { .. }
                 | Effect::ElementSet { .. }
                 | Effect::BlockSet { .. }
+                | Effect::Rename { .. }
                 | Effect::FieldUntil { .. }
                 | Effect::AttributeSet { .. }
                 | Effect::Count { .. }
@@ -434,6 +459,7 @@ impl<'a> Effect<'a> {
             | Effect::Splice { .. }
             | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
+            | Effect::Rename { .. }
             | Effect::RangeDelete { .. }
             | Effect::Swap { .. } => half == Half::Ordered,
             Effect::Count { .. }
@@ -459,6 +485,7 @@ impl<'a> Effect<'a> {
             | Effect::FieldUntil { key, .. }
             | Effect::ElementDelete { key, .. }
             | Effect::BlockSet { key, .. }
+            | Effect::Rename { key, .. }
             | Effect::RangeDelete { key, .. }
             | Effect::AttributeSet { key, .. }
             | Effect::AttributeDelete { key, .. }

@@ -179,6 +179,18 @@ impl Entry {
         Some(Entry::build(&self.parts(), tail, None))
     }
 
+    /// Returns the entry under another name, without a copy of what it points to.
+    pub(in crate::store) fn renamed(mut self, key: &[u8]) -> Entry {
+        debug_assert!(self.metadata().is_none());
+        let (encoding, tail) = (self.encoding(), self.take_tail());
+        let parts = Parts {
+            key,
+            encoding,
+            ..self.parts()
+        };
+        Entry::build(&parts, tail.unwrap_or(self.inline_tail()), None)
+    }
+
     /// Reallocates the entry with this tail, or with its present inline value if there is none.
     pub(super) fn rebuild(
         &mut self,

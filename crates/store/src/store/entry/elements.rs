@@ -312,7 +312,7 @@ impl Entry {
     }
 
     /// The blocks of a list or stream; `None` if the elements are kept otherwise.
-    fn blocks(&self) -> Option<impl Iterator<Item = BlockView<'_>>> {
+    pub(in crate::store) fn blocks(&self) -> Option<impl Iterator<Item = BlockView<'_>>> {
         let one = self.small().and_then(Small::block);
         let many = self.collection().and_then(Collection::blocks);
         let all = one

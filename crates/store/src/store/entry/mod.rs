@@ -260,11 +260,6 @@ impl Entry {
         if self.is_bare() {
             return Self::element(self.key(), self.value(), self.expire_at());
         }
-        self.duplicate_as(self.key())
-    }
-
-    /// The same for a key's entry, under any name.
-    pub(super) fn duplicate_as(&self, key: &[u8]) -> Self {
         let metadata = self
             .metadata()
             .map(|metadata| Box::new(metadata.duplicate()));
@@ -274,14 +269,7 @@ impl Entry {
             None if self.is_object() => self.inline_tail(),
             None => Tail::of(self.value()),
         };
-        Self::build(
-            &Parts {
-                key,
-                ..self.parts()
-            },
-            tail,
-            metadata,
-        )
+        Self::build(&self.parts(), tail, metadata)
     }
 
     /// The collection that the entry points to; `None` for strings, packed collections and stubs.

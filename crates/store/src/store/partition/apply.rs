@@ -90,6 +90,9 @@ impl Partition {
             Effect::BlockSet {
                 kind: Kind::String, ..
             } => self.copy_key(database, effect, (version, access)),
+            Effect::Rename { key, within, from } => {
+                self.rename((within, from), (database, key), version)
+            }
             Effect::ElementSet { key, .. }
             | Effect::BlockSet { key, .. }
             | Effect::FieldUntil { key, .. }
@@ -307,7 +310,11 @@ impl Partition {
                 entry.set_field(field, value, at, seed);
             }),
             Effect::BlockSet { kind, key, block } => {
-                if let Some(block) = BlockView::checked(kind, block) {
+                if let Some(block) = effect.element_block() {
+                    self.add_to(database, key, kind, change, |entry| {
+                        block.for_each(|name, value, at| entry.set_until(name, value, at, seed));
+                    });
+                } else if let Some(block) = BlockView::checked(kind, block) {
                     self.add_to(database, key, kind, change, |entry| {
                         entry.set_block(block, seed);
                     });

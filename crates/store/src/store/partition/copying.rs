@@ -5,7 +5,7 @@
 
 use coterie_protocol::{DatabaseId, Version};
 
-use super::{Partition, discard};
+use super::Partition;
 use crate::store::effect::{Effect, Kind};
 use crate::store::{AccessClock, Entry};
 
@@ -28,9 +28,12 @@ impl CopiedKey {
 }
 
 impl<'a> Effect<'a> {
-    /// Returns the other key of the partition whose value and expiry the effect copies, if it does that.
+    /// Returns the other key of the partition whose value and expiry the effect copies or takes, if it does that.
     #[inline]
     pub fn copied_key(&self) -> Option<(DatabaseId, &'a [u8])> {
+        if let Effect::Rename { within, from, .. } = *self {
+            return Some((within, from));
+        }
         let Effect::BlockSet {
             kind: Kind::String,
             block,
@@ -74,29 +77,18 @@ impl Partition {
             return;
         };
         self.swaps += 1;
-        // Garbage collection finds the stub of a whole value only under the key of its record.
-        if let Some(kind) = self.find_stub(within, source).map(Entry::kind) {
-            self.require(within, source, kind);
+        self.require_source(within, source);
+        if let Some(mut copy) = self.find(within, source, 0).map(Entry::duplicate) {
+            copy.set_access(access.initial());
+            self.put_moved((database, key), copy, version);
         }
-        let Some(mut copy) = self.find(within, source, 0).map(|it| it.duplicate_as(key)) else {
-            return;
-        };
-        copy.set_version(version);
-        copy.set_access(access.initial());
-        if let Some(blocks) = copy.collection_mut().and_then(|it| it.blocks_mut()) {
-            blocks.set_key(key);
+    }
+
+    /// Loads a value that is about to get another key: garbage collection finds a stub only under the key of its record.
+    pub(super) fn require_source(&mut self, database: DatabaseId, key: &[u8]) {
+        if let Some(kind) = self.find_stub(database, key).map(Entry::kind) {
+            self.require(database, key, kind);
         }
-        copy.replace_cold_chunks(|it| Some(it.of_key(key)));
-        let hash = self.hash(key);
-        self.make_keyspace(database);
-        self.change(database, |keyspace, garbage| {
-            if let Some(old) = keyspace.remove(key, hash) {
-                discard(garbage, old);
-            }
-            keyspace.insert(hash, copy);
-        });
-        self.count_birth(database, hash);
-        self.note_module(database, key);
     }
 }
 

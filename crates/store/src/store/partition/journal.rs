@@ -39,6 +39,14 @@ impl Partition {
         self.begin_journal();
     }
 
+    /// Returns whether a version is older than all changes that may be undone.
+    pub fn precedes_journal(&self, version: Version) -> bool {
+        self.observers
+            .journal
+            .as_ref()
+            .is_none_or(|it| version <= it.version)
+    }
+
     pub fn commit_journal(&mut self) {
         if let Some(journal) = self.observers.journal.take() {
             for removal in &journal.removals {

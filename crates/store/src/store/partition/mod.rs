@@ -8,6 +8,7 @@ mod lapse;
 mod observers;
 mod ordered;
 mod parts;
+mod renaming;
 mod tapped;
 mod time;
 mod undo;

@@ -8,6 +8,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
 use super::observers::{Cause, Removal};
+use super::renaming::RenamedKeys;
 use crate::store::Departure;
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::element_effect;
@@ -46,6 +47,7 @@ pub(super) struct Walks {
     are_running: [bool; 2],
     /// The keys that have expired; `None` without a walk, or if the partition is replicated.
     gone: [Option<Vec<Gone>>; 2],
+    pub renamed: [Option<RenamedKeys>; 2],
 }
 
 impl Walks {
@@ -53,7 +55,10 @@ impl Walks {
     pub fn add(&mut self, removal: &Removal) {
         let is_collection = removal.what == Departure::Key && removal.kind != Kind::String;
         let matters = is_collection && removal.cause != Cause::Overwrite;
-        for gone in self.gone.iter_mut().flatten().filter(|_| matters) {
+        let is_renamed = |all: &RenamedKeys| all.contains(removal.database, &removal.key);
+        let walks = self.gone.iter_mut().zip(&self.renamed);
+        let walks = walks.filter(|it| matters && !it.1.as_ref().is_some_and(is_renamed));
+        for gone in walks.filter_map(|it| it.0.as_mut()) {
             gone.push(Gone {
                 database: removal.database,
                 version: removal.version,
@@ -67,6 +72,8 @@ impl Walks {
         Walks {
             are_running: self.are_running,
             gone: self.are_running.map(|it| it.then(Vec::new)),
+            // Only a leader narrows locks, and it logs no rename during a walk.
+            renamed: Default::default(),
         }
     }
 
@@ -96,7 +103,13 @@ impl Partition {
         self.observers.walks.are_running[walker as usize] = is_running;
         self.observers.walks.gone[walker as usize] =
             (is_running && !self.is_replicated()).then(Vec::new);
-        self.hold_tombstones(self.observers.walks.are_running.contains(&true));
+        self.observers.walks.renamed[walker as usize] = None;
+        self.hold_tombstones(self.is_walked());
+    }
+
+    #[doc(hidden)]
+    pub fn is_walked(&self) -> bool {
+        self.observers.walks.are_running.contains(&true)
     }
 
     /// Returns the keys that expired since the last call, or since the checkpoint's walk began.

@@ -30,7 +30,7 @@ impl Effect<'_> {
 }
 
 impl Partition {
-    /// Returns whether an effect removes very many members one by one, or pads a string by very many bytes.
+    /// Returns whether an effect removes very many members one by one, pads a string by very many bytes, or goes through another key.
     pub fn takes_long(&self, database: DatabaseId, effect: &Effect<'_>) -> bool {
         let Some(key) = effect.key().filter(|_| effect.may_take_long()) else {
             return false;
@@ -47,6 +47,9 @@ impl Partition {
             Effect::RangeDelete { .. } => (entry.and_then(Entry::collection))
                 .zip(Bounds::of(effect))
                 .is_some_and(|(set, bounds)| set.indices(bounds).len() > MEMBERS_MAX),
+            Effect::Rename { within, from, .. } => {
+                self.is_walked() || self.is_tapped() || self.find_stub(within, from).is_some()
+            }
             _ => true,
         }
     }

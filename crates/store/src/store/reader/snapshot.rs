@@ -267,6 +267,17 @@ impl Entry {
         }
     }
 
+    /// Whether [`Entry::leave_to_readers`] would find a reader with room.
+    pub(in crate::store) fn fits_a_reader(&self) -> bool {
+        let mut fits = false;
+        let check = |snapshot: Snapshot| {
+            let state = snapshot.lock();
+            fits |= state.saved_bytes() + self.allocated_bytes() <= state.bytes_max();
+            true
+        };
+        self.readers().is_some_and(|it| it.retain(check)) && fits
+    }
+
     #[cold]
     fn move_to_readers(&mut self) {
         let (bytes, mut heirs) = (self.allocated_bytes(), Vec::new());

@@ -5,7 +5,7 @@ use coterie_protocol::text::format_double;
 use super::{About, count_before, digits, lists, streams};
 use crate::store::collection::Bounds;
 use crate::store::effect::{Effect, Kind};
-use crate::store::{Entry, Score, SortedSetView};
+use crate::store::{Entry, Score, SortedSetView, element_effect};
 
 /// The bytes of a HyperLogLog sketch that have its last count.
 const CACHED_COUNT: std::ops::Range<usize> = 8..16;
@@ -35,7 +35,15 @@ pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>
             }
             out.say("SETRANGE", &[&digits(offset), bytes]);
         }
-        (Effect::ModulePut { .. }, _) => out.restate(),
+        (Effect::ModulePut { .. } | Effect::Rename { .. }, _) => out.restate(),
+        (Effect::BlockSet { kind, key, .. }, _)
+            if old.is_none_or(|it| it.kind() == kind)
+                && let Some(block) = effect.element_block() =>
+        {
+            block.for_each(|name, value, at| {
+                tell_unordered(out, old, &element_effect(kind, key, (name, value, at)))
+            });
+        }
         (Effect::ModuleEdit { edit, .. }, _) => tell_edit(out, old, edit),
         (Effect::ExpireAt { at: Some(at), .. }, _) => out.say("PEXPIREAT", &[&digits(at)]),
         (Effect::ExpireAt { at: None, .. }, _) => out.say("PERSIST", &[]),

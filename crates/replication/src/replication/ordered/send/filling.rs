@@ -1,5 +1,6 @@
 //! Sends all keys of a partition to a peer, piece by piece, within its log stream.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub(super) struct Filling {
     /// Keys of the current piece that are not in its block. The stream waits until it has sent them.
     deferred: Option<Deferred>,
     pub retry_at: Option<Instant>,
+    _announced: Arc<()>,
 }
 
 impl Sending<'_> {
@@ -74,12 +76,13 @@ impl Sending<'_> {
                 let is_next = leads
                     && self.resync.has_failed(partition, term)
                     && !self.replication.forget_if_obsolete(self.peer, partition);
-                is_next.then_some(Filling {
+                is_next.then(|| Filling {
                     partition,
                     term,
                     next: (DatabaseId(0), 0),
                     deferred: None,
                     retry_at: None,
+                    _announced: self.replication.engine.announce_filling(),
                 })
             })
     }
