@@ -175,10 +175,16 @@ fn a_value_without_room_for_its_record_moves_only_within_its_partition() {
     }
     run(client, &["SET {b}other old"]);
     client.add_numbers("RPUSH", "numbers", 40_000);
+    client.add_numbers("SADD", "members", 40_000);
     let payload = client.run("DUMP numbers");
     let before = digest(client);
     client.expect_ok("CONFIG SET max-working-memory 4mb");
-    for line in ["RENAME {a}hash {b}other", "COPY {a}hash {b}other REPLACE"] {
+    for line in [
+        "RENAME {a}hash {b}other",
+        "COPY {a}hash {b}other REPLACE",
+        "SORT numbers STORE {b}other",
+        "ZUNIONSTORE {b}other 1 members",
+    ] {
         assert!(client.run(line).is_error("OOM"), "{line}");
     }
     let restore = [&b"RESTORE"[..], b"restored", b"0", payload.bytes().unwrap()];

@@ -1,8 +1,8 @@
 //! Gives a key a whole value, with a record that is as small as its readers allow.
 
 use coterie_base::seams::Limit;
-use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::executor::call::bytes_max;
+use coterie_executor::executor::working_memory::{WorkingSet, reserve};
 use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_store::store::effect::{Effect, EncodedValue};
@@ -47,7 +47,7 @@ pub fn write_encoded(
     value: &EncodedValue,
     more: usize,
 ) -> CommandResult {
-    let _effects = reserve(call, value.count() * size_of::<Effect<'_>>())?;
+    let _effects = reserve(call.node, value.count() * size_of::<Effect<'_>>())?;
     make_room(call, value, more)?;
     call.transaction.apply_each(database, value.effects());
     Ok(())
@@ -62,16 +62,6 @@ pub fn make_room(call: &mut Call<'_, '_>, value: &EncodedValue, more: usize) -> 
     Ok(())
 }
 
-fn reserve(call: &Call<'_, '_>, bytes: usize) -> Result<Reservation, CommandError> {
-    let mut reservation = call
-        .node
-        .engine
-        .working_memory()
-        .reservation(Consumer::Command);
-    reservation.try_grow(bytes)?;
-    Ok(reservation)
-}
-
 /// Replaces the value of a key with distinct elements, or deletes it if there are none. Returns whether it existed.
 pub fn store<'e>(
     call: &mut Call<'_, '_>,
@@ -81,8 +71,9 @@ pub fn store<'e>(
 ) -> Result<bool, CommandError> {
     let is_there = call.transaction.is_there(call.database, key);
     let set = |(name, value)| element_effect(kind, key, (name, value, None));
+    let mut memory = WorkingSet::new(call.node);
     if let Some(old) = editable(call, (key, kind), count)
-        && let Some(difference) = Difference::of(call, old, count, elements.clone())
+        && let Some(difference) = Difference::of(call, &mut memory, old, count, elements.clone())
     {
         // The first effect also counts as a change for `WATCH` if the members are the same.
         let mut effects = vec![Effect::ExpireAt { key, at: None }];
@@ -95,6 +86,7 @@ pub fn store<'e>(
             .for_each(|it| effects.push(set(*it)));
         apply(call, &effects)?;
     } else {
+        drop(memory);
         let deletion =
             (is_there || call.transaction.is_replicated()).then_some(Effect::Delete { key });
         write(call, key, deletion.into_iter().chain(elements.map(set)))?;
@@ -130,7 +122,6 @@ fn editable<'c>(
 struct Difference<'e> {
     changed: Vec<(&'e [u8], &'e [u8])>,
     removed: Vec<Vec<u8>>,
-    _memory: Reservation,
 }
 
 impl<'e> Difference<'e> {
@@ -140,13 +131,13 @@ impl<'e> Difference<'e> {
     /// Returns `None` if they are many, or there is no memory to find them.
     fn of(
         call: &Call<'_, '_>,
+        memory: &mut WorkingSet<'_>,
         old: &Entry,
         count: usize,
         new: impl Iterator<Item = (&'e [u8], &'e [u8])> + Clone,
     ) -> Option<Self> {
         let (most, mut changed, mut removals) =
             (count / MEMBERS_PER_CHANGE, Vec::new(), old.element_count());
-        let mut memory = reserve(call, 0).ok()?;
         for (member, value) in new.clone() {
             let is_same = match old.sorted_set() {
                 Some(set) => set.score(member).map(|it| Score::encode(it) == value),
@@ -158,23 +149,19 @@ impl<'e> Difference<'e> {
             }
         }
         let changes = Some(changed.len() + removals).filter(|it| *it <= most)?;
-        memory.try_grow(changes * Self::CHANGE_BYTES).ok()?;
+        memory.grow(changes * Self::CHANGE_BYTES).ok()?;
         let (mut removed, mut fits) = (Vec::new(), true);
         if removals > 0 {
-            let _table = reserve(call, 5 * count * size_of::<&[u8]>() / 2).ok()?;
+            let _table = reserve(call.node, 5 * count * size_of::<&[u8]>() / 2).ok()?;
             let mut members = HashSet::with_capacity(count);
             members.extend(new.map(|it| it.0));
             old.for_each_element(|member, _, _| {
                 if fits && !members.contains(member) {
-                    fits = memory.try_grow(2 * member.len()).is_ok();
+                    fits = memory.grow(2 * member.len()).is_ok();
                     removed.push(member.to_vec());
                 }
             });
         }
-        fits.then_some(Difference {
-            changed,
-            removed,
-            _memory: memory,
-        })
+        fits.then_some(Difference { changed, removed })
     }
 }

@@ -42,6 +42,33 @@ pub fn reserve_copies(
     )
 }
 
+/// The reservation of a working set whose size shows only as it is built.
+pub struct WorkingSet<'n> {
+    node: &'n Node,
+    bytes: usize,
+    reservation: Option<Reservation>,
+}
+
+impl<'n> WorkingSet<'n> {
+    pub fn new(node: &'n Node) -> Self {
+        WorkingSet {
+            node,
+            bytes: 0,
+            reservation: None,
+        }
+    }
+
+    #[inline]
+    pub fn grow(&mut self, bytes: usize) -> CommandResult {
+        self.bytes += bytes;
+        match &mut self.reservation {
+            Some(reservation) => reservation.try_resize(self.bytes)?,
+            None => self.reservation = reserve(self.node, self.bytes)?,
+        }
+        Ok(())
+    }
+}
+
 /// Checks that the reply of a write fits, before anything is changed. Afterwards it can't be refused (I3).
 #[inline]
 pub fn check_reply(node: &Node, bytes: usize) -> CommandResult {

@@ -10,10 +10,11 @@ use super::grid::Place;
 use super::selection::{Form, Order, Selection};
 use super::shape::Shape;
 use super::{write_distance, write_place};
-use crate::commands::sorted_sets::{Scored, replace};
+use crate::commands::sorted_sets::{copies, replace};
 use crate::commands::value::sorted_set_of;
 use crate::executor::offload::Haste;
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{SortedSetView, Text};
 
@@ -75,12 +76,14 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     };
     let set = sorted_set_of(call.transaction.get(call.database, request.arg(source)))?;
     let selection = Selection::parse(request, form, set)?;
+    let memory = &mut WorkingSet::new(call.node);
     let mut found = match (set, selection.shape()) {
         (Some(set), Some(shape)) => find(
             set,
             &shape,
             selection.count.filter(|_| selection.any),
             call.haste,
+            memory,
         )?,
         _ => Vec::new(),
     };
@@ -98,16 +101,16 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
         write(call.reply, call.node.doubles(), &selection, &found);
         return Ok(());
     };
-    let kept = |found: &Found<'_>| {
+    let kept = found.iter().map(|found| {
         let distance = found.distance / selection.unit;
         let score = if selection.stores_distances {
             distance
         } else {
             found.score
         };
-        (found.member.to_vec(), score)
-    };
-    let members: Vec<Scored> = found.iter().map(kept).collect();
+        (found.member, score)
+    });
+    let members = copies(kept, memory)?;
     let event = match form {
         Form::Search { .. } => "geosearchstore",
         _ => "georadiusstore",
@@ -121,6 +124,7 @@ fn find<'a>(
     shape: &Shape<'_>,
     limit: Option<usize>,
     haste: &Haste,
+    memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Found<'a>>, CommandError> {
     let ranks: Vec<_> = cells(shape)
         .into_iter()
@@ -142,7 +146,12 @@ fn find<'a>(
             distance,
         })
     });
-    Ok(within.take(limit.unwrap_or(usize::MAX)).collect())
+    // The vector may have just doubled, and sorting it takes a buffer.
+    let reserved = |found| memory.grow(2 * size_of_val(&found)).map(|()| found);
+    within
+        .take(limit.unwrap_or(usize::MAX))
+        .map(reserved)
+        .collect()
 }
 
 fn write(

@@ -8,6 +8,7 @@ use crate::commands::value::set_of;
 use crate::commands::whole_values;
 use crate::executor::offload::BULK_BYTES;
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{Kind, SetView, Text};
@@ -32,6 +33,9 @@ struct Part {
 }
 
 const PART_MEMBERS: usize = 4096;
+const PART_BYTES: usize = 64 << 10;
+/// Memory of a member in a temporary hash table, which has just grown.
+pub(crate) const HASHED_BYTES: usize = 3 * size_of::<Text<'_>>();
 
 impl Members {
     fn len(&self) -> usize {
@@ -48,20 +52,24 @@ impl Members {
             (part.lengths.iter()).map_while(move |length| rest.split_off(..*length as usize))
         })
     }
-}
 
-impl<'a> FromIterator<Text<'a>> for Members {
-    fn from_iter<I: IntoIterator<Item = Text<'a>>>(members: I) -> Self {
+    fn copy<'a>(
+        mut members: impl Iterator<Item = Text<'a>>,
+        memory: &mut WorkingSet<'_>,
+    ) -> Result<Self, CommandError> {
         let (mut all, mut part) = (Vec::new(), Part::default());
-        members.into_iter().for_each(|member| {
+        members.try_for_each(|member| -> CommandResult {
+            memory.grow(member.len() + size_of::<u32>())?;
             part.bytes.extend_from_slice(&member);
             part.lengths.push(member.len() as u32);
-            if part.lengths.len() == PART_MEMBERS {
+            if part.lengths.len() == PART_MEMBERS || part.bytes.len() >= PART_BYTES {
+                part.bytes.shrink_to_fit();
                 all.push(std::mem::take(&mut part));
             }
-        });
+            Ok(())
+        })?;
         all.push(part);
-        Members(all)
+        Ok(Members(all))
     }
 }
 
@@ -96,7 +104,8 @@ pub fn sdiffstore(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
-    let members = combine(call, 1..call.request.len(), operation, usize::MAX)?;
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 1..call.request.len(), operation, usize::MAX)?;
     call.reply
         .reserve(members.bytes() + members.len() * BULK_BYTES);
     call.reply.set(members.len());
@@ -106,7 +115,8 @@ fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
 
 fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     call.transaction.count_lookups();
-    let members = combine(call, 2..call.request.len(), operation, usize::MAX)?;
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
     let old = call.transaction.overwritten_kind(call.database, key);
     let elements = members.iter().map(|member| (member, &[][..]));
@@ -136,7 +146,8 @@ pub fn sintercard(call: &mut Call<'_, '_>) -> CommandResult {
         ));
     };
     let limit = limit_of(request.skip(end))?;
-    let members = combine(call, 2..end, Operation::Intersection, limit)?;
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 2..end, Operation::Intersection, limit)?;
     call.reply.integer(members.len() as i64);
     Ok(())
 }
@@ -165,6 +176,7 @@ pub fn keys_of_sintercard(request: Request<'_>) -> Positions {
 /// Applies an operation to the sets at these arguments. Returns at most `limit` members.
 fn combine(
     call: &mut Call<'_, '_>,
+    memory: &mut WorkingSet<'_>,
     keys: std::ops::Range<usize>,
     operation: Operation,
     limit: usize,
@@ -176,22 +188,23 @@ fn combine(
     }
     let transaction = &*call.transaction;
     let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
-    Ok(match operation {
-        Operation::Intersection => intersection(sets.collect(), limit),
-        Operation::Union => union(sets.flatten().collect()),
+    match operation {
+        Operation::Intersection => intersection(sets.collect(), limit, memory),
+        Operation::Union => union(sets.flatten().collect(), memory),
         Operation::Difference => {
             let Some(first) = sets.next().flatten() else {
                 return Ok(Members::default());
             };
             let mut others: Vec<SetView<'_>> = sets.flatten().collect();
             let small = take_small(&mut others, first.len(), |set| set.len());
+            memory.grow(small.iter().map(|set| set.len() * HASHED_BYTES).sum())?;
             let merged: HashSet<_> = small.iter().flat_map(|set| set.members()).collect();
             let is_left = |member: &Text<'_>| {
                 !merged.contains(member) && !others.iter().any(|set| set.contains(member))
             };
-            first.members().filter(is_left).collect()
+            Members::copy(first.members().filter(is_left), memory)
         }
-    })
+    }
 }
 
 /// Takes out the sets that are cheaper to merge than to search for each of `count` members. A difference is then linear in
@@ -200,28 +213,40 @@ pub(crate) fn take_small<S>(sets: &mut Vec<S>, count: usize, len: impl Fn(&S) ->
     sets.extract_if(.., |set| len(set) < count / 16).collect()
 }
 
-fn union(mut sets: Vec<SetView<'_>>) -> Members {
+fn union(mut sets: Vec<SetView<'_>>, memory: &mut WorkingSet<'_>) -> Result<Members, CommandError> {
     sets.sort_by_key(|set| set.len());
     let Some((largest, others)) = sets.split_last() else {
-        return Members::default();
+        return Ok(Members::default());
     };
-    let mut seen = HashSet::new();
-    let more = others.iter().flat_map(|set| set.members());
-    let more = more
-        .filter(|member| !largest.contains(member) && (others.len() == 1 || seen.insert(*member)));
-    largest.members().chain(more).collect()
+    let more = others
+        .iter()
+        .flat_map(|set| set.members())
+        .filter(|member| !largest.contains(member));
+    if others.len() < 2 {
+        return Members::copy(largest.members().chain(more), memory);
+    }
+    let (mut seen, mut distinct) = (HashSet::new(), Vec::new());
+    for member in more.filter(|member| seen.insert(*member)) {
+        memory.grow(HASHED_BYTES + size_of_val(&member))?;
+        distinct.push(member);
+    }
+    Members::copy(largest.members().chain(distinct), memory)
 }
 
-fn intersection(sets: Option<Vec<SetView<'_>>>, limit: usize) -> Members {
+fn intersection(
+    sets: Option<Vec<SetView<'_>>>,
+    limit: usize,
+    memory: &mut WorkingSet<'_>,
+) -> Result<Members, CommandError> {
     let Some(mut sets) = sets else {
-        return Members::default();
+        return Ok(Members::default());
     };
     sets.sort_by_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else {
-        return Members::default();
+        return Ok(Members::default());
     };
     let common = smallest
         .members()
         .filter(|member| others.iter().all(|set| set.contains(member)));
-    common.take(limit).collect()
+    Members::copy(common.take(limit), memory)
 }

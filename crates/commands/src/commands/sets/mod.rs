@@ -5,7 +5,7 @@ mod members;
 mod random;
 mod table;
 
-pub(crate) use algebra::take_small;
+pub(crate) use algebra::{HASHED_BYTES, take_small};
 pub use table::COMMANDS;
 
 use super::value::set_of;

@@ -12,6 +12,7 @@ use coterie_protocol::{DatabaseId, Request};
 use super::whole_values;
 use crate::engine::Transaction;
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::{WorkingSet, reserve};
 use crate::executor::{Call, CommandError, CommandResult, reply_limit};
 use crate::store::effect::Kind;
 use crate::store::events::EventClasses;
@@ -66,6 +67,10 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
         return Err(CommandError::WrongType);
     }
     found.map_or(Ok(()), |entry| loader.load_whole_with(entry, ELEMENT_BYTES))?;
+    let _memory = reserve(
+        call.node,
+        found.map_or(0, Entry::element_count) * ELEMENT_BYTES,
+    )?;
     // The order of a set's members differs between nodes, so a result that must be the same everywhere is sorted.
     if kind == Some(Kind::Set)
         && options.keeps_order
@@ -136,7 +141,8 @@ fn answer(call: &mut Call<'_, '_>, options: &Options<'_>) -> CommandResult {
                 true => usize::MAX,
                 false => reply_limit::of_server(&call.node.config.load()),
             };
-            let values = copies(values, limit)?;
+            let memory = &mut WorkingSet::new(call.node);
+            let values = copies(values, limit, memory)?;
             store(call, destination, &values)
         }
     }
@@ -216,6 +222,7 @@ fn results<'e>(
 fn copies<'e>(
     values: impl Iterator<Item = Option<Text<'e>>>,
     mut limit: usize,
+    memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
     const TOO_LARGE: CommandError =
         CommandError::line("ERR The result exceeds max-reply-size. Nothing was stored.");
@@ -223,6 +230,7 @@ fn copies<'e>(
         limit = limit
             .checked_sub(size_of::<Vec<u8>>() + value.len())
             .ok_or(TOO_LARGE)?;
+        memory.grow(2 * size_of::<Vec<u8>>() + value.len())?;
         Ok(value.to_vec())
     };
     values.map(Option::unwrap_or_default).map(copy).collect()

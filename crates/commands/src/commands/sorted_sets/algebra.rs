@@ -6,9 +6,10 @@ use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use hashbrown::{HashMap, HashSet};
 
-use super::{Form, Scored, borrowed, replace};
-use crate::commands::sets::take_small;
+use super::{Form, Scored, borrowed, copies, replace};
+use crate::commands::sets::{HASHED_BYTES, take_small};
 use crate::executor::spec::Positions;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Entry, Kind, SetView, SortedSetView, Text};
 
@@ -108,14 +109,15 @@ pub fn zdiffstore(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn zintercard(call: &mut Call<'_, '_>) -> CommandResult {
     let operation = Operation::Intersection;
     let query = Query::parse(call, "zintercard", operation, Purpose::Count)?;
-    let count = query.combine(call).len();
+    let count = query.combine(call, &mut WorkingSet::new(call.node))?.len();
     call.reply.integer(count as i64);
     Ok(())
 }
 
 fn answer(call: &mut Call<'_, '_>, name: &str, operation: Operation) -> CommandResult {
     let query = Query::parse(call, name, operation, Purpose::Answer)?;
-    let members = query.combine(call);
+    let memory = &mut WorkingSet::new(call.node);
+    let members = query.combine(call, memory)?;
     let form = Form::new(query.with_scores, call.reply.version());
     form.write(
         call.reply,
@@ -129,7 +131,8 @@ fn answer(call: &mut Call<'_, '_>, name: &str, operation: Operation) -> CommandR
 fn store(call: &mut Call<'_, '_>, name: &'static str, operation: Operation) -> CommandResult {
     call.transaction.count_lookups();
     let query = Query::parse(call, name, operation, Purpose::Store)?;
-    let (key, members) = (call.request.arg(1), query.combine(call));
+    let memory = &mut WorkingSet::new(call.node);
+    let (key, members) = (call.request.arg(1), query.combine(call, memory)?);
     replace(call, name, key, &members)
 }
 
@@ -232,7 +235,11 @@ impl Query {
     }
 
     /// Returns the resulting members, ordered by score and then by bytes.
-    fn combine(&self, call: &Call<'_, '_>) -> Vec<Scored> {
+    fn combine(
+        &self,
+        call: &Call<'_, '_>,
+        memory: &mut WorkingSet<'_>,
+    ) -> Result<Vec<Scored>, CommandError> {
         let source = |(index, weight): (usize, &f64)| {
             let entry = call
                 .transaction
@@ -246,23 +253,21 @@ impl Query {
             sources.sort_by_key(|source| source.len());
         }
         let Some((first, others)) = sources.split_first() else {
-            return Vec::new();
+            return Ok(Vec::new());
         };
-        let members = match self.operation {
-            Operation::Union => union(&sources, self.aggregate),
-            Operation::Intersection => intersection(first, others, self.aggregate, self.limit),
-            Operation::Difference => difference(first, others),
+        let mut members = match self.operation {
+            Operation::Union => union(&sources, self.aggregate, memory)?,
+            Operation::Intersection => {
+                intersection(first, others, self.aggregate, self.limit, memory)?
+            }
+            Operation::Difference => difference(first, others, memory)?,
         };
-        let mut members: Vec<Scored> = members
-            .into_iter()
-            .map(|(member, score)| (member.to_vec(), score))
-            .collect();
         // Adding 0.0 turns -0.0 into 0.0, so that both are equal in the order.
         let order = |(a, x): &Scored, (b, y): &Scored| {
             (x + 0.0).total_cmp(&(y + 0.0)).then_with(|| a.cmp(b))
         };
         members.sort_unstable_by(order);
-        members
+        Ok(members)
     }
 }
 
@@ -317,18 +322,24 @@ impl<'a> Source<'a> {
     }
 }
 
-fn union<'a>(sources: &[Source<'a>], aggregate: Aggregate) -> Vec<(Text<'a>, f64)> {
+fn union(
+    sources: &[Source<'_>],
+    aggregate: Aggregate,
+    memory: &mut WorkingSet<'_>,
+) -> Result<Vec<Scored>, CommandError> {
     let mut scores: HashMap<Text<'_>, f64> = HashMap::new();
     for source in sources {
         for (member, score) in source.iter() {
             let weighed = or_zero(aggregate.weigh(score, source.weight));
+            let before = scores.len();
             scores
                 .entry(member)
                 .and_modify(|score| *score = aggregate.apply(*score, weighed))
                 .or_insert(weighed);
+            memory.grow((scores.len() - before) * HASHED_BYTES)?;
         }
     }
-    scores.into_iter().collect()
+    copies(scores.into_iter(), memory)
 }
 
 fn intersection<'a>(
@@ -336,7 +347,8 @@ fn intersection<'a>(
     others: &[Source<'a>],
     aggregate: Aggregate,
     limit: usize,
-) -> Vec<(Text<'a>, f64)> {
+    memory: &mut WorkingSet<'_>,
+) -> Result<Vec<Scored>, CommandError> {
     let common = first.iter().filter_map(|(member, score)| {
         let weighed = or_zero(aggregate.weigh(score, first.weight));
         let score = others.iter().try_fold(weighed, |sum, other| {
@@ -344,12 +356,17 @@ fn intersection<'a>(
         })?;
         Some((member, score))
     });
-    common.take(limit).collect()
+    copies(common.take(limit), memory)
 }
 
-fn difference<'a>(first: &Source<'a>, others: &[Source<'a>]) -> Vec<(Text<'a>, f64)> {
+fn difference<'a>(
+    first: &Source<'a>,
+    others: &[Source<'a>],
+    memory: &mut WorkingSet<'_>,
+) -> Result<Vec<Scored>, CommandError> {
     let mut others = Vec::from_iter(others);
     let small = take_small(&mut others, first.len(), |it| it.len());
+    memory.grow(small.iter().map(|it| it.len() * HASHED_BYTES).sum())?;
     let merged: HashSet<_> = small
         .into_iter()
         .flat_map(Source::iter)
@@ -358,5 +375,5 @@ fn difference<'a>(first: &Source<'a>, others: &[Source<'a>]) -> Vec<(Text<'a>, f
     let is_left = |(member, _): &(Text<'a>, f64)| {
         !merged.contains(member) && others.iter().all(|other| other.score(member).is_none())
     };
-    first.iter().filter(is_left).collect()
+    copies(first.iter().filter(is_left), memory)
 }

@@ -20,6 +20,7 @@ pub use table::{ALGEBRA_COMMANDS, BLOCKING_COMMANDS, MEMBER_COMMANDS, RANGE_COMM
 use super::value::{is_compact_sorted_set, sorted_set_of};
 use super::whole_values;
 use crate::config::Config;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
@@ -91,6 +92,19 @@ impl Packing {
         // Adding 0.0 turns -0.0 into 0.0.
         if self.is_compact { score + 0.0 } else { score }
     }
+}
+
+/// Copies members with their scores.
+pub fn copies<'a>(
+    members: impl Iterator<Item = (Text<'a>, f64)>,
+    memory: &mut WorkingSet<'_>,
+) -> Result<Vec<Scored>, CommandError> {
+    let copy = |(member, score): (Text<'_>, f64)| {
+        // The vector may have just doubled.
+        memory.grow(2 * size_of::<Scored>() + member.len())?;
+        Ok((member.to_vec(), score))
+    };
+    members.map(copy).collect()
 }
 
 /// Replaces the value of a key with a sorted set of these members. The reply is their number.

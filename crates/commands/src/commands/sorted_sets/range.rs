@@ -6,8 +6,9 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::bounds::{By, Span};
-use super::{Form, Scored, replace};
+use super::{Form, copies, replace};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::SortedSetView;
 
@@ -99,12 +100,8 @@ pub fn zrangestore(call: &mut Call<'_, '_>) -> CommandResult {
         query.ranks(set, is_compact_sorted_set(set, &config))
     });
     set.map_or(Ok(()), |set| call.haste.allow_part(set, ranks.len()))?;
-    let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
-        let members = set.members_at(ranks);
-        members
-            .map(|(member, score)| (member.to_vec(), score))
-            .collect()
-    });
+    let memory = &mut WorkingSet::new(call.node);
+    let members = set.map_or(Ok(Vec::new()), |set| copies(set.members_at(ranks), memory))?;
     replace(call, "zrangestore", request.arg(1), &members)
 }
 
