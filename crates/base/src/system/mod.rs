@@ -181,6 +181,9 @@ pub trait Calls {
 
     /// Advises the system to prefault a range of a map for writing. Its contents don't change.
     fn prefault(&self, _map: &MmapRaw, _range: Range<usize>) {}
+
+    /// Advises the system to split the folio at a position of a file's map into pages. Its contents don't change.
+    fn split_folio(&self, _map: &MmapRaw, _position: usize) {}
 }
 
 #[cfg(test)]

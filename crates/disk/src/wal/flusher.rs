@@ -12,6 +12,7 @@ use super::LogOffset;
 use super::cache::Cache;
 use super::direct::LastBlock;
 use super::files::is_out_of_space;
+use super::folios::Folios;
 use super::log::Shared;
 use super::options::Durability;
 use super::reserve::Reserve;
@@ -33,6 +34,7 @@ pub(super) struct Batch {
     sync: bool,
     /// Whether the sync leaves out the current segment.
     is_partial: bool,
+    is_mapped: bool,
 }
 
 pub(super) enum Step {
@@ -50,6 +52,7 @@ pub(crate) struct Flusher {
     last_synced: u32,
     reserve: Reserve,
     cache: Cache,
+    folios: Folios,
     last_block: LastBlock,
     last_look: Option<Instant>,
     /// Free bytes of the file system at the last check.
@@ -72,6 +75,7 @@ impl Flusher {
         Self {
             reserve: Reserve::new(&shared.directory),
             cache: Cache::default(),
+            folios: Folios::new(),
             last_block: LastBlock::new(),
             shared,
             last_sync: Instant::now(),
@@ -212,6 +216,7 @@ impl Flusher {
                 taken,
                 sync,
                 is_partial,
+                is_mapped: tail.is_mapped(),
             });
         }
         // Records that wait for their segment still need the sync.
@@ -350,6 +355,9 @@ impl Flusher {
         for segment in self.unsynced.drain(..) {
             if segment.number == written.segment() {
                 segment.sync_before(written.position())?;
+                if batch.is_mapped {
+                    self.folios.split_if_slow(&segment, written);
+                }
             } else if segment.is_hot
                 && (self.last_synced + 1..written.segment()).contains(&segment.number)
             {

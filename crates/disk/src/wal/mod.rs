@@ -20,6 +20,7 @@ pub mod durable;
 mod error;
 mod files;
 mod flusher;
+mod folios;
 mod format;
 mod hot;
 mod huge_page;

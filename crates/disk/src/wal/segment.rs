@@ -177,6 +177,11 @@ impl Segment {
         calls().prefault(&self.map, range.start as usize..range.end as usize);
     }
 
+    /// Splits the folio at a position into pages, if it is clean.
+    pub(crate) fn split_folio(&self, position: u32) {
+        calls().split_folio(&self.map, position as usize);
+    }
+
     /// Unmaps the whole pages of a range whose records are appended. They stay in the page cache.
     #[allow(unsafe_code)]
     pub(crate) fn release(&self, range: Range<u32>) {

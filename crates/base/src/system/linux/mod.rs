@@ -139,4 +139,14 @@ impl Calls for Linux {
         // Kernels before 5.14 lack this.
         let _ = map.advise_range(memmap2::Advice::PopulateWrite, range.start, range.len());
     }
+
+    fn split_folio(&self, map: &MmapRaw, position: usize) {
+        assert!(position < map.len(), "inside the map");
+        let page = position - position % rustix::param::page_size();
+        // To treat one page as cold, the kernel splits its folio, provided that this is mapped and clean.
+        for advice in [libc::MADV_POPULATE_READ, libc::MADV_COLD] {
+            // SAFETY: the page is inside the map, and neither advice changes its contents.
+            unsafe { libc::madvise(map.as_mut_ptr().add(page).cast(), 1, advice) };
+        }
+    }
 }
