@@ -4,6 +4,7 @@ mod background;
 pub(crate) mod cluster;
 mod compression;
 mod damage;
+mod defragmentation;
 mod overhead;
 mod preflight;
 pub mod restart;
@@ -237,6 +238,7 @@ impl Prepared {
             running.keep("reload-users", commands::reload_users);
             running.keep("sample-resources", background::sample_resources);
             running.keep("compress-values", compression::compress_values);
+            running.keep("defragment", defragmentation::defragment);
         }
         #[cfg(feature = "search")]
         running.keep("index", coterie_indexes::indexes::keep_indexing);

@@ -129,3 +129,5 @@ impl Array {
 fn covers(span: &Span, block: &Block) -> bool {
     span.contains(&(block.end() - 1)) && block.iter().next().is_some_and(|it| span.contains(&it.0))
 }
+
+coterie_types::defragment_fields!(Array: blocks);

@@ -156,3 +156,5 @@ fn fill(mut bytes: &mut [u8], parts: &[&[u8]]) {
         bytes = &mut bytes[part.len()..];
     }
 }
+
+coterie_types::defragment_fields!(Block: bytes);

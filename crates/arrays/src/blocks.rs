@@ -85,3 +85,5 @@ impl Blocks {
         self.bytes += block.allocated_bytes();
     }
 }
+
+coterie_types::defragment_fields!(Blocks: earlier, last);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coterie_types::codec::{Reader, Writer};
+use coterie_types::defragment::Defragment;
 use coterie_types::native::Native;
 use coterie_types::{
     Change, Command, DataType, Event, Malformed, SLICE_BYTES, Slices, Tag, Value, shared_bytes,
@@ -128,6 +129,10 @@ impl Value for Array {
             }
             Some(slice).filter(|it| !it.is_empty())
         }))
+    }
+
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        Some(self)
     }
 
     fn snapshot(&self) -> Arc<dyn Value> {

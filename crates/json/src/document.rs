@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
+use coterie_types::defragment::Defragment;
 use coterie_types::{Change, Command, DataType, Event, Malformed, RdbField, RdbPlace, Tag, Value};
 
 use crate::edit::{self, Action, Operation};
@@ -70,6 +71,10 @@ impl Value for Document {
 
     fn encode_head(&self, out: &mut Vec<u8>) {
         self.root().encode(out);
+    }
+
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        Some(&mut self.root)
     }
 
     fn snapshot(&self) -> Arc<dyn Value> {

@@ -122,6 +122,8 @@ fn last_word(bytes: &[u8]) -> u64 {
     bytes.iter().rfold(0, |word, it| word << 8 | u64::from(*it))
 }
 
+coterie_types::defragment_fields!(BitWriter: bytes);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -268,3 +268,5 @@ pub fn unordered_samples(first: Sample, stream: &[u8]) -> impl Iterator<Item = S
 pub fn interval_of(chunk: &Chunk) -> Interval {
     Interval::new(chunk.first, chunk.last)
 }
+
+coterie_types::defragment_fields!(OpenChunk: bits);

@@ -81,3 +81,5 @@ pub fn write_label(name: &[u8], value: Option<&[u8]>, reply: &mut ReplyWriter<'_
         None => reply.null(),
     }
 }
+
+coterie_types::defragment_fields!(Labels: 0);

@@ -176,3 +176,5 @@ pub fn set_in(samples: &mut Vec<Sample>, sample: Sample) {
         Err(at) => samples.insert(at, sample),
     }
 }
+
+coterie_types::defragment_fields!(Series: labels, sealed, open);

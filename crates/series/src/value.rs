@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_types::chunks::{Chunk, Chunks};
 use coterie_types::codec::{Reader, Writer};
 use coterie_types::command::{Call, Outcome};
+use coterie_types::defragment::Defragment;
 use coterie_types::{
     Change, Command, DataType, Event, Malformed, RdbField, RdbPlace, Tag, Value, shared_bytes,
     size_class,
@@ -137,6 +138,10 @@ impl Value for Series {
 
     fn chunks_mut(&mut self) -> Option<&mut Chunks> {
         Some(&mut self.sealed)
+    }
+
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        Some(self)
     }
 
     fn snapshot(&self) -> Arc<dyn Value> {

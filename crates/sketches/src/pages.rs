@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use coterie_types::defragment::{Defragment, Defragmenter, Progress};
 use coterie_types::size_class;
 use triomphe::Arc;
 
@@ -365,3 +366,14 @@ fn unshared<T: Clone>(node: &mut Arc<T>) -> &mut T {
 fn rarely<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
+
+impl Defragment for Pages {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Pages::Flat(bytes) => bytes.defragment(defragmenter),
+            Pages::Paged(tree) => tree.defragment(defragmenter),
+        }
+    }
+}
+
+coterie_types::defragment_fields!(Tree: tail);

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use coterie_types::codec::Reader;
+use coterie_types::defragment::Defragment;
 use coterie_types::{
     Change, Command, DataType, Event, Malformed, RdbField, RdbPlace, Slices, Tag, Value,
     shared_bytes,
@@ -97,6 +98,10 @@ impl<H: Header> Value for Sketch<H> {
 
     fn slices(&self) -> Slices {
         patch::slices::<H>(self.array.clone())
+    }
+
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        Some(&mut self.array)
     }
 
     fn snapshot(&self) -> Arc<dyn Value> {

@@ -6,6 +6,8 @@ use std::any::Any;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
 use crate::codec::{Reader, Writer};
 use crate::{CowMap, Malformed, shared_bytes};
 
@@ -189,3 +191,14 @@ impl Chunks {
         }
     }
 }
+
+impl Defragment for Chunk {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match &mut self.bytes {
+            ChunkBytes::Resident(bytes) => bytes.defragment(defragmenter),
+            ChunkBytes::Cold(_) => Ok(()),
+        }
+    }
+}
+
+coterie_base::defragment_fields!(Chunks: by_first);

@@ -16,12 +16,14 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-pub use coterie_base::allocator::size_class;
+pub use coterie_base::allocator::{defragment, size_class};
+pub use coterie_base::defragment_fields;
 
 use chunks::Chunks;
 use codec::Writer;
 use command::{Call, Outcome};
 pub use cow_map::CowMap;
+use defragment::{Defragment, Defragmenter, Progress};
 
 /// The size at which a [slice](Value::slices) should end.
 pub const SLICE_BYTES: usize = 64 << 10;
@@ -173,6 +175,12 @@ pub trait Value: Any + Send + Sync {
     /// Updates the derived state for a few milliseconds. A background thread calls it without the key's lock.
     fn maintain(&self) {}
 
+    /// Returns the owner of its allocations, if defragmentation may move them and replace the value by its snapshot.
+    #[doc(hidden)]
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        None
+    }
+
     /// Updates the values that name its key, which is about to be renamed.
     fn prepare_rename(&self, _call: &mut Call<'_, '_>, _from: &[u8], _to: &[u8]) -> Outcome {
         Ok(())
@@ -194,6 +202,21 @@ pub fn edit(value: &mut Arc<dyn Value>, edit: &[u8]) -> Result<(), Malformed> {
         *value = value.snapshot();
     }
     Arc::get_mut(value).ok_or(Malformed)?.apply(edit)
+}
+
+/// Moves a value out of sparse slabs, unless it is shared.
+pub fn defragment_value(value: &mut Arc<dyn Value>, defragmenter: &mut Defragmenter) -> Progress {
+    fn allocations(value: &mut Arc<dyn Value>) -> Option<&mut dyn Defragment> {
+        Arc::get_mut(value)?.allocations_mut()
+    }
+    if allocations(value).is_some() && defragmenter.should_move_arc(value) {
+        let moved = value.snapshot();
+        // The memory account would miss a change of capacities.
+        if moved.allocated_bytes() == value.allocated_bytes() {
+            *value = moved;
+        }
+    }
+    allocations(value).map_or(Ok(()), |it| it.defragment(defragmenter))
 }
 
 /// Returns the memory of an `Arc` around this many bytes.

@@ -4,6 +4,8 @@ use std::io;
 
 use tikv_jemalloc_ctl::{epoch, stats, stats_print};
 
+use super::defragment::Slabs;
+use super::slabs::UncachedThread;
 use super::{Controls, Statistics};
 
 pub(super) struct Jemalloc;
@@ -14,11 +16,22 @@ impl Controls for Jemalloc {
         if let Err(error) = epoch::advance() {
             tracing::debug!(%error, "the allocator's statistics are not up to date");
         }
+        self.last_statistics()
+    }
+
+    fn last_statistics(&self) -> Option<Statistics> {
         Some(Statistics {
             allocated: stats::allocated::read().ok()?,
             active: stats::active::read().ok()?,
             resident: stats::resident::read().ok()?,
         })
+    }
+
+    fn slabs(&self) -> io::Result<Box<dyn Slabs>> {
+        match cfg!(fuzzing) {
+            true => Err(io::ErrorKind::Unsupported.into()),
+            false => Ok(Box::new(UncachedThread::enter()?)),
+        }
     }
 
     fn name(&self) -> String {

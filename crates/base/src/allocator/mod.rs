@@ -1,6 +1,7 @@
 //! The allocator of the process: its size classes, statistics and controls.
 
 pub mod arena;
+pub mod defragment;
 // The sanitizer of the fuzzer sees only the system allocator.
 #[cfg(all(feature = "jemalloc", not(fuzzing)))]
 mod global;
@@ -8,6 +9,8 @@ mod global;
 mod jemalloc;
 pub mod peak;
 mod size_class;
+#[cfg(feature = "jemalloc")]
+mod slabs;
 
 use std::io;
 
@@ -30,6 +33,12 @@ pub struct Statistics {
 pub trait Controls {
     /// Returns the current figures.
     fn statistics(&self) -> Option<Statistics>;
+
+    /// Returns the figures that [`Controls::statistics`] has last found, which is much cheaper.
+    fn last_statistics(&self) -> Option<Statistics>;
+
+    /// Prepares the current thread to move allocations, until the result is dropped.
+    fn slabs(&self) -> io::Result<Box<dyn defragment::Slabs>>;
 
     /// Returns the allocator's name and version.
     fn name(&self) -> String;

@@ -170,13 +170,6 @@ const FACILITIES: Kind = Kind::Keyword(&[
 /// Names, defaults and ranges are those of Redis 7.0, except for `appendonly` and `save`, whose defaults describe what
 /// this server does. The last rows came with later versions.
 pub(super) static INERT: &[Parameter] = inert! {
-    "active-defrag-cycle-max" = "25", integer(1, 99), Live;
-    "active-defrag-cycle-min" = "1", integer(1, 99), Live;
-    "active-defrag-ignore-bytes" = "104857600", memory(1, LARGEST), Live;
-    "active-defrag-max-scan-fields" = "1000", integer(1, i64::MAX), Live;
-    "active-defrag-threshold-lower" = "10", integer(0, 1000), Live;
-    "active-defrag-threshold-upper" = "100", integer(0, 1000), Live;
-    "activedefrag" = "no", Kind::Bool, Live;
     "activerehashing" = "yes", Kind::Bool, Live;
     "always-show-logo" = "no", Kind::Bool, AtStart;
     "aof-disable-auto-gc" = "no", Kind::Bool, Live;

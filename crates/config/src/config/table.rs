@@ -538,6 +538,20 @@ parameters! {
         hz: u32 = "10", Kind::Clamped { min: 1, max: 500 }, Live;
         /// Effort spent on removing expired keys in the background. Larger values free memory sooner and use more CPU.
         active_expire_effort: u32 = "1", integer(1, 10), Live;
+        /// Move data out of sparsely used pages in the background, so that their memory returns to the system.
+        activedefrag: bool = "yes", Kind::Bool, Live;
+        /// Unused bytes in the allocator's pages below which defragmentation does not start.
+        active_defrag_ignore_bytes: u64 = "8388608", memory(1, LARGEST), Live;
+        /// Fragmentation below which defragmentation does not start, in percent of the allocated memory.
+        active_defrag_threshold_lower: u32 = "10", integer(0, 1000), Live;
+        /// Fragmentation from which defragmentation uses `active-defrag-cycle-max`, in percent of the allocated memory.
+        active_defrag_threshold_upper: u32 = "100", integer(0, 1000), Live;
+        /// Percentage of one core that defragmentation uses at the lower threshold.
+        active_defrag_cycle_min: u32 = "1", integer(1, 99), Live;
+        /// Percentage of one core that defragmentation uses at the upper threshold.
+        active_defrag_cycle_max: u32 = "25", integer(1, 99), Live;
+        /// Most keys and elements that defragmentation visits before it unlocks their partition.
+        active_defrag_max_scan_fields: u64 = "1000", integer(1, i64::MAX), Live;
     }
     "Process" {
         /// Run in the background: the command returns when the server accepts connections, or fails to start.

@@ -4,6 +4,8 @@ use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub use crate::histogram::Histogram;
+use coterie_base::allocator::defragment::Counts;
+
 use crate::lock::Mutex;
 
 use crate::node::rates::Rates;
@@ -64,6 +66,15 @@ impl Spell {
     pub fn total_ms(&self, now_ms: u64) -> u64 {
         self.before_ms + self.current_ms(now_ms)
     }
+}
+
+/// The work of defragmentation.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Defragmentation {
+    pub counts: Counts,
+    /// The share of a core that it may use at the moment.
+    pub cpu_percent: u32,
+    pub running: Spell,
 }
 
 /// Values that counters kept elsewhere had at the last reset of the statistics. These counters only grow.
@@ -159,6 +170,8 @@ pub struct Statistics {
     pub expiry_caps: AtomicU64,
     /// Time during which memory stayed above its limit despite eviction.
     pub memory_exceeded: Mutex<Spell>,
+    #[doc(hidden)]
+    pub defragmentation: Mutex<Defragmentation>,
     /// Time spent removing expired keys, in microseconds.
     pub expire_cycle_microseconds: AtomicU64,
     /// Number of evicted keys.
@@ -208,6 +221,7 @@ impl Statistics {
             loaded_keys: zero(),
             expiry_caps: zero(),
             memory_exceeded: Mutex::default(),
+            defragmentation: Mutex::default(),
             expire_cycle_microseconds: zero(),
             evicted_keys: zero(),
             evicted_clients: zero(),
@@ -297,6 +311,7 @@ impl Statistics {
         all.for_each(|counter| counter.store(0, Relaxed));
         *self.baseline.lock() = baseline;
         *self.memory_exceeded.lock() = Spell::default();
+        *self.defragmentation.lock() = Defragmentation::default();
         self.errors.lock().clear();
         self.rates.reset();
     }

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_types::defragment::{Defragment, Defragmenter, Progress};
+
 use super::{ARC_BYTES, Owned, PACKED_BYTES_MAX};
 use crate::node::{Elements, Node};
 use crate::packed::{Open, Values};
@@ -246,4 +248,14 @@ fn leaves<'a>(elements: impl IntoIterator<Item = Node<'a>>) -> Vec<List> {
         });
     }
     leaves
+}
+
+impl Defragment for List {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match &mut self.content {
+            Content::Leaf(Leaf::Run(run)) => run.defragment(defragmenter),
+            Content::Leaf(Leaf::Large(value)) => value.defragment(defragmenter),
+            Content::Branch(children) => children.defragment(defragmenter),
+        }
+    }
 }

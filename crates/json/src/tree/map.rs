@@ -227,3 +227,6 @@ impl Index {
         }))
     }
 }
+
+coterie_types::defragment_fields!(Map: names, values, index);
+coterie_types::defragment_fields!(Index: serials, entries);

@@ -6,6 +6,8 @@ mod rope;
 
 use std::sync::Arc;
 
+use coterie_types::defragment::{Defragment, Defragmenter, Progress};
+
 use crate::node::{Array, Layout, Node, Object, Text};
 use crate::packed;
 pub use list::{Leaf, List, Splice};
@@ -146,6 +148,17 @@ impl Object<'_> {
                 Owned::pack(bytes, |out| packed::write_object(members, out))
             }
             _ => Owned::Object(Arc::new(Map::new(|| members.iter().copied()))),
+        }
+    }
+}
+
+impl Defragment for Owned {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Owned::Packed(encoding) => encoding.defragment(defragmenter),
+            Owned::String(rope) => rope.defragment(defragmenter),
+            Owned::Array(list) => list.defragment(defragmenter),
+            Owned::Object(map) => map.defragment(defragmenter),
         }
     }
 }

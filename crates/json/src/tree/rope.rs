@@ -61,3 +61,5 @@ impl Rope {
         Cow::Owned(text)
     }
 }
+
+coterie_types::defragment_fields!(Rope: original, pieces);

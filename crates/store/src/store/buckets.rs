@@ -3,6 +3,8 @@
 //! A bucket has seven elements and seven bits of each one's hash. So a lookup reads one line before it reads the element,
 //! and the hash alone tells which: it can be prefetched. A general-purpose table reads two lines, and hides their addresses.
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
 use crate::allocator::size_class;
 
 const SLOTS: usize = 7;
@@ -273,6 +275,14 @@ impl<T> Buckets<T> {
             .flatten()
     }
 }
+
+impl<T: Defragment> Defragment for Bucket<T> {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        self.slots.defragment(defragmenter)
+    }
+}
+
+coterie_base::defragment_fields!([T: Defragment] Buckets<T>: all);
 
 #[cfg(test)]
 mod tests {

@@ -173,6 +173,9 @@ fn most_notes(keys: usize) -> usize {
     2 * keys + 8
 }
 
+coterie_base::defragment_fields!(Deadlines: notes);
+coterie_base::defragment_fields!(Note);
+
 #[cfg(test)]
 mod tests {
     use std::collections::HashMap;

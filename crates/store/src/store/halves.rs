@@ -202,3 +202,5 @@ pub enum Carry {
     /// This copy of it is not good: another one takes its place. What comes of it from before this version is not taken in.
     Nothing(Version),
 }
+
+coterie_base::defragment_fields!(Halves: ordered, merging);

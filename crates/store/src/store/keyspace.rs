@@ -487,6 +487,8 @@ fn entry_of(entries: &Table<Entry>, seed: u64, hash: u64) -> Option<&Entry> {
     entries.find(hash, |entry| entry.hash_with(seed) == hash)
 }
 
+coterie_base::defragment_fields!(Keyspace: entries, volatile, lapsing);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -47,3 +47,5 @@ impl Metadata {
             + shadow.map_or(0, |shadow| shadow.allocated_bytes())
     }
 }
+
+coterie_base::defragment_fields!(Metadata: register, shadow);

@@ -11,6 +11,7 @@ pub mod containers;
 pub mod contents;
 mod databases;
 mod deadlines;
+mod defragment;
 mod departed;
 mod digest;
 pub mod divergence;

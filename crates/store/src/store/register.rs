@@ -330,3 +330,6 @@ impl Register {
             + values.sum::<usize>()
     }
 }
+
+coterie_base::defragment_fields!(Register: parts);
+coterie_base::defragment_fields!(Part);

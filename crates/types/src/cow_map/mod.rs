@@ -1,6 +1,8 @@
 //! A copy-on-write B+ tree with ranks. A clone takes constant time, and a change copies only the shared nodes on its path.
 
 mod iter;
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
 #[cfg(test)]
 mod tests;
 mod unshared;
@@ -300,3 +302,15 @@ fn merge_if_small<K: Ord + Clone, V: Clone>(children: &mut Vec<(K, Child<K, V>)>
         _ => unreachable!("all leaves have one depth"),
     }
 }
+
+impl<K: Defragment, V: Defragment> Defragment for Node<K, V> {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Node::Leaf(entries) => entries.defragment(defragmenter),
+            Node::Branch(children) => children.defragment(defragmenter),
+        }
+    }
+}
+
+coterie_base::defragment_fields!([K: Defragment, V: Defragment] CowMap<K, V>: root);
+coterie_base::defragment_fields!([K: Defragment, V: Defragment] Child<K, V>: node);

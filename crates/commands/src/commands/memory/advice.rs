@@ -74,7 +74,7 @@ fn allocator_remarks(figures: &MemoryFigures) -> Vec<String> {
     if figures.fragmentation() > FRAGMENTATION_RATIO {
         remarks.push(format!(
             "The process holds {:.2} bytes of physical memory for each byte in use: memory that was freed and \
-             not yet returned. 'MEMORY PURGE' returns it.",
+             not yet returned. 'MEMORY PURGE' returns the empty pages, and 'activedefrag' empties the sparse ones.",
             figures.fragmentation()
         ));
     }

@@ -5,13 +5,12 @@ use super::value::{Field, Value};
 
 const SERVER: &[&str] = &["redis_git_dirty"];
 
-/// Modules, replicas in Redis' sense, and defragmentation of memory.
+/// Modules, and replicas in Redis' sense.
 const MEMORY: &[&str] = &[
     "mem_not_counted_for_evict",
     "mem_replication_backlog",
     "mem_total_replication_buffers",
     "mem_clients_slaves",
-    "active_defrag_running",
 ];
 
 /// Processes forked for saving, and writes delayed by a sync.
@@ -30,12 +29,6 @@ const PERSISTENCE: &[&str] = &[
 const STATS: &[&str] = &[
     "migrate_cached_sockets",
     "slave_expires_tracked_keys",
-    "active_defrag_hits",
-    "active_defrag_misses",
-    "active_defrag_key_hits",
-    "active_defrag_key_misses",
-    "total_active_defrag_time",
-    "current_active_defrag_time",
     "unexpected_error_replies",
     "reply_buffer_shrinks",
     "reply_buffer_expands",

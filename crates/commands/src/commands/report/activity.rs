@@ -104,6 +104,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
     ];
     fields.extend(later(node, &totals));
     fields.extend(eviction(node));
+    fields.extend(defragmentation(node));
     fields.extend(sockets(node));
     fields.extend(links(node));
     fields.extend(crate::commands::psync::report::syncs(node));
@@ -155,6 +156,22 @@ fn eviction(node: &Node) -> Vec<Field> {
             exceeded.current_ms(now_ms),
         ),
     ]
+}
+
+fn defragmentation(node: &Node) -> [Field; 6] {
+    let (work, now_ms) = (*node.statistics.defragmentation.lock(), node.now_ms());
+    [
+        ("active_defrag_hits", work.counts.hits),
+        ("active_defrag_misses", work.counts.misses),
+        ("active_defrag_key_hits", work.counts.key_hits),
+        ("active_defrag_key_misses", work.counts.key_misses),
+        ("total_active_defrag_time", work.running.total_ms(now_ms)),
+        (
+            "current_active_defrag_time",
+            work.running.current_ms(now_ms),
+        ),
+    ]
+    .map(|(name, count)| Field::new(name, Value::count(count)))
 }
 
 /// Returns the reads and writes on client connections. If `io_threads_active` is set, all of them count as threaded.

@@ -117,6 +117,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
     let system = total_system_bytes();
     let container = node.resources.lock().memory_limit;
     let peak_ms = node.peak_ms.load(std::sync::atomic::Ordering::Relaxed);
+    let defragmenting = node.statistics.defragmentation.lock().cpu_percent;
     let (unreclaimed, reclaimed) = node.engine.reclaimed();
     let reclaimed = reclaimed.saturating_sub(node.statistics.baseline.lock().reclaimed);
     let mut fields = vec![
@@ -178,6 +179,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         bytes("mem_cluster_links", link_buffers(node)),
         bytes("mem_aof_buffer", figures.log),
         Field::new("mem_allocator", Value::text(allocator_name())),
+        Field::new("active_defrag_running", Value::count(defragmenting)),
         Field::new("lazyfree_pending_objects", Value::count(unreclaimed)),
         Field::new("lazyfreed_objects", Value::count(reclaimed)),
         Field::new(

@@ -228,3 +228,5 @@ impl Block {
         rest
     }
 }
+
+coterie_base::defragment_fields!(Block: bytes);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
 use super::{Block, ColdShelf};
 use crate::allocator::size_class;
 use crate::store::containers::buffer_bytes;
@@ -96,5 +98,14 @@ impl Shelf {
     /// Whether all elements have names from `first` to `last`.
     pub fn is_within(&self, first: u128, last: u128) -> bool {
         first <= self.first() && self.last() <= last
+    }
+}
+
+impl Defragment for Shelf {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match &mut self.contents {
+            Contents::Resident(blocks) => blocks.defragment(defragmenter),
+            Contents::Cold(_) => Ok(()),
+        }
     }
 }

@@ -442,3 +442,5 @@ fn overflow(blocks: &[Block]) -> bool {
     let bytes: usize = blocks.iter().map(Block::allocated_bytes).sum();
     blocks.len() > SHELF_BLOCKS_MAX.get() || blocks.len() > 1 && bytes > SHELF_BYTES_MAX.get()
 }
+
+coterie_base::defragment_fields!(Blocks: shelves);

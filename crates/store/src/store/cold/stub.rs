@@ -1,6 +1,7 @@
 //! The contents of a stub: where its value is, and what is known without reading it.
 
 use bytes::Bytes;
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use coterie_protocol::Version;
 
 use super::Value;
@@ -112,5 +113,18 @@ impl Stub {
                 .as_ref()
                 .map_or(0, |it| size_class(it.len()))
             + self.loaded.as_ref().map_or(0, Value::allocated_bytes)
+    }
+}
+
+impl Defragment for Stub {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        let Some(frame) = self.compressed.take_if(|it| it.is_unique()) else {
+            return Ok(());
+        };
+        // Neither conversion allocates a copy.
+        let mut frame = Vec::from(frame);
+        let progress = frame.defragment(defragmenter);
+        self.compressed = Some(frame.into());
+        progress
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! New containers are added here: hardly any other code depends on which one is used.
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::lent::{Lending, entries_of};
@@ -330,6 +331,17 @@ impl super::Collection {
         match &self.elements {
             Elements::Table(table) => Some(table),
             _ => None,
+        }
+    }
+}
+
+impl Defragment for Elements {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Elements::Table(table) => table.defragment(defragmenter),
+            Elements::Sorted(set) => set.defragment(defragmenter),
+            Elements::Sequence(sequence) => sequence.defragment(defragmenter),
+            Elements::Blocks(blocks) => blocks.defragment(defragmenter),
         }
     }
 }

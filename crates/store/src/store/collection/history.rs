@@ -530,3 +530,5 @@ impl Collection {
 
 /// Trims of a collection at some moment, kept to undo a change.
 pub struct Trims(Vec<Trim>);
+
+coterie_base::defragment_fields!(History: hidden);

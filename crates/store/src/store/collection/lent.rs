@@ -66,3 +66,5 @@ pub fn lent_position(position: Position) -> &'static [u8] {
     lent.insert(kept);
     kept.as_bytes()
 }
+
+coterie_base::defragment_fields!(Lending: blocks);

@@ -417,3 +417,5 @@ impl Collection {
         attributes.put_back(name, register, extent);
     }
 }
+
+coterie_base::defragment_fields!(Collection: elements, order, attributes, history);

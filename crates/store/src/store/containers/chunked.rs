@@ -1,5 +1,7 @@
 //! A vector in chunks, which grows without moving its elements.
 
+use coterie_base::allocator::defragment::Defragment;
+
 use super::{buffer_bytes, reserve_to_class};
 
 /// Elements in a chunk.
@@ -108,6 +110,8 @@ impl<T> Chunked<T> {
         buffer_bytes(&self.chunks) + full
     }
 }
+
+coterie_base::defragment_fields!([T: Defragment] Chunked<T>: chunks);
 
 #[cfg(test)]
 mod tests {

@@ -9,6 +9,8 @@
 //! take the memory of full ones. Leaves are not linked with each other: an iterator finds the next leaf by a
 //! descent by rank, once per leaf.
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
 use super::{buffer_bytes, give_back, reserve_to_class};
 
 /// Maximum number of items in a leaf, and of children of an inner node.
@@ -480,3 +482,15 @@ impl<T: Keyed> ExactSizeIterator for Range<'_, T> {}
 #[cfg(test)]
 #[path = "counted_tree_tests.rs"]
 mod tests;
+
+impl<T: Keyed + Defragment> Defragment for Node<T> {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Node::Leaf(items) => items.defragment(defragmenter),
+            Node::Inner(branches) => branches.defragment(defragmenter),
+        }
+    }
+}
+
+coterie_base::defragment_fields!([T: Keyed + Defragment] CountedTree<T>: root);
+coterie_base::defragment_fields!([T: Keyed + Defragment] Branch<T>: node);

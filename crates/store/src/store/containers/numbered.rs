@@ -1,5 +1,7 @@
 //! Elements that keep their numbers when others are removed.
 
+use coterie_base::allocator::defragment::Defragment;
+
 use super::chunked::Chunked;
 
 /// Number of places that one search for a vacant one looks at.
@@ -114,3 +116,5 @@ impl<E> Numbered<E> {
         self.places.into_elements().flatten()
     }
 }
+
+coterie_base::defragment_fields!([E: Defragment] Numbered<E>: places);

@@ -176,3 +176,6 @@ impl DoubleEndedIterator for Entries<'_> {
 }
 
 impl ExactSizeIterator for Entries<'_> {}
+
+coterie_base::defragment_fields!(ScoreIndex: tree);
+coterie_base::defragment_fields!(Item);

@@ -4,6 +4,8 @@
 //! billions of elements, a descent of at most seven nodes. A change moves elements within one node only, and
 //! memory follows the length.
 
+use coterie_base::allocator::defragment::Defragment;
+
 use super::counted_tree::{CountedTree, Keyed, Range};
 
 /// Elements sorted by their unique keys, with access by key and by index.
@@ -139,6 +141,8 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
         self.tree.into_items()
     }
 }
+
+coterie_base::defragment_fields!([T: Keyed + Defragment] Sequence<T>: tree);
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,8 @@
 
 use std::cmp::Ordering;
 
+use coterie_base::allocator::defragment::Defragment;
+
 use super::chunked::Chunked;
 use super::numbered::Numbered;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
@@ -377,3 +379,6 @@ impl<E> ExactSizeIterator for Ordered<'_, E> {}
 #[cfg(test)]
 #[path = "sorted_set_tests.rs"]
 mod tests;
+
+coterie_base::defragment_fields!([E: Defragment] SortedSet<E>: elements, table, order);
+coterie_base::defragment_fields!(Slot);

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 
 use crate::store::reader::{Readers, Unread};
 
@@ -85,5 +86,14 @@ impl Buffer {
         });
         change(&mut text);
         self.memory = Memory::Growable(text);
+    }
+}
+
+impl Defragment for Buffer {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match &mut self.memory {
+            Memory::Growable(bytes) => bytes.defragment(defragmenter),
+            Memory::Received(_) => Ok(()),
+        }
     }
 }

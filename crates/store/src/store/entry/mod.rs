@@ -29,6 +29,7 @@
 //! unsafe is private to it; the property test at its end drives it through random edits.
 
 mod buffer;
+mod defragment;
 mod edit;
 mod elements;
 mod module;

@@ -321,7 +321,7 @@ pub(super) fn allocation_bytes(flags: u8, length: usize) -> usize {
     }
 }
 
-fn layout(size: usize) -> Layout {
+pub(super) fn layout(size: usize) -> Layout {
     // SAFETY: 1 is a power of two, and sizes are bounded by a key of 4 GiB and 64 KiB of value.
     unsafe { Layout::from_size_align_unchecked(size, 1) }
 }

@@ -14,6 +14,8 @@ mod tests;
 use std::ops::Range;
 
 pub use self::positions::{POSITION_BITS, position};
+use coterie_base::allocator::defragment::Defragment;
+
 use self::positions::{first_with_prefix, prefix_of};
 use super::buckets::{Buckets, Spot};
 use crate::allocator::size_class;
@@ -484,3 +486,6 @@ impl<T: Hashed> Segment<T> {
         self.elements.allocated_bytes()
     }
 }
+
+coterie_base::defragment_fields!([T: Defragment] Table<T>: directory, segments);
+coterie_base::defragment_fields!([T: Defragment] Segment<T>: elements);

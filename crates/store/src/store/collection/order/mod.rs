@@ -268,3 +268,6 @@ impl<'a> HashView<'a> {
         }
     }
 }
+
+coterie_base::defragment_fields!(OrderIndex: 0);
+coterie_base::defragment_fields!(Handle);

@@ -1,0 +1,221 @@
+//! Moves the allocations of a data structure out of sparse slabs, in steps of bounded length.
+//!
+//! A walk that pauses leaves the path of indices to where it was. If the structure changes before the next step, some allocations
+//! are passed over or visited twice, which does no harm.
+
+mod pointers;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// The allocator's part in defragmentation.
+pub trait Slabs {
+    /// If an allocation is in a sparse slab, directs this thread's next ones to a better place, and returns the bytes of pages
+    /// that its move frees.
+    ///
+    /// # Safety
+    /// The address must be in a live allocation of the global allocator.
+    unsafe fn prepare_move(&mut self, address: *const u8) -> Option<usize>;
+}
+
+/// The step has used up its visits.
+#[derive(Debug)]
+pub struct Paused;
+
+/// Whether a walk has reached its end.
+pub type Progress = Result<(), Paused>;
+
+/// An owner of allocations that can move.
+pub trait Defragment {
+    /// Moves them, and changes neither contents nor capacities. It may pass the defragmenter on to only one part, because
+    /// the path would not tell two apart. [`Defragmenter::parts`] takes several.
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress;
+}
+
+/// The place at which a walk has paused: an index for each level, the outermost last.
+#[derive(Default)]
+pub struct Cursor(Vec<usize>);
+
+/// The results of some steps.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Counts {
+    /// Allocations that were moved.
+    pub hits: u64,
+    /// Allocations that were left in place.
+    pub misses: u64,
+    /// Keys of which something was moved.
+    pub key_hits: u64,
+    pub key_misses: u64,
+    /// The size of the slabs whose last allocation was moved.
+    pub freed_bytes: usize,
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Counts) {
+        self.hits += other.hits;
+        self.misses += other.misses;
+        self.key_hits += other.key_hits;
+        self.key_misses += other.key_misses;
+        self.freed_bytes += other.freed_bytes;
+    }
+}
+
+/// Copying this many bytes counts as a further visit.
+const VISIT_BYTES: usize = 512;
+
+/// Walks over structures on the current thread.
+pub struct Defragmenter {
+    slabs: Box<dyn Slabs>,
+    path: Vec<usize>,
+    visits_left: usize,
+    is_in_key: bool,
+    pub counts: Counts,
+}
+
+impl Defragmenter {
+    pub fn new(slabs: Box<dyn Slabs>) -> Self {
+        Defragmenter {
+            slabs,
+            path: Vec::new(),
+            visits_left: 0,
+            is_in_key: false,
+            counts: Counts::default(),
+        }
+    }
+
+    /// Continues a walk for about this many elements. At its end, the cursor is back at the start.
+    pub fn step(
+        &mut self,
+        root: &mut dyn Defragment,
+        cursor: &mut Cursor,
+        visits: usize,
+    ) -> Progress {
+        (self.path, self.visits_left) = (std::mem::take(&mut cursor.0), visits);
+        // Unwinding could leave a structure without the part that was being moved, or with its old address.
+        catch_unwind(AssertUnwindSafe(|| root.defragment(self)))
+            .unwrap_or_else(|_| std::process::abort())
+            .inspect_err(|_| cursor.0 = std::mem::take(&mut self.path))
+    }
+
+    /// Walks over the parts of a structure.
+    pub fn parts(&mut self, parts: &mut [&mut dyn Defragment]) -> Progress {
+        self.each(parts, |part, it| part.defragment(it))
+    }
+
+    /// Walks over some items.
+    pub fn each<T>(
+        &mut self,
+        items: &mut [T],
+        mut visit: impl FnMut(&mut T, &mut Self) -> Progress,
+    ) -> Progress {
+        let first = self.path.pop().unwrap_or(0);
+        for (index, item) in items.iter_mut().enumerate().skip(first) {
+            let progress = match self.visits_left {
+                // Every step gets further, however few visits it has.
+                0 if index > first => Err(Paused),
+                _ => visit(item, self),
+            };
+            progress.inspect_err(|_| self.path.push(index))?;
+            // The item may have become shallower than the path.
+            self.path.clear();
+            self.visits_left = self.visits_left.saturating_sub(1);
+        }
+        Ok(())
+    }
+
+    /// Walks over an entry, and counts it as a key unless it is within another.
+    pub fn entry(&mut self, visit: impl FnOnce(&mut Self) -> Progress) -> Progress {
+        if std::mem::replace(&mut self.is_in_key, true) {
+            return visit(self);
+        }
+        let hits = self.counts.hits;
+        let progress = visit(self);
+        self.is_in_key = false;
+        progress?;
+        match self.counts.hits > hits {
+            true => self.counts.key_hits += 1,
+            false => self.counts.key_misses += 1,
+        }
+        Ok(())
+    }
+
+    /// Returns whether an allocation is to move. The caller must then allocate the copy before it frees the original.
+    ///
+    /// # Safety
+    /// Unless `bytes` is 0, the address must be in a live allocation of the global allocator.
+    pub unsafe fn should_move(&mut self, address: *const u8, bytes: usize) -> bool {
+        // Allocations on the way back to the cursor have had their turn.
+        if bytes == 0 || !self.path.is_empty() {
+            return false;
+        }
+        // SAFETY: guaranteed by the caller.
+        let Some(freed_bytes) = (unsafe { self.slabs.prepare_move(address) }) else {
+            self.counts.misses += 1;
+            return false;
+        };
+        self.counts.hits += 1;
+        self.counts.freed_bytes += freed_bytes;
+        self.visits_left = self.visits_left.saturating_sub(bytes / VISIT_BYTES);
+        true
+    }
+
+    /// The same for an `Arc`. One that is shared stays, since a copy would free nothing.
+    pub fn should_move_arc<T: ?Sized>(&mut self, arc: &mut Arc<T>) -> bool {
+        // SAFETY: a value that has a size is in the allocation of its `Arc`.
+        Arc::get_mut(arc).is_some()
+            && unsafe { self.should_move(Arc::as_ptr(arc).cast(), size_of_val::<T>(arc)) }
+    }
+}
+
+/// Implements [`Defragment`] for a struct, given the fields that own allocations. Type parameters go first, in brackets.
+#[macro_export]
+macro_rules! defragment_fields {
+    ([$($parameters:tt)*] $type:ty: $($field:tt),*) => {
+        impl<$($parameters)*> $crate::allocator::defragment::Defragment for $type {
+            fn defragment(
+                &mut self,
+                defragmenter: &mut $crate::allocator::defragment::Defragmenter,
+            ) -> $crate::allocator::defragment::Progress {
+                defragmenter.parts(&mut [$(&mut self.$field),*])
+            }
+        }
+    };
+    ($type:ty: $($field:tt),*) => {
+        $crate::defragment_fields!([] $type: $($field),*);
+    };
+    ($type:ty) => {
+        $crate::defragment_fields!([] $type:);
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct AllSparse;
+
+    impl Slabs for AllSparse {
+        unsafe fn prepare_move(&mut self, _: *const u8) -> Option<usize> {
+            Some(0)
+        }
+    }
+
+    #[test]
+    fn steps_of_any_length_move_all_that_is_not_shared_once() {
+        let build =
+            || Vec::from_iter((0..5).map(|_| Arc::new(Vec::from_iter((0..20_u8).map(Box::new)))));
+        for visits in [1, 7, 1000] {
+            let mut lists = build();
+            let shared = lists[2].clone();
+            let (mut defragmenter, mut cursor) =
+                (Defragmenter::new(Box::new(AllSparse)), Cursor::default());
+            let mut steps = 1;
+            while defragmenter.step(&mut lists, &mut cursor, visits).is_err() {
+                steps += 1;
+            }
+            assert!(steps >= 80 / visits);
+            assert_eq!(defragmenter.counts.hits, 1 + 4 * 22);
+            assert!(lists == build() && Arc::ptr_eq(&shared, &lists[2]));
+        }
+    }
+}
