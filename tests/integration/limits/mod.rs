@@ -3,12 +3,14 @@
 mod buffers;
 mod clients;
 mod connections;
+mod defragmentation;
 mod dormant;
 mod eviction;
 mod keyspace;
 mod listeners;
 mod nesting;
 mod progress;
+mod quiet;
 mod replies;
 mod rounds;
 mod scripts;
