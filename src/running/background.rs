@@ -14,6 +14,7 @@ use coterie_engine::engine::history::history_start;
 use coterie_executor::executor::readiness::catching_up;
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
+use coterie_executor::node::clients::Client;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::latency::EXPIRE_CYCLE;
 use coterie_executor::node::resources::Resources;
@@ -80,12 +81,15 @@ fn note_expiry_cycle(node: &Node, config: &Config, worked: Duration) {
 struct MemoryPolls {
     /// The number of commands, bytes from clients and bytes of data at the last tick.
     seen: (u64, u64, usize),
-    unchanged_ticks: u64,
+    quiet_ticks: u64,
 }
 
 impl MemoryPolls {
-    /// After this many ticks without a change, only one in this many is due.
+    /// After this many quiet ticks, only one in this many is due.
     const IDLE_TICKS: u64 = 10;
+    /// A quiet tick has fewer commands, and fewer bytes of input and of changes in size.
+    const QUIET_COMMANDS: u64 = 16;
+    const QUIET_BYTES: u64 = 16 << 10;
 
     fn is_due(&mut self, node: &Node) -> bool {
         let now = (
@@ -93,12 +97,12 @@ impl MemoryPolls {
             node.statistics.input_bytes.load(Relaxed),
             node.engine.store().allocated_bytes(),
         );
-        self.unchanged_ticks = match std::mem::replace(&mut self.seen, now) == now {
-            true => self.unchanged_ticks + 1,
-            false => 0,
-        };
-        self.unchanged_ticks < Self::IDLE_TICKS
-            || self.unchanged_ticks.is_multiple_of(Self::IDLE_TICKS)
+        let (commands, input, data) = std::mem::replace(&mut self.seen, now);
+        let is_quiet = now.0.abs_diff(commands) < Self::QUIET_COMMANDS
+            && now.1.abs_diff(input) + (now.2.abs_diff(data) as u64) < Self::QUIET_BYTES
+            && node.engine.working_memory().used() == 0;
+        self.quiet_ticks = if is_quiet { self.quiet_ticks + 1 } else { 0 };
+        self.quiet_ticks < Self::IDLE_TICKS || self.quiet_ticks.is_multiple_of(Self::IDLE_TICKS)
     }
 }
 
@@ -157,7 +161,7 @@ pub async fn renew_certificates(node: Arc<Node>) {
         return;
     };
     loop {
-        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        clock::next_tick(RENEWAL_INTERVAL).await;
         let certificates = certificates.clone();
         aside(move || certificates.refresh()).await;
     }
@@ -203,47 +207,40 @@ async fn evict_excess(node: &Node, config: &Config) {
 /// Time without a request from which a client counts as silent.
 const SILENT_AFTER_MS: u64 = 1000;
 
-/// Tells connections that their clients are silent, and disconnects those after `timeout`. Monitors, subscribers and
+/// Tells a connection that its client is silent, and disconnects it after `timeout`. Monitors, subscribers and
 /// blocked clients stay connected.
-pub async fn watch_idle(node: Arc<Node>) {
-    let mut ticks = clock::ticks(Duration::from_secs(1));
-    loop {
-        ticks.tick().await;
-        let timeout_ms = u64::from(node.config.load().timeout) * 1000;
-        let now_ms = node.now_ms();
-        for client in node.clients.all() {
-            let idle_ms = now_ms.saturating_sub(client.active_ms.load(Relaxed));
-            if idle_ms >= SILENT_AFTER_MS {
-                client.report_silence();
-            }
-            if timeout_ms == 0 || idle_ms <= timeout_ms {
-                continue;
-            }
-            let details = client.details.lock();
-            let is_exempt = details.monitor
-                || details.is_replica
-                || details.blocked
-                || details.is_busy
-                || details.listens_to != [0; 3];
-            drop(details);
-            if !is_exempt {
-                tracing::debug!(client = client.id, "disconnected an idle client");
-                node.clients.kill(&client);
-            }
-        }
+fn check_idle(node: &Node, client: &Client, timeout_ms: u64, now_ms: u64) {
+    let idle_ms = now_ms.saturating_sub(client.active_ms.load(Relaxed));
+    if idle_ms >= SILENT_AFTER_MS {
+        client.report_silence();
+    }
+    if timeout_ms == 0 || idle_ms <= timeout_ms {
+        return;
+    }
+    let details = client.details.lock();
+    let is_exempt = details.monitor
+        || details.is_replica
+        || details.blocked
+        || details.is_busy
+        || details.listens_to != [0; 3];
+    drop(details);
+    if !is_exempt {
+        tracing::debug!(client = client.id, "disconnected an idle client");
+        node.clients.kill(client);
     }
 }
 
-/// Disconnects clients that have had too many unread messages for too long, even if no new ones arrive. Repeats
+/// Disconnects clients that are idle, or have had too many unread messages for too long even if no new ones arrive. Repeats
 /// announcements of this node's subscriptions that could not be sent to other nodes at once.
-pub async fn tend_listeners(node: Arc<Node>) {
+pub async fn tend_clients(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_secs(1));
     loop {
         ticks.tick().await;
-        let limit = node.config.load().client_output_buffer_limit.pubsub;
-        for client in node.clients.all() {
-            client.check_outbox(&limit);
-        }
+        let (config, now_ms) = (node.config.load_full(), node.now_ms());
+        node.clients.sample(|client| {
+            check_idle(&node, client, u64::from(config.timeout) * 1000, now_ms);
+            client.check_outbox(&config.client_output_buffer_limit.pubsub);
+        });
         node.probe_silent_nodes();
         node.share_subscribers(None);
         if node.remote.is_behind() {

@@ -222,8 +222,7 @@ impl Prepared {
             coterie_executor::node::messages::follow_up_expiries,
         );
         running.keep("evict", background::evict);
-        running.keep("watch-idle", background::watch_idle);
-        running.keep("tend-listeners", background::tend_listeners);
+        running.keep("tend-clients", background::tend_clients);
         running.keep("tell-emptied", background::tell_emptied);
         if running.node.replication().is_none() {
             // Otherwise the thread of the links does so, which learns of commits first.

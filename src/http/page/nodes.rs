@@ -150,7 +150,7 @@ impl Report for Status {
                 awaits_data: node
                     .cluster()
                     .is_some_and(|it| it.awaited_data(&view).is_some()),
-                memory_bytes: node.used_memory(),
+                memory_bytes: node.sampled_memory(),
                 memory_limit_bytes: limits.fold(total_system_bytes(), u64::min),
                 disk_free_bytes: resources.disk_free,
                 disk_total_bytes: resources.disk_total,

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 
 use crate::acl::Account;
 use crate::config::OutputBufferLimit;
+use crate::node::client_totals::{BufferTotals, StateCounts, States};
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
 use crate::node::reply_memory::counted_bytes;
@@ -62,6 +63,10 @@ pub struct Client {
     pub extensions: super::extensions::Extensions,
     /// Unused; released programs may name it.
     pub watcher: Mutex<Option<Box<dyn Any + Send>>>,
+    /// The counts of its registry.
+    counts: OnceLock<Arc<StateCounts>>,
+    /// Whether they include it. It changes under the lock of the details.
+    is_counted: AtomicBool,
     silent: AtomicBool,
     killed: AtomicBool,
     wake: Notify,
@@ -315,6 +320,8 @@ impl Client {
             is_too_slow: AtomicBool::new(false),
             extensions: Default::default(),
             watcher: Mutex::new(None),
+            counts: OnceLock::new(),
+            is_counted: AtomicBool::new(false),
             silent: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             wake: Notify::new(),
@@ -325,6 +332,28 @@ impl Client {
     pub fn is_unix_socket(&self) -> bool {
         // TCP peers never have port 0.
         self.address.ends_with(":0")
+    }
+
+    /// Changes its details, of which the registry counts `blocked`, `listens_to` and `watched`.
+    #[inline]
+    pub(crate) fn change_details(&self, change: impl FnOnce(&mut ClientDetails)) {
+        let counted = |details: &ClientDetails| match self.is_counted.load(Ordering::Relaxed) {
+            true => States::of(details),
+            false => States::default(),
+        };
+        let mut details = self.details.lock();
+        let before = counted(&details);
+        change(&mut details);
+        let after = counted(&details);
+        if before != after
+            && let Some(counts) = self.counts.get()
+        {
+            counts.change(before, after);
+        }
+    }
+
+    fn set_counted(&self, is_counted: bool) {
+        self.change_details(|_| self.is_counted.store(is_counted, Ordering::Relaxed));
     }
 
     /// Ends the connection soon.
@@ -439,7 +468,12 @@ impl Client {
 pub struct Registry {
     clients: Mutex<BTreeMap<u64, Arc<Client>>>,
     next_id: AtomicU64,
+    counts: Arc<StateCounts>,
+    sampled: Mutex<BufferTotals>,
 }
+
+/// The buffers of more connections than this are not measured on demand.
+const MEASURED_MAX: usize = 128;
 
 impl Registry {
     /// Returns an id for a new connection, from 1 on.
@@ -449,8 +483,13 @@ impl Registry {
 
     /// Adds a connection. Returns `false` if there are `max` already.
     pub fn add(&self, client: Arc<Client>, max: usize) -> bool {
+        // Before anybody can remove it.
+        client.counts.get_or_init(|| self.counts.clone());
+        client.set_counted(true);
         let mut clients = self.clients.lock();
         if clients.len() >= max {
+            drop(clients);
+            client.set_counted(false);
             return false;
         }
         clients.insert(client.id, client);
@@ -459,7 +498,36 @@ impl Registry {
 
     /// Removes a connection.
     pub fn remove(&self, id: u64) {
-        self.clients.lock().remove(&id);
+        let removed = self.clients.lock().remove(&id);
+        if let Some(client) = removed {
+            client.set_counted(false);
+        }
+    }
+
+    /// Returns the numbers of connections that are blocked, have subscriptions, and watch keys.
+    #[doc(hidden)]
+    pub fn state_counts(&self) -> [usize; 3] {
+        self.counts.read()
+    }
+
+    /// Returns the totals of the buffers. Those of many connections are from the last [`Registry::sample`].
+    #[doc(hidden)]
+    pub fn buffer_totals(&self) -> BufferTotals {
+        if self.len() <= MEASURED_MAX {
+            self.sample(|_| {});
+        }
+        *self.sampled.lock()
+    }
+
+    /// Visits all connections, and measures their buffers on the way.
+    #[doc(hidden)]
+    pub fn sample(&self, mut visit: impl FnMut(&Client)) {
+        let mut totals = BufferTotals::default();
+        for client in self.all() {
+            visit(&client);
+            totals = totals.with(&client);
+        }
+        *self.sampled.lock() = totals;
     }
 
     /// Ends a connection. It leaves the registry at once, and executes nothing after its current command.

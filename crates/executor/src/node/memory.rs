@@ -47,6 +47,13 @@ impl Node {
         statistics().map_or_else(|| self.engine.store().allocated_bytes(), |it| it.allocated)
     }
 
+    /// The same as of the last sample, which is up to a second old and much cheaper.
+    #[doc(hidden)]
+    pub fn sampled_memory(&self) -> usize {
+        let sample = controls().and_then(Controls::last_statistics);
+        sample.map_or_else(|| self.used_memory(), |it| it.allocated)
+    }
+
     /// Returns the bytes besides the dataset that count towards `maxmemory`.
     pub fn measure_overhead(&self) -> u64 {
         statistics().map_or(0, |it| self.overhead(it.allocated))

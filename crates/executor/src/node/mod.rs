@@ -4,6 +4,7 @@ pub mod agreed;
 pub mod agreed_value;
 pub mod blocked;
 pub mod checkpoints;
+mod client_totals;
 pub mod clients;
 mod cluster_libraries;
 pub mod cluster_view;

@@ -68,7 +68,7 @@ pub async fn drop_idle(node: Arc<Node>) {
     // Each index has its counters here, and the time at which they were first seen.
     let mut seen: BTreeMap<u64, (Vec<u64>, Instant)> = BTreeMap::new();
     loop {
-        tokio::time::sleep(POLL_EVERY).await;
+        coterie_base::clock::next_tick(POLL_EVERY).await;
         let mut before = std::mem::take(&mut seen);
         if counters(&node).is_empty() || !decides(&node) {
             continue;

@@ -1,6 +1,6 @@
 //! Where each partition's requests go under one epoch of the topology.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId};
 use smallvec::SmallVec;
@@ -35,6 +35,8 @@ pub struct Routes {
     /// Whether there are [`Routes::durabilities`].
     has_durabilities: bool,
     wants_group: bool,
+    /// The result of [`Routes::topology_led_by`] for each member.
+    led_by: Box<[(NodeId, OnceLock<Arc<Topology>>)]>,
 }
 
 /// Where one partition's requests go.
@@ -103,6 +105,11 @@ impl Routes {
         let places: Option<Vec<usize>> = partitions.iter().map(place).collect();
         let last = places.and_then(|places| places.into_iter().max());
         let mut routes = Routes {
+            led_by: topology
+                .members
+                .keys()
+                .map(|id| (*id, OnceLock::new()))
+                .collect(),
             all_here_from: last.and_then(|last| u8::try_from(last + 1).ok()),
             epoch,
             wants_group: topology.wants_group(),
@@ -210,6 +217,23 @@ impl Routes {
     /// How a database is replicated.
     pub fn policy(&self, database: DatabaseId) -> Policy {
         self.topology.policy(database)
+    }
+
+    /// Returns the topology with a member as the first replica of all its partitions.
+    pub(super) fn topology_led_by(&self, leader: NodeId) -> &Arc<Topology> {
+        let Some((_, sorted)) = self.led_by.iter().find(|it| it.0 == leader) else {
+            return &self.topology;
+        };
+        sorted.get_or_init(|| {
+            let mut topology = Topology::clone(&self.topology);
+            for placement in &mut topology.placements {
+                placement.replicas.sort_by_key(|id| *id != leader);
+                if let Some(change) = &mut placement.change {
+                    change.to.sort_by_key(|id| *id != leader);
+                }
+            }
+            Arc::new(topology)
+        })
     }
 }
 

@@ -23,20 +23,19 @@ pub struct Buffers {
 }
 
 impl Buffers {
-    /// Adds up the buffers of all connections.
+    /// Returns the totals. With many connections, the sizes are up to a second old.
     pub fn gather(node: &Node) -> Self {
-        let mut buffers = Buffers::default();
-        for client in node.clients.all() {
-            let sizes = client.buffers.sizes();
-            buffers.clients += 1;
-            buffers.blocked += usize::from(client.details.lock().blocked);
-            buffers.subscribers += usize::from(client.is_subscriber());
-            buffers.watching += usize::from(client.details.lock().watched > 0);
-            buffers.total_bytes += client.buffer_bytes();
-            buffers.max_input_bytes = buffers.max_input_bytes.max(sizes.query_capacity);
-            buffers.max_output_bytes = buffers.max_output_bytes.max(sizes.output_bytes);
+        let [blocked, subscribers, watching] = node.clients.state_counts();
+        let sizes = node.clients.buffer_totals();
+        Buffers {
+            clients: node.clients.len(),
+            blocked,
+            subscribers,
+            watching,
+            total_bytes: sizes.bytes,
+            max_input_bytes: sizes.max_input_bytes,
+            max_output_bytes: sizes.max_output_bytes,
         }
-        buffers
     }
 }
 

@@ -7,7 +7,6 @@ use super::scripts::scripts;
 use super::totals::Totals;
 use super::value::{Field, Value};
 use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
 use crate::node::memory::{ProcessMemory, allocator_name, has_statistics, total_system_bytes};
 use crate::store::View;
 
@@ -105,9 +104,10 @@ pub fn excess(larger: usize, smaller: usize) -> i64 {
     larger as i64 - smaller as i64
 }
 
-pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
+pub(super) fn memory(node: &Node) -> Vec<Field> {
     let config = node.config.load();
-    let figures = MemoryFigures::gather(node, data);
+    // No field needs the totals of the keys.
+    let figures = MemoryFigures::gather(node, &super::NoData);
     let process = figures.process;
     let bytes = |name, bytes: usize| Field::new(name, Value::count(bytes));
     let human = |name, bytes: usize| Field::new(name, Value::human(bytes as u64));
@@ -214,6 +214,11 @@ fn working_memory(pool: &MemoryPool) -> impl Iterator<Item = Field> {
 
 /// Returns the number of bytes waiting to be sent to other nodes.
 fn link_buffers(node: &Node) -> usize {
-    let peers = ClusterView::of(node).peers;
-    peers.values().map(|peer| peer.unsent_bytes).sum()
+    let Some(replication) = node.replication() else {
+        return 0;
+    };
+    let routes = replication.routes();
+    let members = routes.topology.members.keys();
+    let links = members.filter_map(|id| replication.transport.link(*id));
+    links.map(|link| link.status().bytes_waiting).sum()
 }

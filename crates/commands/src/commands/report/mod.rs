@@ -116,7 +116,7 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
         ]
         .concat(),
         Topic::Clients => clients::clients(node),
-        Topic::Memory => memory::memory(node, data),
+        Topic::Memory => memory::memory(node),
         Topic::Persistence => persistence::persistence(node, data),
         Topic::Stats => activity::stats(node, data),
         Topic::Replication => server::replication(node, kind),

@@ -102,7 +102,8 @@ pub fn render(sections: &[Section]) -> String {
         // Writing to a string can't fail.
         let _ = write!(text, "# {}\r\n", section.title);
         for Field { name, label, value } in &section.fields {
-            let _ = write!(text, "{name}{label}:{value}\r\n");
+            text.extend([*name, &**label, ":"]);
+            let _ = write!(text, "{value}\r\n");
         }
     }
     text

@@ -276,19 +276,20 @@ impl Session {
             .active_ms
             .store(now_ms, Ordering::Relaxed);
         self.origin.client.buffers.set_queued(self.queued_bytes());
-        let mut details = self.origin.client.details.lock();
-        details.database = self.origin.database;
-        details.resp = self.origin.resp;
-        details.last_command = self.last_command;
-        details.monitor = self.monitor;
-        details.no_touch = self.origin.no_touch;
-        if let Some(subscriptions) = &self.subscriptions {
-            details.listens_to = Topic::ALL.map(|topic| subscriptions.count(topic));
-        } else {
-            details.listens_to = [0; 3];
-        }
-        details.queued = self.queue.as_ref().map(|queue| queue.commands.len());
-        details.watched = self.watched.len();
+        self.origin.client.change_details(|details| {
+            details.database = self.origin.database;
+            details.resp = self.origin.resp;
+            details.last_command = self.last_command;
+            details.monitor = self.monitor;
+            details.no_touch = self.origin.no_touch;
+            if let Some(subscriptions) = &self.subscriptions {
+                details.listens_to = Topic::ALL.map(|topic| subscriptions.count(topic));
+            } else {
+                details.listens_to = [0; 3];
+            }
+            details.queued = self.queue.as_ref().map(|queue| queue.commands.len());
+            details.watched = self.watched.len();
+        });
     }
 
     /// Returns the memory of the queued commands and watched keys, in bytes.
@@ -302,7 +303,7 @@ impl Session {
 
     /// Publishes whether the connection waits for something other than its client.
     pub fn set_blocked(&self, blocked: bool) {
-        self.origin.client.details.lock().blocked = blocked;
+        self.origin.client.change_details(|it| it.blocked = blocked);
     }
 }
 

@@ -220,16 +220,11 @@ impl Replication {
 
     /// Returns the topology for clients, which take the first replica of a partition for its leader.
     pub fn topology_for_clients(&self) -> Arc<Topology> {
-        let mut topology = self.routes().topology.clone();
-        if let Some(leader) = self.sole_leader() {
-            for placement in &mut Arc::make_mut(&mut topology).placements {
-                placement.replicas.sort_by_key(|id| *id != leader.id);
-                if let Some(change) = &mut placement.change {
-                    change.to.sort_by_key(|id| *id != leader.id);
-                }
-            }
+        let routes = self.routes();
+        match self.sole_leader() {
+            Some(leader) => routes.topology_led_by(leader.id).clone(),
+            None => routes.topology.clone(),
         }
-        topology
     }
 
     /// Returns whether a node leads a partition, as far as this one knows.
