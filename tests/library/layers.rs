@@ -55,6 +55,7 @@ const LAYERS: &[&str] = &[
     "clock",
     "histogram",
     "long_double",
+    "simd",
     "text",
     "system",
     "seams",

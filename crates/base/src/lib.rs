@@ -30,6 +30,8 @@ pub mod redis_version;
 #[doc(hidden)]
 pub mod seams;
 #[doc(hidden)]
+pub mod simd;
+#[doc(hidden)]
 pub mod system;
 #[doc(hidden)]
 pub mod text;

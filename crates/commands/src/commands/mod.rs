@@ -35,6 +35,7 @@ mod region;
 mod region_link;
 pub mod replicaof;
 pub mod report;
+mod rewrite;
 mod sampling;
 mod scan;
 mod scripts;

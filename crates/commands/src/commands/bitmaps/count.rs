@@ -1,5 +1,6 @@
 //! Counting and finding bits: `BITCOUNT`, `BITPOS`.
 
+use coterie_base::simd::vectorized;
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
@@ -112,10 +113,16 @@ pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
 fn count_ones(value: &[u8], BitRange { first, last }: BitRange) -> u64 {
     let bytes = &value[(first / 8) as usize..=(last / 8) as usize];
     let (words, rest) = bytes.as_chunks::<8>();
-    let in_words: u64 = words
-        .iter()
-        .map(|word| u64::from(u64::from_ne_bytes(*word).count_ones()))
-        .sum();
+    let in_words = vectorized(
+        #[inline(always)]
+        || {
+            let mut ones = 0;
+            for word in words {
+                ones += u64::from(u64::from_ne_bytes(*word).count_ones());
+            }
+            ones
+        },
+    );
     let in_rest: u32 = rest.iter().map(|byte| byte.count_ones()).sum();
     let (head, tail) = (u16::from(bytes[0]), u16::from(bytes[bytes.len() - 1]));
     let before = (head >> (8 - first % 8)).count_ones();

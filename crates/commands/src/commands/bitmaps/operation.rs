@@ -1,10 +1,14 @@
 //! `BITOP`: bitwise operations between strings.
 
+use crate::commands::rewrite::rewrite;
 use crate::commands::value::string_of;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
+use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+
+/// Number of bytes that splices must save, besides half of the result, to be logged in its place.
+const SAVING_MIN: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -99,6 +103,16 @@ fn combine_all(call: &mut Call<'_, '_>, operation: Operation) -> Result<Vec<u8>,
     Ok(result)
 }
 
+fn store(call: &mut Call<'_, '_>, key: &[u8], result: &[u8]) -> CommandResult {
+    let access = call.transaction.find(call.database, key).map(Entry::access);
+    rewrite(call, key, result, None, SAVING_MIN + result.len() / 2)?;
+    // Splices don't count as a use, and a lookup would count as a hit.
+    if let Some(access) = access.map(|it| call.transaction.moment().access.touched(it)) {
+        call.transaction.set_access(call.database, key, access);
+    }
+    Ok(())
+}
+
 /// `BITOP`: combines strings bit by bit and stores the result.
 pub fn bitop(call: &mut Call<'_, '_>) -> CommandResult {
     let operation = Operation::parse(call.request.arg(1))?;
@@ -118,19 +132,9 @@ pub fn bitop(call: &mut Call<'_, '_>) -> CommandResult {
     call.transaction.count_lookups();
     let result = combine_all(call, operation)?;
     let key = call.request.arg(2);
-    let bytes = Effect::encoded_bytes_max(key.len(), result.len());
-    call.transaction
-        .reserve(bytes)
-        .map_err(|error| CommandError::NoRoom(error, bytes))?;
     if !result.is_empty() {
-        let effect = Effect::Put {
-            key,
-            value: &result,
-            encoding: StringEncoding::Raw,
-            expire_at: None,
-        };
         let old = call.transaction.overwritten_kind(call.database, key);
-        call.transaction.apply(call.database, &effect);
+        store(call, key, &result)?;
         call.transaction.notify_overwritten(call.database, key, old);
         call.notify(EventClasses::STRING, "set", key);
     } else if call.transaction.peek_quietly(call.database, key).is_some() {

@@ -9,15 +9,13 @@ pub use table::COMMANDS;
 
 use coterie_protocol::Stamp;
 
+use super::rewrite::rewrite;
 use super::value::string_of;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;
 use crate::store::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
-
-/// Numbers of bytes that are compared at once, to close in on where two sketches differ.
-const STRIDES: [usize; 4] = [512, 64, 8, 1];
 
 /// Returns the error for a sketch with malformed registers.
 fn corrupted(_: Corrupted) -> CommandError {
@@ -78,83 +76,22 @@ pub fn pfadd(call: &mut Call<'_, '_>) -> CommandResult {
 fn keep(call: &mut Call<'_, '_>, key: &[u8], sketch: &[u8]) -> CommandResult {
     let is_replicated = call.transaction.is_replicated();
     let entry = call.transaction.find(call.database, key);
-    let encoding = StringEncoding::Raw;
-    let effect = match (entry, entry.map(Entry::value)) {
-        // An unchanged sketch is written too if it does not yet count as edited in place, which `OBJECT ENCODING` shows
-        // (`raw`).
-        (Some(entry), Some(old)) if old == sketch => {
-            let is_edited = entry.encoding() == encoding || is_replicated;
-            (!is_edited).then_some((0, &sketch[..1]))
-        }
-        (Some(_), Some(old)) if !is_replicated && old.len() <= sketch.len() => {
-            Some(difference(old, sketch))
-        }
-        (entry, _) => {
-            let effect = if is_replicated {
-                // The stamp of the value it is based on is determined when the sketch is merged.
-                Effect::Sketch {
-                    key,
-                    base: Stamp::ZERO,
-                    value: sketch,
-                }
-            } else {
-                Effect::Put {
-                    key,
-                    value: sketch,
-                    encoding,
-                    expire_at: entry.and_then(Entry::expire_at),
-                }
-            };
-            call.reserve(&[effect], 0)?;
-            call.transaction.apply(call.database, &effect);
-            None
-        }
+    // An unchanged sketch is written too if it does not yet count as edited in place, which `OBJECT ENCODING` shows (`raw`).
+    let is_edited = |entry: &Entry| entry.encoding() == StringEncoding::Raw || is_replicated;
+    if entry.is_some_and(|it| is_edited(it) && it.value() == sketch) {
+        return Ok(());
+    }
+    if !is_replicated {
+        let expire_at = entry.and_then(Entry::expire_at);
+        return rewrite(call, key, sketch, expire_at, 0);
+    }
+    // The stamp of the value it is based on is determined when the sketch is merged.
+    let effect = Effect::Sketch {
+        key,
+        base: Stamp::ZERO,
+        value: sketch,
     };
-    if let Some((offset, bytes)) = effect {
-        let offset = offset as u64;
-        let splice = Effect::Splice { key, offset, bytes };
-        call.reserve(&[splice], 0)?;
-        call.transaction.apply(call.database, &splice);
-    }
+    call.reserve(&[effect], 0)?;
+    call.transaction.apply(call.database, &effect);
     Ok(())
-}
-
-/// Returns the offset and the bytes of the part in which `new` differs from `old`, which must not be longer.
-fn difference<'s>(old: &[u8], new: &'s [u8]) -> (usize, &'s [u8]) {
-    debug_assert!(old.len() <= new.len());
-    let (mut start, mut end) = (0, new.len());
-    for size in STRIDES {
-        start += same_bytes(old[start..].chunks(size).zip(new[start..].chunks(size)));
-    }
-    if old.len() == new.len() {
-        for size in STRIDES {
-            let (old, new) = (&old[start..end], &new[start..end]);
-            end -= same_bytes(old.rchunks(size).zip(new.rchunks(size)));
-        }
-    }
-    (start, &new[start..end])
-}
-
-/// Returns the length of the pieces before the first pair that differs.
-fn same_bytes<'s>(pairs: impl Iterator<Item = (&'s [u8], &'s [u8])>) -> usize {
-    let same = pairs.take_while(|(one, other)| one == other);
-    same.map(|(one, _)| one.len()).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_difference_is_as_short_as_it_can_be() {
-        let old = [0; 2 * STRIDES[0] + 5];
-        for first in 0..old.len() {
-            for last in (first..old.len()).step_by(37) {
-                let mut new = old;
-                (new[first], new[last]) = (1, 1);
-                assert_eq!(difference(&old, &new), (first, &new[first..=last]));
-            }
-            assert_eq!(difference(&old[..first], &old), (first, &old[first..]));
-        }
-    }
 }

@@ -3,6 +3,8 @@
 
 use std::f64::consts::LN_2;
 
+use coterie_base::simd::vectorized;
+
 use super::{REGISTER_BITS, REGISTERS, Registers};
 
 /// Highest value to which an element can raise a register.
@@ -10,10 +12,10 @@ const VALUE_MAX: usize = (u64::BITS - REGISTER_BITS) as usize + 1;
 
 /// Returns the estimated number of different elements.
 pub fn estimate(registers: &Registers) -> u64 {
-    let mut histogram = [0u32; 64];
-    for register in registers {
-        histogram[usize::from(*register) % 64] += 1;
-    }
+    let histogram = vectorized(
+        #[inline(always)]
+        || histogram(registers),
+    );
     let count = REGISTERS as f64;
     let share = |value: usize| f64::from(histogram[value]) / count;
     let mut sum = count * tau((count - f64::from(histogram[VALUE_MAX])) / count);
@@ -30,6 +32,29 @@ pub fn estimate(registers: &Registers) -> u64 {
         // x86.
         1 << 63
     }
+}
+
+/// Counts the registers by their values. These span a narrow range, so a vectorized pass for each beats one scalar pass.
+#[inline(always)]
+fn histogram(registers: &Registers) -> [u32; 64] {
+    let (mut low, mut high) = (u8::MAX, 0);
+    for &register in registers {
+        (low, high) = (low.min(register), high.max(register));
+    }
+    let mut histogram = [0; 64];
+    for value in low..=high {
+        // Each lane sees 128 registers, so a byte holds its count.
+        let mut lanes = [0u8; REGISTERS / 128];
+        for row in registers.as_chunks::<{ REGISTERS / 128 }>().0 {
+            for (lane, &register) in lanes.iter_mut().zip(row) {
+                *lane = lane.wrapping_add(u8::from(register == value));
+            }
+        }
+        for lane in lanes {
+            histogram[usize::from(value) % 64] += u32::from(lane);
+        }
+    }
+    histogram
 }
 
 /// Contribution of registers that are still zero.

@@ -20,6 +20,8 @@ mod sparse;
 #[cfg(test)]
 mod tests;
 
+use coterie_base::simd::vectorized;
+
 pub use estimate::estimate;
 pub use join::join;
 pub use sparse::Run;
@@ -97,11 +99,10 @@ pub fn runs(string: &[u8]) -> impl Iterator<Item = Run> {
 pub fn merge_into(string: &[u8], registers: &mut Registers) -> Result<(), Corrupted> {
     match encoding(string).ok_or(Corrupted)? {
         Encoding::Dense => {
-            let (triples, _) = string[HEADER..].as_chunks::<3>();
-            for (four, [a, b, c]) in registers.as_chunks_mut::<4>().0.iter_mut().zip(triples) {
-                let values = [*a, a >> 6 | b << 2, b >> 4 | c << 4, c >> 2];
-                *four = std::array::from_fn(|at| four[at].max(values[at] & 0x3f));
-            }
+            vectorized(
+                #[inline(always)]
+                || merge_dense(&string[HEADER..], registers),
+            );
             Ok(())
         }
         Encoding::Sparse => {
@@ -122,6 +123,22 @@ pub fn merge_into(string: &[u8], registers: &mut Registers) -> Result<(), Corrup
                 Err(Corrupted)
             }
         }
+    }
+}
+
+/// Unpacks and compares in two loops, which vectorize better than one.
+#[inline(always)]
+fn merge_dense(dense: &[u8], registers: &mut Registers) {
+    let mut unpacked = [0; REGISTERS];
+    let (fours, _) = unpacked.as_chunks_mut::<4>();
+    for (four, &[a, b, c]) in fours.iter_mut().zip(dense.as_chunks::<3>().0) {
+        four[0] = a;
+        four[1] = a >> 6 | b << 2;
+        four[2] = b >> 4 | c << 4;
+        four[3] = c >> 2;
+    }
+    for (register, value) in registers.iter_mut().zip(&unpacked) {
+        *register = (*register).max(value & 0x3f);
     }
 }
 
@@ -270,8 +287,13 @@ fn dense(mut header: Vec<u8>, registers: &Registers) -> Vec<u8> {
     header[ENCODING_AT] = 0;
     header.resize(DENSE_BYTES, 0);
     let (triples, _) = header[HEADER..].as_chunks_mut::<3>();
-    for (triple, [a, b, c, d]) in triples.iter_mut().zip(registers.as_chunks::<4>().0) {
-        *triple = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
-    }
+    vectorized(
+        #[inline(always)]
+        || {
+            for (triple, [a, b, c, d]) in triples.iter_mut().zip(registers.as_chunks::<4>().0) {
+                *triple = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+            }
+        },
+    );
     header
 }
