@@ -84,7 +84,7 @@ impl Backlog {
             return None;
         }
         let first = change.version.max(self.version.successor());
-        let others = checked.effects.saturating_sub(1);
+        let others = (checked.effects + checked.skipped).saturating_sub(1);
         self.version = Version::from_bits(match checked.is_expiry {
             true => first.to_bits() - 1,
             false => first.to_bits().saturating_add(others),

@@ -67,6 +67,8 @@ pub(super) struct Checked {
     pub steps: u64,
     /// Whether any are marked as moved from another key.
     pub has_moves: bool,
+    /// Number of further versions between them.
+    pub skipped: u64,
     /// Whether they are logged expiries, which take none.
     pub is_expiry: bool,
     /// Whether any may take long, though it is short.
@@ -215,6 +217,7 @@ impl Engine {
             checked.has_moves |= reader.moved_from().is_some();
             checked.may_take_long |= effect.may_take_long();
         }
+        checked.skipped = reader.take_skipped();
         checked.is_expiry = is_expiry(effects);
         Ok(checked)
     }
@@ -250,6 +253,7 @@ impl Engine {
         let mut next = version;
         let mut effects = Effects::new(database, effects);
         while let Some(Ok((database, effect))) = effects.next() {
+            next = Version(next.0.saturating_add(effects.take_skipped()));
             if is_selected(&effect) {
                 guard.apply(database, &effect, next, &access);
             }

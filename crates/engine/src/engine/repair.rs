@@ -3,14 +3,14 @@
 //! Replicas with the same position have the same keys. So the key's value at any position of this replica's history, and the
 //! changes in the own WAL since then, give its present value. Like spilling, the repair is no change, and is not logged.
 
-use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp};
 
 use super::Engine;
 use super::checkpoint::restore_plain;
 use super::deferred::Deferred;
 use super::history::{History, LoggedChange};
 use crate::order::{Position, Term};
-use crate::store::effect::{Effects, Timing};
+use crate::store::effect::{Stamped, Timing};
 use crate::store::module::Derived;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 
@@ -115,11 +115,12 @@ impl Repair {
 
     fn apply(&mut self, change: &LoggedChange<'_>) -> Option<()> {
         crate::seams::plant!(RepairsWithoutReplay, return Some(()));
-        let (access, mut version) = (AccessClock::new(0, None), change.version);
+        let (access, version) = (AccessClock::new(0, None), change.version);
         self.scratch
             .begin_change(version, version, Timing::of(change.effects));
-        for effect in Effects::new(change.database, change.effects) {
-            let (database, effect) = effect.ok()?;
+        let first = Stamp::new(version, Actor::default());
+        for effect in Stamped::new(change.database, first, change.effects) {
+            let (database, effect, Stamp { version, .. }) = effect.ok()?;
             if effect.needs_missing_key(database, |within, key| {
                 within == self.database && key == self.key
             }) {
@@ -128,7 +129,6 @@ impl Repair {
             if database == self.database && effect.key().is_none_or(|key| key == self.key) {
                 self.scratch.apply(database, &effect, version, &access);
             }
-            version = version.successor();
         }
         Some(())
     }

@@ -7,8 +7,11 @@ use crate::engine::records::EFFECTS;
 use crate::engine::sections;
 use crate::order::Term;
 use crate::store::PartitionGuard;
-use crate::store::effect::{Effect, Effects, MovedFrom, encode_database};
+use crate::store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
 use crate::wal::{LogOffset, RecordHeader};
+
+/// The versions that are skipped before an effect, and the marker after it.
+type Markers<'p> = (u64, Option<MovedFrom<'p>>);
 
 /// Returns the grouped term in which this node leads a partition.
 pub(super) fn group_of(guard: &PartitionGuard<'_>) -> Option<Term> {
@@ -49,16 +52,21 @@ impl Transaction<'_> {
     }
 
     /// Returns the effects with their markers, by the index of their partition's guard. One on a whole database belongs to each.
-    fn effects_by_partition(&self) -> Vec<(usize, DatabaseId, Effect<'_>, Option<MovedFrom<'_>>)> {
+    fn effects_by_partition(&self) -> Vec<(usize, DatabaseId, Effect<'_>, Markers<'_>)> {
         let mut all = Vec::new();
         let mut effects = Effects::new(self.record_database, self.payload);
         while let Some(effect) = effects.next() {
             let (database, effect) = effect.expect("the transaction has encoded it");
             match effect.key() {
-                Some(key) => all.push((self.guard(key), database, effect, effects.moved_from())),
-                None => {
-                    all.extend((0..self.guards.len()).map(|index| (index, database, effect, None)))
-                }
+                Some(key) => all.push((
+                    self.guard(key),
+                    database,
+                    effect,
+                    (effects.take_skipped(), effects.moved_from()),
+                )),
+                None => all.extend(
+                    (0..self.guards.len()).map(|index| (index, database, effect, (0, None))),
+                ),
             }
         }
         all.sort_by_key(|(index, ..)| *index);
@@ -76,9 +84,10 @@ impl Transaction<'_> {
             .chunk_by(|one, next| one.0 == next.0)
         {
             let (index, mut database, ..) = effects[0];
+            let versions: u64 = effects.iter().map(|(.., (skipped, _))| skipped + 1).sum();
             let guard = &self.guards[index];
             let header = RecordHeader {
-                version: Version::from_bits(guard.version().to_bits() + 1 - effects.len() as u64),
+                version: Version::from_bits(guard.version().to_bits() + 1 - versions),
                 partition: guard.id(),
                 database,
                 kind: EFFECTS,
@@ -88,10 +97,11 @@ impl Transaction<'_> {
                 self.engine
                     .timing(header.version, self.moment.now_ms)
                     .encode(out);
-                for (_, next, effect, marker) in effects {
+                for (_, next, effect, (skipped, marker)) in effects {
                     if std::mem::replace(&mut database, *next) != *next {
                         encode_database(database, out);
                     }
+                    encode_skip(*skipped, out);
                     effect.encode(out);
                     marker.iter().for_each(|it| it.encode(out));
                 }

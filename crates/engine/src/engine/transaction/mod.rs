@@ -19,6 +19,7 @@ mod record;
 mod region;
 mod siblings;
 mod staging;
+mod temporary;
 
 use std::sync::OnceLock;
 

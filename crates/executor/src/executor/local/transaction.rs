@@ -402,6 +402,7 @@ impl<'u> Unit<'u> {
     /// Commits the changes, and unlocks. `reply` is recorded with them if the request must be executed exactly once. Returns
     /// the deferred replies, and their positions in the output.
     pub fn commit(mut self, reply: &[u8]) -> Vec<(usize, Pending)> {
+        self.transaction.omit_temporary_keys();
         if let Some(once) = &self.once {
             once.note(&mut self.transaction, self.database, reply);
         }

@@ -39,6 +39,7 @@
 //! | 31 | `ModuleEdit` | type byte, key, edit |
 //! | 32 | `Rename` | key, the other key's database, the other key |
 //! | 33 | marks the next effects as [`MovedFrom`] another key | database, key, number of effects |
+//! | 36 | skips the versions of effects that were left out | their number |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
@@ -258,6 +259,18 @@ impl MovedFrom<'_> {
         put_varint(out, self.database.0.into());
         put_bytes(out, self.key);
         put_varint(out, self.effects as u64);
+    }
+}
+
+/// Tag of the marker that skips versions.
+pub(super) const SKIP: u8 = 36;
+
+/// Appends a marker that skips versions before the next effect, if there are any.
+#[inline]
+pub fn encode_skip(versions: u64, out: &mut Vec<u8>) {
+    if versions > 0 {
+        out.push(SKIP);
+        put_varint(out, versions);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::codec::{DATABASE, EXPIRY, MOVED_FROM};
+use super::codec::{DATABASE, EXPIRY, MOVED_FROM, SKIP};
 use super::{
     Effect, Kind, MalformedEffect, MovedFrom, OperationId, OperationKind, StringEncoding, Timing,
 };
@@ -23,6 +23,8 @@ pub struct Effects<'a> {
     database: DatabaseId,
     /// Stamp of the next effect.
     stamp: Stamp,
+    /// Versions that markers have skipped since [`Effects::take_skipped`].
+    skipped: u64,
     /// The half of a partition that the effects are for, if it is known.
     half: Option<Half>,
 }
@@ -72,6 +74,7 @@ impl<'a> Effects<'a> {
             half: None,
             database,
             stamp: Stamp::ZERO,
+            skipped: 0,
         }
     }
 
@@ -110,6 +113,13 @@ impl<'a> Effects<'a> {
         })
     }
 
+    /// Returns how many versions were skipped before the effects that were read since the last call.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_skipped(&mut self) -> u64 {
+        std::mem::take(&mut self.skipped)
+    }
+
     fn read(&mut self) -> Option<(DatabaseId, Effect<'a>)> {
         loop {
             let effect = match self.byte()? {
@@ -143,6 +153,12 @@ impl<'a> Effects<'a> {
                 },
                 DATABASE => {
                     self.database = self.database_id()?;
+                    continue;
+                }
+                SKIP => {
+                    let versions = u64::from(u32::try_from(self.varint()?).ok()?);
+                    self.stamp.version = Version(self.stamp.version.0.checked_add(versions)?);
+                    self.skipped += versions;
                     continue;
                 }
                 10 => Effect::PutPadded {

@@ -21,7 +21,7 @@ use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 use super::Half;
 use super::module::Tag;
 
-pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_stamp};
+pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_skip, encode_stamp};
 pub use decode::{Effects, Stamped, is_expiry, split_actor};
 pub use element_block::ElementBlock;
 pub use timing::Timing;
