@@ -24,7 +24,8 @@ use coterie_server::server::native::NativeClients;
 
 use super::start::bootstrap;
 use super::{
-    ClusterNode, agreement, healing, metadata_lease, ports, recovery, restore, search, sharding,
+    ClusterNode, agreement, healing, metadata_lease, ports, recorded_replies, recovery, restore,
+    search, sharding,
 };
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
@@ -71,6 +72,7 @@ impl Dispatch {
         agreement::register(&self.endpoints, cluster);
         metadata_lease::register(&self.endpoints, cluster);
         recovery::register(&self.endpoints, cluster);
+        recorded_replies::register(&self.endpoints, &self.node);
         sharding::register(&self.endpoints, &self.node);
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);

@@ -14,6 +14,7 @@ mod metadata_lease;
 mod namesakes;
 pub(crate) mod plane;
 mod ports;
+mod recorded_replies;
 mod recovery;
 mod removal;
 mod restore;

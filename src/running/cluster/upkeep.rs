@@ -13,7 +13,7 @@ use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
     ClusterNode, agreement, file_reports, filling, healing, introduction, layout, metadata_lease,
-    namesakes, ports, removal, search, secrets, sharding, stretch,
+    namesakes, ports, recorded_replies, removal, search, secrets, sharding, stretch,
 };
 use crate::running::background;
 
@@ -72,6 +72,9 @@ impl Upkeep {
         });
         self.keep("transactions", |it| {
             distributed::resolve_abandoned(it.cluster.node(), it.replication)
+        });
+        self.keep("recorded-replies", |it| {
+            recorded_replies::release(it.replication)
         });
         self.keep("actor", renew_actor);
         self.keep("introduction", introduction::keep_introduced);

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use coterie_protocol::{DatabaseId, Stamp};
+use coterie_store::store::replies::Source;
 
 use super::explain;
 use crate::store::effect::{Effect, Stamped};
@@ -147,6 +148,9 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             write!(output, " trim {} below {ms}-{sequence}", text(key))
         }
         Effect::Assertion { kind, key } => write!(output, " is {kind:?} {}", text(key)),
+        Effect::Operation { key, .. } if Source::of(effect).is_some() => {
+            write!(output, " reply-source {}", text(key))
+        }
         Effect::Operation {
             id, settled, reply, ..
         } => match explain::transaction_phase(effect) {

@@ -164,13 +164,15 @@ pub(super) fn open(
         last_id,
         expected,
     );
+    let working_memory = MemoryPool::unlimited();
+    store.large_replies().count_in(&working_memory);
     let engine = Engine {
         store,
         log: log.into(),
         waited_keys: Arc::default(),
         long_commands: Arc::default(),
-        working_memory: MemoryPool::unlimited(),
         interruptions: Arc::default(),
+        working_memory,
         backlogs: Default::default(),
         appliers: super::parallel::Appliers::new(options.threads),
         precopier: Default::default(),

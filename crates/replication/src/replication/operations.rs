@@ -231,6 +231,14 @@ impl Operations {
         self.next.store(life_ms << 20, Ordering::Relaxed);
     }
 
+    /// Returns the number below which all requests of this node have their answers.
+    #[doc(hidden)]
+    pub fn settled(&self) -> u64 {
+        let all = self.all.lock();
+        let first = all.under_way.first().copied();
+        first.unwrap_or_else(|| self.next.load(Ordering::Relaxed))
+    }
+
     fn begin(&self, origin: Actor, partition: PartitionId) -> Operation {
         let mut all = self.all.lock();
         let number = self.next.fetch_add(1, Ordering::Relaxed);

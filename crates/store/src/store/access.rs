@@ -39,6 +39,11 @@ impl AccessClock {
         self.lfu.is_some()
     }
 
+    #[doc(hidden)]
+    pub fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
     fn seconds(&self) -> u32 {
         lru_clock(self.now_ms)
     }

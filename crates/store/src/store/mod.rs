@@ -41,6 +41,8 @@ pub mod reader;
 pub mod region;
 mod register;
 mod replica;
+#[doc(hidden)]
+pub mod replies;
 pub mod siblings;
 mod sketch;
 #[doc(hidden)]
@@ -119,6 +121,7 @@ pub struct Store {
     departed: Departed,
     logs_expiry: Arc<AtomicBool>,
     cold: Arc<cold::Shared>,
+    large_replies: Arc<replies::LargeReplies>,
 }
 
 /// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
@@ -213,6 +216,7 @@ impl Store {
     /// keys.
     pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
         let cold = Arc::<cold::Shared>::default();
+        let large_replies = Arc::<replies::LargeReplies>::default();
         let logs_expiry = Arc::<AtomicBool>::default();
         let partitions = layout
             .iter()
@@ -220,6 +224,7 @@ impl Store {
                 let mut halves = Halves::new(id, seed);
                 halves.get_mut(Half::Ordered).cold.shared = cold.clone();
                 halves.get_mut(Half::Ordered).observers.unlogged.is_wanted = logs_expiry.clone();
+                halves.get_mut(Half::Ordered).large_replies = large_replies.clone();
                 Padded(Mutex::new(halves))
             })
             .collect();
@@ -236,6 +241,7 @@ impl Store {
             promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
             departed: Departed::new(layout.count()),
             logs_expiry,
+            large_replies,
             cold,
         }
     }
@@ -409,6 +415,11 @@ impl Store {
     /// Queue of expired keys whose watchers have not been notified yet.
     pub fn departed(&self) -> &Departed {
         &self.departed
+    }
+
+    #[doc(hidden)]
+    pub fn large_replies(&self) -> &replies::LargeReplies {
+        &self.large_replies
     }
 
     /// Returns whether leaders keep the names of expired keys and fields for the log.

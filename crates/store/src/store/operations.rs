@@ -6,15 +6,19 @@
 //! its operations can be forgotten.
 
 use std::collections::VecDeque;
+use std::sync::Weak;
 
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use smallvec::SmallVec;
 
 use crate::store::effect::{Effect, OperationId, OperationKind, encode_database};
 use crate::store::intents::Intents;
+use crate::store::replies::{Dictionary, LargeReplies};
 
 /// Maximum memory for the operations of a partition, in bytes. Those of native clients, which stay for seconds, may fill it.
 const BYTES_MAX: usize = 4 << 20;
+/// Size of the largest reply that counts there.
+const SMALL_REPLY_BYTES: usize = 128;
 /// Memory of an operation besides its key and reply, in bytes.
 const ENTRY_BYTES: usize = size_of::<Operation>();
 /// Number of operations for which an origin without any keeps memory.
@@ -23,7 +27,7 @@ const SPARE_ENTRIES: usize = 16;
 /// What this node knows of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Known {
-    /// Its effects are part of the state. `None` if the reply was too large to be kept.
+    /// Its effects are part of the state. `None` if the reply is not kept.
     Done(Option<Box<[u8]>>),
     /// It is not recorded.
     Unknown,
@@ -36,12 +40,33 @@ struct Operation {
     database: DatabaseId,
     version: Version,
     key: SmallVec<[u8; 24]>,
-    reply: SmallVec<[u8; 16]>,
+    reply: Reply,
+}
+
+enum Reply {
+    Missing,
+    Small(SmallVec<[u8; 16]>),
+    /// One of the [`LargeReplies`].
+    Large(Weak<Vec<u8>>),
+}
+
+impl Reply {
+    fn get(&self) -> Option<Box<[u8]>> {
+        match self {
+            Reply::Missing => None,
+            Reply::Small(reply) => Some(reply[..].into()),
+            Reply::Large(reply) => Some(reply.upgrade()?[..].into()),
+        }
+    }
 }
 
 impl Operation {
     fn bytes(&self) -> usize {
-        ENTRY_BYTES + self.key.len() + self.reply.len()
+        let reply = match &self.reply {
+            Reply::Small(reply) => reply.len(),
+            Reply::Missing | Reply::Large(_) => 0,
+        };
+        ENTRY_BYTES + self.key.len() + reply
     }
 }
 
@@ -85,6 +110,8 @@ pub(super) struct Operations {
     bytes: usize,
     /// Distributed transactions, which are stored and sent together with the operations.
     pub intents: Intents,
+    /// The strings to which the next reply may refer.
+    pub dictionary: Dictionary,
 }
 
 impl Operations {
@@ -93,12 +120,8 @@ impl Operations {
         let Some(origin) = self.origins.iter().find(|it| it.actor == id.origin) else {
             return Known::Unknown;
         };
-        match origin
-            .place_of(id.number)
-            .map(|at| &origin.kept[at].reply[..])
-        {
-            Ok([]) => Known::Done(None),
-            Ok(reply) => Known::Done(Some(reply.into())),
+        match origin.place_of(id.number) {
+            Ok(at) => Known::Done(origin.kept[at].reply.get()),
             Err(_) if id.number < origin.floor => Known::Forgotten,
             Err(_) => Known::Unknown,
         }
@@ -111,7 +134,13 @@ impl Operations {
     }
 
     /// Records an operation that was executed at `version`. Effects other than [`Effect::Operation`] are ignored.
-    pub fn note(&mut self, database: DatabaseId, effect: &Effect<'_>, version: Version) {
+    pub fn note(
+        &mut self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+        version: Version,
+        (large, partition): (&LargeReplies, PartitionId),
+    ) {
         if self.intents.note(effect) {
             return;
         }
@@ -125,6 +154,7 @@ impl Operations {
         else {
             return;
         };
+        let dictionary = std::mem::take(&mut self.dictionary);
         let known = self.origins.iter().position(|it| it.actor == id.origin);
         let index = known.unwrap_or_else(|| {
             self.origins.push(Origin {
@@ -144,7 +174,15 @@ impl Operations {
             database,
             version,
             key: SmallVec::from_slice(key),
-            reply: SmallVec::from_slice(reply),
+            reply: match dictionary.decode(reply).filter(|it| !it.is_empty()) {
+                None => Reply::Missing,
+                Some(reply) if reply.len() <= SMALL_REPLY_BYTES => {
+                    Reply::Small(SmallVec::from_slice(&reply))
+                }
+                Some(reply) => {
+                    Reply::Large(large.add((id, partition), settled, reply.into_owned()))
+                }
+            },
         };
         self.bytes += operation.bytes();
         match origin.place_of(id.number) {
@@ -154,28 +192,10 @@ impl Operations {
         self.make_room();
     }
 
-    /// Drops the oldest replies if replies take most of the memory, and returns whether they did. Unlike a higher floor,
-    /// that refuses no request that a later one has overtaken.
-    fn drop_replies(&mut self) -> bool {
-        let all = self.origins.iter_mut().flat_map(|origin| &mut origin.kept);
-        let mut large = Vec::from_iter(all.filter(|it| it.reply.spilled()));
-        if large.iter().map(|it| it.reply.len()).sum::<usize>() <= BYTES_MAX / 2 {
-            return false;
-        }
-        large.sort_by_key(|it| it.version);
-        for operation in large {
-            if self.bytes <= BYTES_MAX / 4 * 3 {
-                break;
-            }
-            self.bytes -= std::mem::take(&mut operation.reply).len();
-        }
-        self.bytes <= BYTES_MAX
-    }
-
     /// Forgets the older half if the operations take too much memory. Origins that ask for those get
     /// [`Known::Forgotten`].
     fn make_room(&mut self) {
-        if self.bytes <= BYTES_MAX || self.drop_replies() {
+        if self.bytes <= BYTES_MAX {
             return;
         }
         let mut versions: Vec<Version> = self.all().map(|(_, found)| found.version).collect();
@@ -212,7 +232,7 @@ impl Operations {
                 },
                 settled: origin.floor,
                 kind: OperationKind::default(),
-                reply: &found.reply,
+                reply: &found.reply.get().unwrap_or_default(),
             };
             effect.encode(out);
         }
@@ -247,6 +267,10 @@ mod tests {
 
     const KEY: &[u8] = b"key";
 
+    thread_local! {
+        static LARGE: LargeReplies = LargeReplies::default();
+    }
+
     fn id(origin: u16, number: u64) -> OperationId {
         OperationId {
             origin: Actor(origin),
@@ -262,7 +286,14 @@ mod tests {
             kind: OperationKind::default(),
             reply,
         };
-        operations.note(DatabaseId(0), &effect, Version::from_bits(at));
+        LARGE.with(|large| {
+            operations.note(
+                DatabaseId(0),
+                &effect,
+                Version::from_bits(at),
+                (large, PartitionId(0)),
+            )
+        });
     }
 
     fn done() -> Known {
@@ -289,7 +320,7 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_what_did_not_fit_is_not_taken_for_undone() {
         let mut operations = Operations::default();
-        let reply = vec![b'x'; 1000];
+        let reply = [b'x'; SMALL_REPLY_BYTES];
         for number in 0..40_000 {
             note(&mut operations, id(1, number), 0, &reply, number + 1);
             assert!(operations.bytes <= BYTES_MAX);
@@ -324,6 +355,7 @@ mod tests {
             note(&mut operations, id(1, number), 0, &reply, number);
             assert!(operations.bytes <= BYTES_MAX);
         }
+        LARGE.with(|large| large.release(Actor(1), Some(2)));
         assert_eq!(operations.find(id(1, 0)), Known::Unknown);
         assert_eq!(operations.find(id(1, 1)), Known::Done(None));
         assert!(matches!(operations.find(id(1, 100)), Known::Done(Some(_))));
@@ -344,7 +376,7 @@ mod tests {
             let mut copy = Operations::default();
             for effect in Effects::new(DatabaseId::DEFAULT, &encoded) {
                 let (database, effect) = effect.unwrap();
-                copy.note(database, &effect, Version::from_bits(100));
+                copy.note(database, &effect, Version::from_bits(100), (&LargeReplies::default(), PartitionId(0)));
             }
             prop_assert_eq!(copy.all().count(), leader.all().count());
             for (origin, found) in leader.all() {

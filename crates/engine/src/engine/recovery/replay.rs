@@ -1,6 +1,7 @@
 //! Replays the records of the log over the partitions that one thread loads.
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
+use coterie_store::store::replies::{KEPT_FOR, Source};
 
 use super::followed::Versions;
 use super::{Problem, RecoveryError, check_layout};
@@ -360,6 +361,12 @@ impl<'a> Loading<'a> {
             return;
         }
         self.partition.show(Half::Ordered);
+        // Copying values for replies that nobody waits for would take far longer than their small records suggest.
+        if Source::of(change.1).is_some()
+            && u128::from(access.now_ms().saturating_sub(version.millis())) > KEPT_FOR.as_millis()
+        {
+            return;
+        }
         let present = self.partition.version_of(database, key);
         // Which requests were executed is no part of the key.
         let is_request = matches!(change.1, Effect::Operation { .. });

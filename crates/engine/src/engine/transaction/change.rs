@@ -94,7 +94,10 @@ impl Transaction<'_> {
 
     /// The same for one of several changes that are each complete by themselves, so that none has to be rolled back.
     pub fn apply_another(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
-        let is_plain = self.undo.is_none() && self.actor.is_none() && self.wanted.is_nothing();
+        let is_plain = self.undo.is_none()
+            && self.actor.is_none()
+            && self.wanted.is_nothing()
+            && self.sources.is_none();
         let ([effect], [_], true) = (effects, &self.guards[..], is_plain) else {
             return self.apply_any(database, effects);
         };
@@ -138,6 +141,9 @@ impl Transaction<'_> {
         debug_assert!(effects.iter().all(|effect| effect.key() == Some(key)));
         let index = self.guard(key);
         let is_new = self.begin_change(database, key);
+        if self.sources.is_some() {
+            self.note_affected(database, key, effects);
+        }
         let mut added = 0;
         if let Some(actor) = self.actor {
             self.merge_all(index, database, effects, actor);

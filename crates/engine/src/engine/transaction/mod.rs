@@ -17,6 +17,7 @@ mod notices;
 mod observer_tests;
 mod record;
 mod region;
+mod reply;
 mod siblings;
 mod staging;
 mod temporary;
@@ -100,6 +101,8 @@ pub struct Transaction<'a> {
     published_bytes: usize,
     loading: OnceLock<Box<loading::Loading>>,
     linking: links::Linking,
+    /// The values to which the recorded reply of the current request may refer.
+    sources: Option<Box<reply::Sources>>,
     /// It is dropped after the guards, which add the memory to the store's account.
     claim: claim::Claim<'a>,
 }
@@ -186,6 +189,7 @@ impl<'a> Transaction<'a> {
             published_bytes: 0,
             loading: OnceLock::new(),
             linking: links::Linking::Refused,
+            sources: None,
             claim: claim::Claim::new(&engine.claimed_bytes),
         }
     }

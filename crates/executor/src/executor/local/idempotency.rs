@@ -2,20 +2,19 @@
 
 use coterie_protocol::internal::request_id::NO_ID;
 use coterie_protocol::{DatabaseId, Request};
+use coterie_store::store::replies::REPLY_BYTES_MAX;
 use smallvec::SmallVec;
 
 use crate::engine::Transaction;
 use crate::executor::reply::REPLY_LOST;
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Session;
-use crate::executor::spec::{Flags, Handler};
+use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
 use crate::executor::{CommandError, table};
 use crate::replication::Operation;
 use crate::store::Known;
 use crate::store::effect::{Effect, OperationId, OperationKind};
 
-/// Maximum size of a reply that is recorded, in bytes. A larger one is lost with its executor.
-const REPLY_BYTES_MAX: usize = 256 * 1024;
 const UNKNOWN: CommandError = CommandError::line(REPLY_LOST);
 
 /// Refusal of a pipelined write. Its node sends it again by itself.
@@ -93,17 +92,46 @@ impl Once {
         })
     }
 
+    /// Precedes each data command of the request, so that the recorded reply can refer to the values that it reads.
+    pub fn prepare(
+        &self,
+        transaction: &mut Transaction<'_>,
+        database: DatabaseId,
+        (spec, request): (&CommandSpec, Request<'_>),
+    ) {
+        let mut flags = spec
+            .key_specs
+            .iter()
+            .map(|it| key_access::flags(it, request));
+        if flags.any(|it| it.contains(KeyFlags::ACCESS))
+            && !spec.flags.intersects(Flags::TWO_PHASE | Flags::INTERNAL)
+        {
+            for key in spec.keys.of(request) {
+                transaction.expect_in_reply(&self.key, (database, key), request);
+            }
+        }
+    }
+
     /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
     /// is recorded without changes, too: if the first one comes later, it might find something to change. So is
     /// one that has a successor in its batch.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
         crate::seams::plant!(ForgetsOperation, return);
-        if !transaction.has_changes()
-            && self.given_up.is_empty()
-            && !self.operation.in_batch.is_some_and(|it| it.has_successor)
+        if transaction.has_changes()
+            || !self.given_up.is_empty()
+            || self.operation.in_batch.is_some_and(|it| it.has_successor)
         {
-            return;
+            let is_kept = reply.len() <= REPLY_BYTES_MAX;
+            let reply = if is_kept { reply } else { &[] };
+            let delta = transaction.encode_reply(&self.key, reply);
+            let recorded = (self.operation.id.number, delta.as_deref().unwrap_or(reply));
+            self.note_one(transaction, database, recorded);
+            self.fence_others(transaction, database);
         }
+        transaction.end_reply();
+    }
+
+    fn fence_others(&self, transaction: &mut Transaction<'_>, database: DatabaseId) {
         let OperationId { origin, number } = self.operation.id;
         for &other in self.given_up.iter().filter(|other| **other != number) {
             let id = OperationId {
@@ -114,9 +142,6 @@ impl Once {
                 self.note_one(transaction, database, (other, &[]));
             }
         }
-        let is_kept = reply.len() <= REPLY_BYTES_MAX;
-        let reply = if is_kept { reply } else { &[] };
-        self.note_one(transaction, database, (number, reply));
     }
 
     /// Without a reply, replicas refuse the request if it comes again.

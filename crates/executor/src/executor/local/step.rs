@@ -98,6 +98,9 @@ impl Step<'_> {
         let (origin, start) = (&cx.session.origin, cx.out.len());
         let (caller, database) = ((origin, &cx.session.haste), origin.database);
         let (output, tally) = ((&mut *cx.out, cx.batch.reply_limit), &mut cx.batch.tally);
+        if let Some(once) = once {
+            once.prepare(transaction, database, (self.data.spec, self.data.request));
+        }
         let (data, memory) = (&self.data, &mut cx.session.outstanding.memory);
         memory.may_overdraw = !data.spec.flags.contains(Flags::READONLY);
         let failure = match call_data(cx.node, caller, data, transaction, output, memory, tally) {

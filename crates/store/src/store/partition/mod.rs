@@ -17,6 +17,8 @@ mod used;
 mod walked;
 mod weight;
 
+use std::sync::Arc;
+
 use coterie_protocol::{DatabaseId, Epoch, HybridClock, PartitionId, Stamp, Version};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -29,6 +31,7 @@ use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
 use super::region::{Access, RegionTable};
 use super::replica::Replica;
+use super::replies::LargeReplies;
 use super::state::Context;
 use observers::{Cause, Observers, Removal};
 use ordered::Ordered;
@@ -81,6 +84,8 @@ pub struct Partition {
     pub(super) cold: Cold,
     /// State of an ordered partition.
     ordered: Option<Ordered>,
+    /// Shared by all partitions of a store.
+    pub(super) large_replies: Arc<LargeReplies>,
     pub(super) region: RegionTable,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
@@ -116,6 +121,7 @@ impl Partition {
             replica: None,
             cold: Cold::default(),
             ordered: None,
+            large_replies: Arc::default(),
             region: RegionTable::default(),
             follows: false,
             used: UsedKeys::default(),
@@ -148,6 +154,7 @@ impl Partition {
             joined: self.joined,
             cold: std::mem::take(&mut self.cold),
             observers: self.observers.split_off(&[]),
+            large_replies: self.large_replies.clone(),
             ..Partition::new(self.id, seed)
         };
     }

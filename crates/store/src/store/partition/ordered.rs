@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Time, discard};
 use crate::order::{PartitionCopy, Position, Standing, State, Term};
+use crate::store::cold::Wait;
 use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
@@ -15,6 +16,7 @@ use crate::store::last_writes::LastWrites;
 use crate::store::log_index::{Anchor, LogIndex};
 use crate::store::operations::{Known, Operations};
 use crate::store::past::{Past, PastChange};
+use crate::store::replies::{Dictionary, Selection, Source};
 use crate::store::table::position;
 use crate::store::{Departure, ExpiryDetail};
 use crate::wal::LogOffset;
@@ -281,11 +283,40 @@ impl Partition {
         effect: &Effect<'_>,
         version: Version,
     ) {
-        if !self.region.note(effect)
+        if let Some(source) = Source::of(effect) {
+            self.note_source(database, &source, version);
+        } else if !self.region.note(effect)
             && let Some(ordered) = &mut self.ordered
         {
-            ordered.operations.note(database, effect, version);
+            ordered
+                .operations
+                .note(database, effect, version, (&self.large_replies, self.id));
         }
+    }
+
+    /// Adds to the dictionary of the next reply. If a string is missing then, so is the reply.
+    fn note_source(&mut self, database: DatabaseId, source: &Source<'_>, version: Version) {
+        let mut dictionary = match &mut self.ordered {
+            Some(ordered) if source.index > 0 => std::mem::take(&mut ordered.operations.dictionary),
+            _ => Dictionary::default(),
+        };
+        if let Some(entry) = self.entry(database, source.key)
+            && let Ok(entry) = self.resident(entry, Wait::Required)
+            && let Some(selections) = source.decode()
+        {
+            Selection::read(&selections, &entry, self.time_of(version), |it| {
+                dictionary.add(it)
+            });
+        }
+        if let Some(ordered) = &mut self.ordered {
+            ordered.operations.dictionary = dictionary;
+        }
+    }
+
+    /// Returns a reply with references to the sources that were just applied; `None` if it has none of their strings.
+    #[doc(hidden)]
+    pub fn encode_reply(&self, reply: &[u8]) -> Option<Vec<u8>> {
+        self.ordered.as_ref()?.operations.dictionary.encode(reply)
     }
 
     /// Returns whether a distributed transaction has anything here.

@@ -17,6 +17,7 @@ impl Partition {
             cold: self.cold.split_off(),
             observers: self.observers.split_off(keys),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
+            large_replies: self.large_replies.clone(),
             ..Partition::new(self.id, self.seed)
         };
         part.observers.walks = self.observers.walks.split_off();

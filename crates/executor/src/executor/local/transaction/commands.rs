@@ -314,6 +314,9 @@ impl Unit<'_> {
         if !transaction.takes_writes(origin.database) {
             return Err(MOVING);
         }
+        if let Some(once) = &self.once {
+            once.prepare(transaction, origin.database, (data.spec, data.request));
+        }
         let (caller, tally) = (
             (origin, &self.haste),
             discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),

@@ -1,0 +1,56 @@
+//! Frees the last recorded replies of each origin, of whose arrival no later request tells.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_base::clock;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
+use coterie_executor::node::Node;
+use coterie_protocol::Actor;
+use coterie_protocol::internal::Capability;
+use coterie_replication::replication::Replication;
+
+/// Asks a node for the number below which it has the replies to an actor's requests.
+const SETTLED: Endpoint<Actor, u64> = Endpoint {
+    is_periodic: true,
+    ..Endpoint::new("settled requests", Capability::CompactRecords)
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    endpoints.serve(&SETTLED, node, |node, _, origin| async move {
+        settled_here(node.replication()?, origin)
+    });
+}
+
+pub(super) async fn release(replication: Arc<Replication>) {
+    let replies = replication.engine.store().large_replies();
+    loop {
+        clock::next_tick(INTERVAL).await;
+        for origin in replies.origins() {
+            replies.release(origin, settled(&replication, origin).await);
+        }
+    }
+}
+
+fn settled_here(replication: &Replication, origin: Actor) -> Option<u64> {
+    (replication.actor() == Some(origin)).then(|| replication.operations.settled())
+}
+
+/// Returns `None` for native clients, and for nodes that are down or run an older version.
+async fn settled(replication: &Replication, origin: Actor) -> Option<u64> {
+    if let Some(settled) = settled_here(replication, origin) {
+        return Some(settled);
+    }
+    let id = replication
+        .peers
+        .all()
+        .iter()
+        .find(|it| it.actor() == origin)?
+        .id;
+    SETTLED
+        .ask(&replication.transport, id, &origin, INTERVAL)
+        .await
+        .ok()
+}
