@@ -369,7 +369,11 @@ async fn concurrent_large_reads_keep_the_connection() {
 }
 
 /// Shakes hands as a native client, calls a service, and returns the frame that comes back.
-fn call_as_client(address: SocketAddr, service: Service, body: &[u8]) -> Option<(Kind, Vec<u8>)> {
+pub fn call_as_client(
+    address: SocketAddr,
+    service: Service,
+    body: &[u8],
+) -> Option<(Kind, Vec<u8>)> {
     let versions = NEWEST_VERSION..=NEWEST_VERSION;
     let who = Introduction::client(1);
     let shaken = Dialler::shake(address, versions, &who, &Secret::default());

@@ -13,6 +13,8 @@ const CASES: &[(&[&str], &str, &str)] = &[
     (&["SET string:# # EX 9000", "APPEND string:# x", "COPY string:# copy:#"], "GET copy:#", "#x"),
     (&["INCR counter:#", "INCR counter:#", "EVAL \"redis.call('INCR', KEYS[1])\" 1 counter:#"], "GET counter:#", "3"),
     (&["MULTI", "INCR left:#", "INCR right:#", "EXEC"], "GET right:#", "1"),
+    (&["SETRANGE page:# 999 x", "GETEX page:# EX 9000"], "STRLEN page:#", "1000"),
+    (&["EVAL \"redis.call('SET', KEYS[1], ('x'):rep(999)) redis.call('DEL', KEYS[1]) redis.call('INCR', KEYS[1])\" 1 reused:#"], "GET reused:#", "1"),
     (&["SETBIT bits # 1"], "GETBIT bits #", "1"),
     (&["PFADD visitors:# a b"], "PFCOUNT visitors:#", "2"),
     (&["HSET hash # a", "HEXPIREAT hash 4000000000 FIELDS 1 #"], "HEXPIRETIME hash FIELDS 1 #", "4000000000"),

@@ -23,6 +23,7 @@ mod pipelining;
 mod policies;
 mod readiness;
 mod reboots;
+mod records;
 mod recovery;
 mod reports;
 mod restarts;
