@@ -109,7 +109,10 @@ impl Fixture {
             for (database, effect) in effects.filter(|_| record.kind == EFFECTS).flatten() {
                 let needs_order = matches!(
                     effect,
-                    Effect::BlockSet { .. } | Effect::Rename { .. } | Effect::RangeDelete { .. }
+                    Effect::BlockSet { .. }
+                        | Effect::RangeDelete { .. }
+                        | Effect::FieldExpireAt { .. }
+                        | Effect::Rename { .. }
                 );
                 let Some(key) = effect.key().filter(|_| !needs_order) else {
                     continue;

@@ -20,6 +20,7 @@ const READS: &[(&str, &str)] = &[
     ("RPUSH @ %a", "RPOP @"),
     ("RPUSH @ %a b", "LPOP @"),
     ("RPUSH @ %a %b %c %d", "RPOP @ 3"),
+    ("HSET @ a %a b %b", "HGETEX @ EX 9000 FIELDS 1 b"),
     ("HSET @ a %a b %b", "HGETDEL @ FIELDS 1 b"),
     ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0", "XREADGROUP GROUP g c STREAMS @ >"),
     ("XADD @ 1 f %a | XGROUP CREATE @ g 0 | XREADGROUP GROUP g c STREAMS @ >", "XCLAIM @ g d 0 1"),
@@ -162,11 +163,12 @@ fn small_changes_give_replicas_the_same_values_and_versions() {
     let mut client = cluster.client(leader);
     run(
         &mut client,
-        "PFADD all x | PFDEBUG TODENSE all | PFADD few k l m n o p | SET bits %a | SETBIT one 9000 1",
+        "PFADD all x | PFDEBUG TODENSE all | PFADD few k l m n o p | SET bits %a | SETBIT one 9000 1 | HSET h a %a b %b",
     );
     for lines in [
         "PFADD all a b c d e f g h i j",
         "PFMERGE all few",
+        "HEXPIRE h 9000 FIELDS 2 a b | HPERSIST h FIELDS 1 b",
         "BITOP OR bits bits one",
         "BITFIELD bits SET u8 0 1 SET u8 30000 1 | SETBIT far 800000 1 | SETRANGE far 200000 x",
         "EVAL redis.call('BITOP','NOT','t','bits');return{redis.call('BITCOUNT','t'),redis.call('DEL','t')} 2 t bits",
@@ -176,7 +178,13 @@ fn small_changes_give_replicas_the_same_values_and_versions() {
         assert!(bytes < SMALL_RECORD, "{lines}: {bytes} bytes");
     }
     assert_eq!(client.run("PFCOUNT all").integer(), Some(17));
-    let reads = ["ITEM.GET item f", "MGET all bits t a c"].map(words);
+    let reads = [
+        "ITEM.GET item f",
+        "MGET all bits t a c",
+        "HMGET h a b",
+        "HPEXPIRETIME h FIELDS 2 a b",
+    ]
+    .map(words);
     let before = client.pipeline(&reads);
     fail_over(&mut cluster, leader, follower);
     assert_eq!(cluster.client(follower).pipeline(&reads), before);

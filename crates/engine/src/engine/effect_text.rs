@@ -86,6 +86,10 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             let (key, element, value) = (text(key), text(element), text(value));
             write!(output, " set {kind:?} {key} {element} {value}")
         }
+        Effect::FieldExpireAt { key, field, at } => match at {
+            Some(at) => write!(output, " expire-field {} {} {at}", text(key), text(field)),
+            None => write!(output, " persist-field {} {}", text(key), text(field)),
+        },
         Effect::FieldUntil {
             key,
             field,

@@ -250,6 +250,7 @@ pub fn bytes_max(effect: &Effect<'_>) -> usize {
         | Effect::Sketch { value, .. } => value.len(),
         Effect::PutPadded { bytes, .. } | Effect::Splice { bytes, .. } => bytes.len(),
         Effect::ElementSet { element, value, .. } => element.len() + value.len(),
+        Effect::FieldExpireAt { field, .. } => field.len(),
         Effect::FieldUntil { field, value, .. } => field.len() + value.len(),
         Effect::ElementDelete { element, .. } => element.len(),
         Effect::BlockSet { block, .. } => block.len(),

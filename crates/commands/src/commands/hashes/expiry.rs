@@ -226,7 +226,18 @@ pub(super) fn change_fields<'f>(
     };
     let key = call.request.arg(1);
     let kind = Kind::Hash;
+    let omits_values = call.transaction.may_omit_values();
     let effects = changes.iter().map(|(&field, change)| match change {
+        Change::Until(_, at) if omits_values => Effect::FieldExpireAt {
+            key,
+            field,
+            at: Some(*at),
+        },
+        Change::Lasting(_) if omits_values => Effect::FieldExpireAt {
+            key,
+            field,
+            at: None,
+        },
         Change::Until(value, at) => element_effect(kind, key, (field, value, Some(*at))),
         Change::Lasting(value) => element_effect(kind, key, (field, value, None)),
         Change::Gone => Effect::ElementDelete {

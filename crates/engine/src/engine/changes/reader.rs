@@ -14,7 +14,7 @@ use crate::engine::history::SLICE_BYTES;
 use crate::engine::records::{COORDINATED, EFFECTS, FOLLOWED, RECEIVED};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY};
-use crate::store::effect::{Effects, MalformedEffect};
+use crate::store::effect::{Effect, Effects, MalformedEffect};
 use crate::wal::{LogOffset, Record, TailError, TailReader};
 
 /// A reader of the history. It keeps no segment from being removed.
@@ -111,7 +111,9 @@ fn check_values(sections: &[ChangeSection]) -> Result<(), Missing> {
     let mut effects = sections
         .iter()
         .flat_map(|it| Effects::new(it.database, &it.effects).map_while(Result::ok));
-    match effects.any(|(_, effect)| effect.copied_key().is_some()) {
+    match effects.any(|(_, effect)| {
+        effect.copied_key().is_some() || matches!(effect, Effect::FieldExpireAt { .. })
+    }) {
         true => Err(Missing::Lost),
         false => Ok(()),
     }

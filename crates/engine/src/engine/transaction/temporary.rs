@@ -53,14 +53,22 @@ impl<'p> Deletions<'p> {
 }
 
 impl Transaction<'_> {
+    /// Returns whether the record may lack values that replicas don't need.
+    #[doc(hidden)]
+    pub fn may_omit_values(&self) -> bool {
+        !self.is_replicated()
+            // A field may expire before a staged change of it is committed.
+            && !self.is_tentative
+            // Watchers get every value, such as a message in an outbox that is deleted at once.
+            && !self.engine.keeps_changes()
+            && self.engine.may_write(Capability::CompactRecords)
+    }
+
     /// Drops the effects that a later deletion supersedes. It is called once, after the last command.
     #[doc(hidden)]
     pub fn omit_temporary_keys(&mut self) {
         if self.payload.len() >= RECORD_BYTES_MIN
-            && !self.is_replicated()
-            // Watchers get every change, such as a message in an outbox that is deleted at once.
-            && !self.engine.keeps_changes()
-            && self.engine.may_write(Capability::CompactRecords)
+            && self.may_omit_values()
             && let Some(payload) = self.without_temporary_keys()
         {
             *self.payload = payload;

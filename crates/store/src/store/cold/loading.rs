@@ -43,7 +43,9 @@ impl Effect<'_> {
             | Effect::ElementDelete { kind, .. }
             | Effect::BlockSet { kind, .. }
             | Effect::RangeDelete { kind, .. } => Some(kind),
-            Effect::FieldUntil { .. } | Effect::HashCount { .. } => Some(Kind::Hash),
+            Effect::FieldUntil { .. } | Effect::FieldExpireAt { .. } | Effect::HashCount { .. } => {
+                Some(Kind::Hash)
+            }
             Effect::AttributeSet { .. }
             | Effect::AttributeDelete { .. }
             | Effect::StreamTrim { .. } => Some(Kind::Stream),

@@ -40,6 +40,8 @@
 //! | 32 | `Rename` | key, the other key's database, the other key |
 //! | 33 | marks the next effects as [`MovedFrom`] another key | database, key, number of effects |
 //! | 36 | skips the versions of effects that were left out | their number |
+//! | 37 | `FieldExpireAt` | expiry, key, field |
+//! | 38 | `FieldExpireAt` never | key, field |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
@@ -128,6 +130,14 @@ impl Effect<'_> {
                 put_bytes(out, key);
                 put_bytes(out, field);
                 put_bytes(out, value);
+            }
+            Effect::FieldExpireAt { key, field, at } => {
+                out.push(if at.is_some() { 37 } else { 38 });
+                if let Some(at) = at {
+                    out.extend_from_slice(&at.to_le_bytes());
+                }
+                put_bytes(out, key);
+                put_bytes(out, field);
             }
             Effect::ElementDelete { kind, key, element } => {
                 out.extend_from_slice(&[12, kind as u8]);

@@ -298,6 +298,11 @@ impl<'a> Effects<'a> {
                     key: self.bytes()?,
                     edit: self.bytes()?,
                 },
+                tag @ (37 | 38) => Effect::FieldExpireAt {
+                    at: if tag == 37 { Some(self.fixed()?) } else { None },
+                    key: self.bytes()?,
+                    field: self.bytes()?,
+                },
                 _ => return None,
             };
             self.stamp.version = self.stamp.version.successor();

@@ -217,6 +217,15 @@ pub enum Effect<'a> {
         /// When the field expires.
         at: u64,
     },
+    /// An existing field of a hash expires at this time, or never. Not in replicated partitions.
+    FieldExpireAt {
+        /// The key.
+        key: &'a [u8],
+        /// The field.
+        field: &'a [u8],
+        /// New expiry; `None` removes it.
+        at: Option<u64>,
+    },
     /// An element of a collection is deleted, and the key with the last one.
     ElementDelete {
         /// Type of the collection.
@@ -434,6 +443,7 @@ impl<'a> Effect<'a> {
                 | Effect::BlockSet { .. }
                 | Effect::Rename { .. }
                 | Effect::FieldUntil { .. }
+                | Effect::FieldExpireAt { .. }
                 | Effect::AttributeSet { .. }
                 | Effect::Count { .. }
                 | Effect::HashCount { .. }
@@ -456,6 +466,7 @@ impl<'a> Effect<'a> {
     fn suits(&self, half: Half) -> bool {
         match self {
             Effect::PutPadded { .. }
+            | Effect::FieldExpireAt { .. }
             | Effect::Splice { .. }
             | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
@@ -483,6 +494,7 @@ impl<'a> Effect<'a> {
             | Effect::ExpireAt { key, .. }
             | Effect::ElementSet { key, .. }
             | Effect::FieldUntil { key, .. }
+            | Effect::FieldExpireAt { key, .. }
             | Effect::ElementDelete { key, .. }
             | Effect::BlockSet { key, .. }
             | Effect::Rename { key, .. }

@@ -10,7 +10,7 @@ use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
 use crate::store::collection::{Bounds, Collection, SmallMut};
 use crate::store::effect::{AsEffect, Effect, Effects, Kind, MalformedEffect, StringEncoding};
-use crate::store::entry::{Entry, Parts};
+use crate::store::entry::{Entry, Parts, element_effect};
 use crate::store::keyspace::Keyspace;
 
 impl Partition {
@@ -138,6 +138,9 @@ impl Partition {
                 self.apply_module(database, effect, (version, access));
             }
             Effect::Operation { .. } => self.note_operation(database, effect, version),
+            Effect::FieldExpireAt { key, field, at } => {
+                self.expire_field((database, key, field), at, (version, access))
+            }
             Effect::ExpireAt { key, at } => {
                 self.update(database, key, version, |entry| entry.set_expire_at(at));
             }
@@ -263,6 +266,25 @@ impl Partition {
             discard(&mut self.garbage, entry);
         }
         self.lapse_fields(database, key, hash, now_ms);
+    }
+
+    /// Sets a field to its own value with another expiry, so that observers need no further case.
+    #[inline(never)]
+    fn expire_field(
+        &mut self,
+        (database, key, field): (DatabaseId, &[u8], &[u8]),
+        at: Option<u64>,
+        (version, access): (Version, &AccessClock),
+    ) {
+        self.remove_expired(database, key, version);
+        self.require(database, key, Kind::Hash);
+        let entry = self.entry(database, key).filter(|it| !it.is_cold());
+        let Some(value) = entry.and_then(|it| Some(it.hash()?.value(field)?.to_vec())) else {
+            // The key is damaged, or a replay lacks it.
+            return self.update(database, key, version, |_| ());
+        };
+        let set = element_effect(Kind::Hash, key, (field, &value, at));
+        self.apply_effect(database, &set, version, access);
     }
 
     /// Applies an effect that deletes a range of elements.

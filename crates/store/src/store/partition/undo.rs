@@ -66,9 +66,9 @@ impl ElementsBefore {
             | Effect::ElementDelete {
                 kind, element: e, ..
             } => (kind, vec![element(e)]),
-            Effect::HashCount { field, .. } | Effect::FieldUntil { field, .. } => {
-                (Kind::Hash, vec![element(field)])
-            }
+            Effect::HashCount { field, .. }
+            | Effect::FieldUntil { field, .. }
+            | Effect::FieldExpireAt { field, .. } => (Kind::Hash, vec![element(field)]),
             Effect::AttributeSet { name, .. } | Effect::AttributeDelete { name, .. } => {
                 (Kind::Stream, vec![attribute(name)])
             }
@@ -191,7 +191,9 @@ impl Partition {
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // After an expiry in the past, the next lookup removes the key, or a field that may be its last.
         let ends = match *effect {
-            Effect::ExpireAt { at: Some(at), .. } | Effect::FieldUntil { at, .. } => at < now_ms,
+            Effect::ExpireAt { at: Some(at), .. }
+            | Effect::FieldUntil { at, .. }
+            | Effect::FieldExpireAt { at: Some(at), .. } => at < now_ms,
             _ => false,
         };
         let found_unexpired =

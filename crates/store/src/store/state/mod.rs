@@ -237,6 +237,7 @@ impl KeyState {
             | Effect::RangeDelete { .. }
             | Effect::Clear
             | Effect::Operation { .. }
+            | Effect::FieldExpireAt { .. }
             | Effect::Swap { .. } => {
                 debug_assert!(false, "not a change that can be merged into a key");
                 Merged::Known

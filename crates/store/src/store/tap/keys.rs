@@ -15,6 +15,8 @@ type Scored<'a> = (f64, &'a [u8]);
 
 pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
     match (*effect, old) {
+        // It is applied as another effect, which is told.
+        (Effect::FieldExpireAt { .. }, _) => {}
         // It is damaged, or of another type.
         (_, Some(old)) if old.is_cold() && effect.needs_value() => out.restate(),
         (

@@ -39,7 +39,10 @@ impl SavedElements {
             {
                 smallvec![saved(small, element)?]
             }
-            (Effect::FieldUntil { field, .. }, Kind::Hash) if small.len() > 1 => {
+            (
+                Effect::FieldUntil { field, .. } | Effect::FieldExpireAt { field, .. },
+                Kind::Hash,
+            ) if small.len() > 1 => {
                 smallvec![saved(small, field)?]
             }
             (
