@@ -5,7 +5,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use coterie_harness::{Cluster, Connection, Link, Options, Program, Server, Setup, wait_until};
+use coterie_harness::{
+    Cluster, Connection, Link, Options, Program, Server, Setup, large_values, wait_until,
+};
 
 use super::churn::{Churn, LIBRARY, info, run, wait_until_equal};
 
@@ -67,6 +69,35 @@ fn each_server_loads_its_export() {
     wait_until("nothing is kept up", || {
         info(client, "repl_backlog_active") == "0"
     });
+}
+
+#[test]
+fn each_server_loads_values_that_were_written_in_parts() {
+    let server = Server::subject();
+    let client = &mut server.connect();
+    for key in large_values::KEYS {
+        large_values::write(client, key, 0..300, 0);
+        large_values::write(client, key, 290..300, 1);
+    }
+    let lines = [
+        "COPY hash plain",
+        "HEXPIRE hash 9000 FIELDS 2 7 8",
+        "EXPIRE zset 9000",
+        "XGROUP CREATE stream g 0",
+        "XREADGROUP GROUP g c COUNT 3 STREAMS stream >",
+    ];
+    run(client, &lines);
+    for (reader, program) in [
+        ("8", Program::Redis8),
+        ("valkey9", Program::Valkey),
+        ("7", Program::Oracle),
+    ] {
+        let report = load(server.port(), reader, program, client);
+        assert_eq!(
+            report.contains("2 hash fields were written without"),
+            reader == "7"
+        );
+    }
 }
 
 #[test]

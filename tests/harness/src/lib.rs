@@ -7,6 +7,7 @@ pub mod cold;
 mod connection;
 pub mod install;
 mod internal;
+pub mod large_values;
 mod native_proxy;
 pub mod pages;
 mod ports;

@@ -53,12 +53,16 @@ fn stalled_watchers_are_evicted_and_free_their_memory() {
     if !page.to_string().contains("hset") {
         polling.call(&["COTERIE.WATCH", &page.items()[0].text(), "KEY", "routes"]);
     }
-    client.expect_ok("CONFIG SET maxmemory-clients 8mb");
+    // Each holds only a part of the hash.
+    assert!(client.info("working_memory_transfer") > 0);
+    client.expect_ok("CLIENT NO-EVICT on");
+    client.expect_ok("CONFIG SET maxmemory-clients 128kb");
     wait_until("the evictions", || {
         client.info("evicted_clients") > stalled.len() as u64
     });
     wait_until("their memory is free", || {
-        (client.info("used_memory") as usize) < before + 12 * MIB
+        client.info("working_memory_transfer") == 0
+            && (client.info("used_memory") as usize) < before + 12 * MIB
     });
     assert!(polling.is_closed());
 }

@@ -4,6 +4,7 @@ mod cluster;
 mod events;
 mod eventual;
 mod history;
+mod large_values;
 mod module_values;
 mod requests;
 mod streaming;

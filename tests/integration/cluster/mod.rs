@@ -15,6 +15,7 @@ mod guarantees;
 mod healing;
 mod intersections;
 mod large_changes;
+mod large_values;
 mod layouts;
 mod members;
 mod messages;
