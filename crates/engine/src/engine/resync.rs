@@ -200,7 +200,10 @@ impl Engine {
         }
         self.waited_keys.changed(database, effects);
         drop(held);
+        // The copies of diverged keys wait until the old values are freed, since there may be no room for both.
+        let diverged = (kind == REWOUND).then(|| guard.take_garbage());
         self.free(guard);
+        drop(diverged);
         Ok(true)
     }
 
