@@ -63,7 +63,7 @@ impl Change {
 pub(super) struct Checked {
     /// Their number. Each takes a version.
     pub effects: u64,
-    /// The same with each element that a block inserts by itself.
+    /// The sum of their [`Effect::steps`].
     pub steps: u64,
     /// Whether any are marked as moved from another key.
     pub has_moves: bool,
@@ -213,7 +213,7 @@ impl Engine {
                 return Err(MalformedEffect { at: 0 });
             }
             checked.effects += 1;
-            checked.steps += effect.element_block().map_or(1, |it| u64::from(it.count()));
+            checked.steps += effect.steps() as u64;
             checked.has_moves |= reader.moved_from().is_some();
             checked.may_take_long |= effect.may_take_long();
         }

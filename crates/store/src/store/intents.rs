@@ -63,6 +63,15 @@ pub struct Staged {
 }
 
 impl Staged {
+    /// Returns the sum of [`Effect::steps`].
+    #[doc(hidden)]
+    pub fn steps(&self) -> usize {
+        Effects::new(DatabaseId::DEFAULT, &self.effects)
+            .flatten()
+            .map(|it| it.1.steps())
+            .sum()
+    }
+
     /// Returns what the next step starts from: the working copy, or else the effects.
     pub fn check_out(&mut self) -> Staged {
         if self.working_copy.0.is_none() {

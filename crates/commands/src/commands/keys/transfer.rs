@@ -2,6 +2,7 @@
 
 use coterie_base::seams::Limit;
 use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_executor::executor::working_memory::reserve;
 use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_store::store::effect::{Effect, EncodedValue};
@@ -34,6 +35,10 @@ pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> Command
         return Ok(());
     }
     call.haste.allow_bytes(entry.allocated_bytes())?;
+    if !call.transaction.covers(to.1) {
+        // In a distributed transaction, the other partition may build the value before this one deletes it.
+        check_allocation(call.node, call.transaction, entry.allocated_bytes())?;
+    }
     // Only a move may do this, since two keys must not go on sharing their derived state.
     let is_huge = entry
         .module()
@@ -48,6 +53,7 @@ pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> Command
         call.transaction.move_by_value(source, to, &value);
         return Ok(());
     } else {
+        let _second_copy = reserve(call.node, entry.allocated_bytes())?;
         copy_by_value(call, from, to)?;
     }
     call.transaction

@@ -292,6 +292,9 @@ fn make_room(call: &mut Call<'_, '_>, intent: &Intent) -> CommandResult {
         .map(|(key, value)| Effect::encoded_bytes_max(key, value))
         .sum();
     call.haste.allow_bytes(bytes)?;
+    let staged = intent.changes.values().flat_map(|it| it.values());
+    call.haste
+        .allow_elements(staged.map(|it| it.steps()).sum())?;
     // Its steps have found room, and it may be decided by now.
     let _overdraft = Overdraft::allow();
     call.reserve_bytes(bytes + Effect::encoded_bytes_max(call.request.bytes_max(), 0))

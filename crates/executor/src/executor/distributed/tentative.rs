@@ -313,6 +313,7 @@ fn replay_key(
 ) -> CommandResult {
     call.haste
         .allow_bytes(call.transaction.changed_bytes() + staged.effects.len())?;
+    call.haste.allow_elements(staged.steps())?;
     // The lookup removes expired fields, for whose rollback a change would copy the whole hash.
     call.transaction.is_there(database, key);
     call.transaction

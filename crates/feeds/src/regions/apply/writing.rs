@@ -48,6 +48,11 @@ impl<'e> Writing<'e> {
                 _ => runs.push((database, vec![effect])),
             }
         }
+        let blocks = runs
+            .iter()
+            .flat_map(|it| &it.1)
+            .filter(|it| it.element_block().is_some());
+        call.haste.allow_elements(blocks.map(Effect::steps).sum())?;
         Ok(Writing(runs))
     }
 

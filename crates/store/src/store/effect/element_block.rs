@@ -31,6 +31,12 @@ pub struct ElementBlock<'a> {
 }
 
 impl<'a> Effect<'a> {
+    /// Returns the work of applying it, in insertions of an element. A block of a list or stream is inserted whole.
+    #[inline]
+    pub fn steps(&self) -> usize {
+        self.element_block().map_or(1, |it| it.count.into())
+    }
+
     /// Returns the block of a hash, set or sorted set that it sets.
     #[inline]
     pub fn element_block(&self) -> Option<ElementBlock<'a>> {
@@ -49,10 +55,6 @@ impl<'a> Effect<'a> {
 }
 
 impl<'a> ElementBlock<'a> {
-    pub fn count(self) -> u16 {
-        self.count
-    }
-
     pub(super) fn is_valid(mut self) -> bool {
         (0..self.count).all(|_| self.read().is_some()) && self.bytes.is_empty()
     }
