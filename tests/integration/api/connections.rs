@@ -185,3 +185,27 @@ async fn streams_of_http2_do_not_wait_for_each_other() {
         assert_eq!(body.to_bytes(), format!(r#"{{"result":{result}}}"#));
     }
 }
+
+#[tokio::test]
+async fn reads_that_arrive_together_keep_to_the_limit_of_their_connection() {
+    let (server, api) = api::server(&[("client-query-buffer-limit", "4mb")]);
+    server.connect().run("SETRANGE v 2000000 x");
+    let stream = tokio::net::TcpStream::connect(("127.0.0.1", api.port))
+        .await
+        .unwrap();
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+        .await
+        .unwrap();
+    tokio::spawn(connection);
+    let pending = [(); 40].map(|()| {
+        let request = hyper::Request::get(api.url() + "/get/v").body(Empty::<Bytes>::new());
+        sender.send_request(request.unwrap())
+    });
+    let mut unread = Vec::new();
+    for response in pending {
+        unread.push(response.await.unwrap());
+    }
+    let count = |status: u16| unread.iter().filter(|it| it.status() == status).count();
+    assert!((1..=4).contains(&count(200)), "{} are held", count(200));
+    assert_eq!(count(200) + count(503), unread.len());
+}

@@ -122,16 +122,12 @@ fn concurrent_creations_share_maxmemory() {
 }
 
 #[test]
-fn a_dump_needs_room_in_the_machine_but_not_below_maxmemory() {
+fn a_dump_needs_room_in_the_pool_but_not_below_maxmemory() {
     let server = server();
     let client = &mut server.connect();
     client.expect_ok("CMS.INITBYDIM k 100000 1");
     client.expect_ok("CONFIG SET maxmemory 1");
     assert!(!client.run("DUMP k").is_error(""));
-    client.expect_ok("CONFIG SET maxmemory 100000gb");
-    // Each counts as 4 GiB, none of which is allocated.
-    for key in 0..=client.info("total_system_memory") >> 32 {
-        client.expect_ok(&format!("CMS.INITBYDIM {key} 1073741824 1"));
-    }
+    client.expect_ok("CONFIG SET max-working-memory 1mb");
     assert!(client.run("DUMP k").is_error("OOM This command needs"));
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use coterie_base::working_memory::{Consumer, MemoryPool};
 
@@ -15,6 +15,8 @@ const STALLED_AFTER_MS: u64 = 1000;
 #[derive(Default)]
 pub struct SlowClients {
     seen: HashMap<u64, Progress>,
+    /// The chosen clients whose tasks have yet to end, with their bytes and the time until which others are spared for them.
+    leaving: Vec<(Weak<Client>, usize, u64)>,
     /// Whether the last check has found clients to hold far more than the pool.
     was_overrun: bool,
 }
@@ -35,11 +37,18 @@ impl SlowClients {
         pool: &MemoryPool,
         now_ms: u64,
     ) -> Vec<Arc<Client>> {
-        let buffers = pool.used_by(Consumer::Client) + pool.used_by(Consumer::Reply);
+        self.leaving
+            .retain(|(client, _, until_ms)| client.strong_count() > 0 && now_ms < *until_ms);
+        let leaving = self.leaving.iter().map(|(_, bytes, _)| bytes).sum();
+        let buffers = (pool.used_by(Consumer::Client) + pool.used_by(Consumer::Reply))
+            .saturating_sub(leaving);
         let mut overrun = buffers.saturating_sub(pool.limit().saturating_add(pool.limit() / 2));
         // A message to many subscribers overdraws it for a moment, however fast they read.
         let was_overrun = std::mem::replace(&mut self.was_overrun, overrun > 0);
-        let (mut shortage, mut chosen) = (pool.shortage().min(buffers), Vec::new());
+        let (mut shortage, mut chosen) = (
+            pool.shortage().saturating_sub(leaving).min(buffers),
+            Vec::new(),
+        );
         if shortage == 0 {
             return chosen;
         }
@@ -48,6 +57,11 @@ impl SlowClients {
             if shortage > 0 && is_stalled || overrun > 0 && was_overrun {
                 shortage = shortage.saturating_sub(progress.held_bytes);
                 overrun = overrun.saturating_sub(progress.held_bytes);
+                self.leaving.push((
+                    Arc::downgrade(&client),
+                    progress.held_bytes,
+                    now_ms + STALLED_AFTER_MS,
+                ));
                 chosen.push(client);
             }
         }
@@ -106,7 +120,10 @@ mod tests {
         };
         assert!(chosen(8, 0).is_empty() && chosen(9, 1000).is_empty());
         assert_eq!(chosen(8, 1000), [2]);
-        assert_eq!(chosen(5, 1100), [2, 3]);
-        assert_eq!(chosen(5, 1200), [1]);
+        clients.remove(3);
+        let _leaving = clients.get(2).inspect(|it| clients.kill(it));
+        assert!(chosen(5, 1100).is_empty() && chosen(5, 1200).is_empty());
+        assert!(chosen(3, 1300).is_empty());
+        assert_eq!(chosen(3, 1400), [1]);
     }
 }

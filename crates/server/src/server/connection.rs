@@ -160,8 +160,10 @@ impl<S: Stream> Connection<S> {
             }
             Some(End::Finished | End::Closed) | None => {}
         }
+        let is_memory_needed = self.session.outstanding.memory.bytes() > 0
+            && self.node.engine.working_memory().shortage() > 0;
         // The reply to `CLIENT KILL` of this connection itself may still have to be sent.
-        if !self.incomplete && self.output.unsent() > 0 {
+        if !self.incomplete && !is_memory_needed && self.output.unsent() > 0 {
             let deadline = Instant::now() + Duration::from_secs(1);
             let _ = Box::pin(timeout_at(deadline, self.flush())).await;
         }

@@ -13,7 +13,8 @@ use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use super::whole_values;
 use crate::config::Config;
-use crate::executor::admission::resources::{check_allocation, check_buffers};
+use crate::executor::admission::resources::check_allocation;
+use crate::executor::working_memory;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, AnyValue};
 use crate::store::effect::{Effect, Kind, StringEncoding};
@@ -33,11 +34,15 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     match call.transaction.find(call.database, key) {
         None => call.reply.null(),
         Some(entry) => {
-            if let Some(value) = entry.module() {
-                call.haste.allow_bytes(value.rdb_work())?;
-                // The fields, their compressed form and the payload exist at once.
-                check_buffers(call.transaction, 3 * value.encoded_bytes_max())?;
-            }
+            let bytes = match entry.module() {
+                Some(value) => {
+                    call.haste.allow_bytes(value.rdb_work())?;
+                    // The fields, their compressed form and the payload exist at once.
+                    3 * value.encoded_bytes_max()
+                }
+                None => 2 * entry.value_bytes(),
+            };
+            let mut memory = working_memory::reserve(call.node, bytes)?;
             loader.load_whole(entry)?;
             let is_compact = is_held_compactly(entry, &config);
             let payload = match config.redis_version.is_before_7_2() {
@@ -45,6 +50,7 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
                 true => rdb::encode(entry, is_compact),
                 false => rdb::dump::encode(entry, is_compact, now_ms),
             };
+            memory.iter_mut().for_each(|it| it.resize(payload.len()));
             call.reply.bulk(&payload);
         }
     }

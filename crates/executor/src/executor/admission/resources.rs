@@ -81,15 +81,6 @@ pub fn check_allocation(node: &Node, transaction: &Transaction<'_>, bytes: usize
     })
 }
 
-/// Checks that the machine has room for buffers. `maxmemory` does not bound them, so that keys can leave a full server.
-pub fn check_buffers(transaction: &Transaction<'_>, bytes: usize) -> CommandResult {
-    if bytes <= UNCHECKED_BYTES {
-        return Ok(());
-    }
-    let machine = machine_bytes();
-    claim(transaction, bytes, |used| machine.saturating_sub(used))
-}
-
 fn machine_bytes() -> u64 {
     crate::system::total_memory().min(crate::system::calls().memory_limit().unwrap_or(u64::MAX))
 }

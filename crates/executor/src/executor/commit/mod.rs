@@ -10,6 +10,7 @@ pub(super) mod walked;
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::Consumer;
 use tokio::time::{Instant, timeout};
 
 use super::forward::batching;
@@ -17,6 +18,7 @@ use super::forward::time_limit::{request_bytes, time_limit};
 use super::reply::{Edit, Replies, WRITE_UNKNOWN, apply, error};
 use super::reply_limit::{self, Budget};
 use super::session::{Origin, Session};
+use super::working_memory;
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
 use crate::replication::Replication;
@@ -99,7 +101,10 @@ pub(super) async fn corrections(
     let forwards = outstanding.forwards.iter();
     let forwarded = forwards.map(|forward| request_bytes(forward.request.request()));
     let batched = outstanding.batches.iter().map(|batch| batch.items.len());
-    let bytes = outstanding.record_bytes + forwarded.chain(batched).sum::<usize>();
+    let sent_bytes = forwarded.chain(batched).sum();
+    // The requests are kept for another attempt.
+    let _requests = working_memory::charge(node, Consumer::Command, sent_bytes);
+    let bytes = outstanding.record_bytes + sent_bytes;
     let deadline = origin.deadline;
     let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
     let mut edits = Vec::new();

@@ -19,7 +19,7 @@ use super::routing::router::{Levels, NO_KEY, may_lock_any};
 use super::session::{Origin, Session, track_read};
 use super::spec::{CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
 use super::statistics::show_script;
-use super::{Call, CommandError, CommandResult, Deferred};
+use super::{Call, CommandError, CommandResult, Deferred, Haste};
 use crate::engine::{Moment, Scope, Transaction};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
@@ -278,6 +278,9 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
             true => node.engine.begin_inline(scope, moment, payload),
             false => narrowing::begin(node, way, (scope, named), moment, payload)?,
         };
+        if let Haste::Aside(_) = session.haste {
+            reserve_arguments(&transaction, &session.haste, &data)?;
+        }
         step.check_leader(&mut transaction)?;
         match run_locked(step, &mut transaction)? {
             Ran::Replied => {}
@@ -290,6 +293,22 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
     };
     step.await_record(record);
     Ok(Ran::Replied)
+}
+
+/// Reserves the copy of a long write's arguments in its record, unless its value keeps the request's buffer.
+#[cold]
+fn reserve_arguments(
+    transaction: &Transaction<'_>,
+    haste: &Haste,
+    data: &Data<'_>,
+) -> CommandResult {
+    let flags = data.spec.flags;
+    if flags.contains(Flags::DENYOOM) && !flags.intersects(Flags::INTERNAL | Flags::TWO_PHASE) {
+        let copied = data.request.iter().filter(|it| haste.shared(it).is_none());
+        let bytes = copied.map(<[u8]>::len).sum();
+        transaction.reserve_changes(bytes, || bytes)?;
+    }
+    Ok(())
 }
 
 #[inline(always)]

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::working_memory::Consumer;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::sync::oneshot;
@@ -24,7 +25,7 @@ use crate::executor::retry::{Retry, Thread, retry};
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Handler};
 use crate::executor::statistics::Pending;
-use crate::executor::{CommandError, CommandResult, commit, table};
+use crate::executor::{CommandError, CommandResult, commit, table, working_memory};
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 use crate::seams::has_threads;
@@ -130,6 +131,8 @@ impl Forwarded {
 
     /// Executes it however long that takes, on another thread if necessary.
     pub async fn execute(&mut self, node: &Arc<Node>) -> Executed {
+        let _memory =
+            working_memory::charge(node, Consumer::Command, self.request.allocated_bytes());
         // This wait comes first, so that the checks of the attempt are not out of date at its end.
         if !self.may_take_long()
             && let Some(id) = self.locked_partition(node)
