@@ -27,7 +27,7 @@ pub(super) trait Sampled<'h>: Weighed {
     fn len(self) -> usize;
     /// Returns all elements.
     fn list(self) -> Vec<Pair<'h>>;
-    /// Returns an element near a random point.
+    /// Returns a random element.
     fn near(self, random: u64) -> Option<Pair<'h>>;
 }
 
@@ -95,7 +95,7 @@ impl<'h> Sampled<'h> for SortedSetView<'h> {
 pub enum Urn<'h, E> {
     /// All elements, which have the same chance.
     Listed(Vec<Pair<'h>>),
-    /// A large collection. The element near a random point is drawn.
+    /// A large collection, which draws its elements itself.
     Sampled(E),
 }
 

@@ -60,12 +60,6 @@ impl<T> Bucket<T> {
         }
     }
 
-    /// Number of elements: each tag has its high bit set.
-    fn len(&self) -> usize {
-        let high = u64::from_le_bytes([0x80; 8]) >> 8;
-        (u64::from_le_bytes(self.head) & high).count_ones() as usize
-    }
-
     fn elements(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().flatten()
     }
@@ -134,10 +128,6 @@ impl<T> Buckets<T> {
 
     pub fn len(&self) -> usize {
         self.length
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.length == 0
     }
 
     /// Returns whether the next insertion makes the table grow.
@@ -246,26 +236,18 @@ impl<T> Buckets<T> {
         self.all.iter().flat_map(Bucket::elements)
     }
 
-    /// Returns the element at an index of [`Buckets::iter`].
-    pub fn nth(&self, mut index: usize) -> Option<&T> {
-        for bucket in &self.all {
-            match index.checked_sub(bucket.len()) {
-                Some(rest) => index = rest,
-                None => return bucket.elements().nth(index),
-            }
-        }
-        None
+    pub fn slots(&self) -> usize {
+        self.all.len() * SLOTS
     }
 
-    /// Iterates over all elements, beginning at a random one. The table must not be empty.
-    pub fn iter_from(&self, random: usize) -> impl Iterator<Item = &T> {
-        let first = random % self.all.len();
-        let within = random / self.all.len() % self.all[first].len().max(1);
-        let buckets = self.all[first..].iter().chain(&self.all[..=first]);
-        buckets
-            .flat_map(Bucket::elements)
-            .skip(within)
-            .take(self.length)
+    pub fn is_occupied(&self, slot: usize) -> bool {
+        self.at((slot / SLOTS, slot % SLOTS)).is_some()
+    }
+
+    /// Iterates over the elements from a slot on, and then over all of them.
+    pub fn cycle_from(&self, slot: usize) -> impl Iterator<Item = &T> {
+        let slots = self.all[slot / SLOTS..].iter().flat_map(|it| &it.slots);
+        slots.skip(slot % SLOTS).flatten().chain(self.iter())
     }
 
     pub fn into_elements(self) -> impl Iterator<Item = T> {
@@ -317,7 +299,7 @@ mod tests {
             }
             prop_assume!(!model.is_empty());
             prop_assert_eq!(table.len(), model.len());
-            prop_assert_eq!(table.iter_from(random).copied().collect::<BTreeSet<_>>(), model);
+            prop_assert_eq!(table.cycle_from(random % table.slots()).take(table.len()).copied().collect::<BTreeSet<_>>(), model);
         }
     }
 }

@@ -15,9 +15,6 @@ use crate::store::effect::Kind;
 use crate::store::entry::Entry;
 use crate::store::table::{Table, position};
 
-/// Largest table in which all elements have the same chance in a sample. It takes a walk over the buckets.
-const UNIFORM_MAX: usize = 512;
-
 /// Container of a collection's entries, chosen by kind.
 pub enum Elements {
     /// For hashes and sets.
@@ -286,11 +283,6 @@ impl Elements {
     /// Visits elements near a random one; see `Table::sample`. Does nothing for a sequence.
     pub fn sample(&self, random: u64, count: usize, visit: impl FnMut(&Entry)) {
         match self {
-            Elements::Table(table) if table.len() <= UNIFORM_MAX => {
-                let first = random as usize % table.len().max(1);
-                let indices = (first..table.len()).chain(0..first).take(count);
-                indices.filter_map(|index| table.nth(index)).for_each(visit);
-            }
             Elements::Table(table) => table.sample(random, count, visit),
             Elements::Sorted(sorted) => sorted.sample(random, count, visit),
             Elements::Sequence(_) | Elements::Blocks(_) => {}

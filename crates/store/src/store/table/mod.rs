@@ -8,6 +8,7 @@
 
 mod layout;
 mod positions;
+mod sampling;
 #[cfg(test)]
 mod tests;
 
@@ -303,39 +304,6 @@ impl<T: Hashed> Table<T> {
             }
         });
         (due, segment.positions().end)
-    }
-
-    /// Visits elements near a random point, for sampling: up to `count` in bucket order, from a segment
-    /// chosen by `random`. Visits at least one if there is any.
-    pub fn sample(&self, random: u64, count: usize, mut visit: impl FnMut(&T)) {
-        if self.is_empty() {
-            return;
-        }
-        let slots = self.directory.len();
-        let mut slot = prefix_of(random << 32 >> (64 - POSITION_BITS), self.depth) as usize;
-        // Segments may be empty, but not all are.
-        while self.segments[self.directory[slot] as usize]
-            .elements
-            .is_empty()
-        {
-            slot = (slot + 1) % slots;
-        }
-        let elements = &self.segments[self.directory[slot] as usize].elements;
-        elements
-            .iter_from((random >> 32) as usize)
-            .take(count)
-            .for_each(&mut visit);
-    }
-
-    /// Returns the element at an index of [`Table::iter`]. Walks over the segments, and over the buckets of one.
-    pub(super) fn nth(&self, mut index: usize) -> Option<&T> {
-        for Segment { elements, .. } in &self.segments {
-            match index.checked_sub(elements.len()) {
-                Some(rest) => index = rest,
-                None => return elements.nth(index),
-            }
-        }
-        None
     }
 
     /// Iterates over all elements, in no particular order.

@@ -123,6 +123,5 @@ proptest! {
         table.sample(random, 5, |e| sampled.push(e.0));
         prop_assert!(!sampled.is_empty() && sampled.len() <= 5);
         prop_assert!(sampled.iter().all(|n| numbers.contains(n)));
-        prop_assert!((0..=numbers.len()).filter_map(|index| table.nth(index)).eq(table.iter()));
     }
 }
