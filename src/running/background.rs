@@ -38,6 +38,7 @@ pub async fn expire(node: Arc<Node>) {
         let config = node.config.load_full();
         clock::next_tick(Duration::from_secs(1) / config.hz.max(1)).await;
         node.recover_messages();
+        node.engine.age_birth_pins();
         node.forget_expiries().await;
         if !node.active_expire.load(Relaxed) || node.messages.is_backlogged() {
             continue;

@@ -3,6 +3,7 @@
 
 mod backlog;
 pub mod backup;
+mod birth_pins;
 pub mod changes;
 mod checkpoint;
 pub mod chunks;
@@ -191,6 +192,8 @@ pub struct Engine {
     /// See [`Transaction::claim_memory`].
     claimed_bytes: Mutex<u64>,
     eviction: eviction::Pool,
+    /// See [`Engine::age_birth_pins`].
+    new_birth_pins: std::sync::atomic::AtomicUsize,
     tiering: Arc<Tiering>,
     checkpoints: Checkpoints,
     marks: replicated::Marks,

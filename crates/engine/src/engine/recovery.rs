@@ -179,6 +179,7 @@ pub(super) fn open(
         prior_votes: Default::default(),
         discarded_files: Default::default(),
         everywhere: Default::default(),
+        new_birth_pins: 0.into(),
         sibling_databases: Default::default(),
         has_sibling_databases: Default::default(),
         cluster_format: ClusterVersion::OLDEST_WRITTEN.format().into(),

@@ -147,7 +147,7 @@ pub fn seen(call: &mut Call<'_, '_>) -> CommandResult {
     let keys = call.request.skip(1);
     call.reply.array(keys.len());
     for key in keys.iter() {
-        let fingerprint = call.transaction.fingerprint(call.database, key);
+        let fingerprint = call.transaction.watch(call.database, key);
         call.reply.integer(fingerprint as i64);
     }
     Ok(())

@@ -79,7 +79,7 @@ fn watch(
             session.watched.push(Watched {
                 database,
                 key: key.to_vec(),
-                seen: Seen::Here(transaction.fingerprint(database, key)),
+                seen: Seen::Here(transaction.watch(database, key)),
             });
         }
     }

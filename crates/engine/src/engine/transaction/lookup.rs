@@ -129,6 +129,22 @@ impl Transaction<'_> {
         }
     }
 
+    /// Returns the fingerprint of a key, and keeps the creation of other keys from changing it.
+    #[doc(hidden)]
+    pub fn watch(&mut self, database: DatabaseId, key: &[u8]) -> u64 {
+        let index = self.guard(key);
+        let guard = &mut self.guards[index];
+        if self.actor.is_none()
+            && guard
+                .live_version(database, key, self.moment.now_ms)
+                .is_none()
+            && guard.pin_births(database, key)
+        {
+            self.engine.note_birth_pin();
+        }
+        self.fingerprint(database, key)
+    }
+
     /// Returns the digest of everything known of a key; 0 for nothing.
     pub fn digest(&self, database: DatabaseId, key: &[u8]) -> u64 {
         self.guards[self.guard(key)].digest(database, key)

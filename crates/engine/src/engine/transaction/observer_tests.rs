@@ -182,6 +182,9 @@ impl Observed {
         for database in DATABASES {
             fill(&mut store.lock(own), database);
             store.lock(own).subscribe(database, &index);
+            for (id, key) in store.ids().flat_map(|id| KEYS.map(|key| (id, key))) {
+                store.lock(id).pin_births(database, key);
+            }
         }
         let before = Vec::from_iter(store.ids().map(|id| counters(&store.lock(id))));
         for mut guard in store.ids().map(|id| store.lock(id)) {

@@ -1,6 +1,7 @@
 //! A run of slots with its data: the unit of locking, logging, checkpointing and, later, placement.
 
 mod apply;
+mod births;
 mod copying;
 mod due;
 mod journal;
@@ -33,6 +34,7 @@ use super::region::{Access, RegionTable};
 use super::replica::Replica;
 use super::replies::LargeReplies;
 use super::state::Context;
+use births::Births;
 use observers::{Cause, Observers, Removal};
 use ordered::Ordered;
 use time::{Time, note_removal};
@@ -92,16 +94,7 @@ pub struct Partition {
     used: UsedKeys,
     /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
     joined: Epoch,
-    /// Number of keys created, by hash: a caller that found a key absent can tell later whether it was created
-    /// since.
-    births: Box<[u32; BIRTH_COUNTERS]>,
-}
-
-/// Number of counters. Keys that share one cause false alarms, which are rarer the more there are.
-const BIRTH_COUNTERS: usize = 256;
-
-fn birth_counter(database: DatabaseId, hash: u64) -> usize {
-    (hash as usize).wrapping_add(database.index()) % BIRTH_COUNTERS
+    births: Births,
 }
 
 impl Partition {
@@ -126,18 +119,8 @@ impl Partition {
             follows: false,
             used: UsedKeys::default(),
             joined: Epoch::default(),
-            births: Box::new([0; BIRTH_COUNTERS]),
+            births: Births::new(),
         }
-    }
-
-    /// Number of creations of this key, and of others that share its counter.
-    pub fn births(&self, database: DatabaseId, key: &[u8]) -> u32 {
-        self.births[birth_counter(database, self.hash(key))]
-    }
-
-    fn count_birth(&mut self, database: DatabaseId, hash: u64) {
-        let count = &mut self.births[birth_counter(database, hash)];
-        *count = count.wrapping_add(1);
     }
 
     /// Seed of the hashes.

@@ -10,10 +10,11 @@ impl Partition {
     /// only the new part can be changed afterwards if it `writes`, or else only the old one.
     pub(in crate::store) fn split_off(&mut self, keys: &[&[u8]], writes: bool) -> Partition {
         debug_assert!(!self.is_replicated() && self.is_led() && !self.is_tapped());
+        let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
         let mut part = Partition {
             clock: self.clock,
             time: self.time,
-            births: self.births.clone(),
+            births: self.births.split_off(hashed.iter().map(|it| it.1)),
             cold: self.cold.split_off(),
             observers: self.observers.split_off(keys),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
@@ -24,7 +25,6 @@ impl Partition {
         if writes {
             std::mem::swap(&mut self.ordered, &mut part.ordered);
         }
-        let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
         for database in self.databases() {
             let taken = self.change(database, |keyspace, _| {
                 // An index must wait for these keys, even for those that have yet to be created.
@@ -74,12 +74,7 @@ impl Partition {
                 self.put_entries(database, keyspace.into_entries().collect());
             }
         }
-        // A counter only has to differ from what it was before a creation in either part.
-        for (own, other) in self.births.iter_mut().zip(*part.births) {
-            if other.wrapping_sub(*own).cast_signed() > 0 {
-                *own = other;
-            }
-        }
+        self.births.join(&part.births);
         if self.is_read_only() {
             self.ordered = part.ordered.take();
         }

@@ -17,8 +17,7 @@ const CLONE_ELEMENTS: Limit = Limit::new(256).in_unit_tests(1);
 pub struct Aside(Before);
 
 enum Before {
-    /// With the number of creations, so that one that is undone does not abort the transactions that watch the key.
-    /// Without it if the change creates nothing.
+    /// With the pinned count of a watched key, so that a creation that is undone aborts no transaction.
     Key(KeyBefore, Option<u32>),
     Elements(Box<ElementsBefore>),
     Packed(Box<SavedElements>),
@@ -214,10 +213,7 @@ impl Partition {
         let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
         let remembered = remembered.map(Entry::duplicate);
         let is_moved = !self.is_replicated() && found.is_some_and(|it| is_dispensable(it, effect));
-        let overwrites =
-            !is_moved && found_unexpired.is_some() && matches!(effect, Effect::Put { .. });
-        // Reading the counter usually means a wait for memory.
-        let births = (!overwrites).then(|| self.births[super::birth_counter(database, hash)]);
+        let births = self.births.pinned(database, hash);
         let live = if is_moved {
             self.tell(database, &Effect::Delete { key });
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
@@ -245,13 +241,13 @@ impl Partition {
                 keyspace.insert(hash, entry);
             })?;
         }
-        let births = self.births[super::birth_counter(database, hash)];
+        let births = self.births.pinned(database, hash);
         Some(Aside(Before::Key(
             KeyBefore {
                 live,
                 remembered: None,
             },
-            Some(births),
+            births,
         )))
     }
 
@@ -277,7 +273,7 @@ impl Partition {
             Before::Key(before, _) if is_replicated => self.undo_merge(database, key, before),
             Before::Key(before, births) => {
                 if let Some(births) = births {
-                    self.births[super::birth_counter(database, hash)] = births;
+                    self.births.pin(database, hash, births);
                 }
                 self.change(database, |keyspace, _| {
                     keyspace.remove(key, hash);

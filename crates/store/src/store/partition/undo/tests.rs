@@ -67,6 +67,7 @@ fn a_put_that_is_undone_does_not_count_as_a_creation() {
     let mut partition = with_large_keys(false);
     change(&mut partition, &put(b"expired", Some(NOW_MS - 1)));
     for key in [TEXT, SET, b"expired", b"new"] {
+        partition.pin_births(DATABASE, key);
         let births = partition.births(DATABASE, key);
         let before = change(&mut partition, &put(key, None));
         partition.undo(DATABASE, key, before);
