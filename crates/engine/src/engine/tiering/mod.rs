@@ -8,6 +8,7 @@ mod collect;
 mod damage;
 mod disk;
 mod drain;
+mod hand;
 mod numbers;
 mod pressure;
 pub mod remembered;

@@ -12,6 +12,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::Tiering;
 use super::disk::Output;
+use super::hand::Hand;
 use super::pressure::margin;
 use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
@@ -82,7 +83,7 @@ type Candidate = (Found, (u64, u32));
 #[derive(Default)]
 pub(super) struct Spiller {
     pub output: Output,
-    hand: Sweep,
+    hand: Hand,
     /// Bytes that could have been spilled since the hand began its round.
     seen_bytes: u64,
     /// Whether the last round has found too little.
@@ -121,16 +122,14 @@ impl Spiller {
     ) -> Vec<Candidate> {
         let (mut candidates, end) = (Vec::new(), self.seen_bytes + bytes);
         while self.seen_bytes < end || candidates.len() < CHOICE_MIN {
-            let has_more = self
-                .hand
-                .next_with_half(data, &mut candidates, |entry, half| {
-                    let bytes = spillable(entry, half, eligible)?;
-                    self.seen_bytes += bytes;
-                    Some((bytes, entry.access()))
-                });
+            let has_more = self.hand.advance(data, &mut candidates, |entry, half| {
+                let bytes = spillable(entry, half, eligible)?;
+                self.seen_bytes += bytes;
+                Some((bytes, entry.access()))
+            });
             if !has_more {
                 self.is_scarce = self.seen_bytes <= scarce_bytes;
-                (self.hand, self.seen_bytes) = (Sweep::default(), 0);
+                self.seen_bytes = 0;
                 break;
             }
         }

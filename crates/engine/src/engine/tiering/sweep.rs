@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
 
-use crate::store::{Entry, Half, PartitionGuard, Store};
+use crate::store::{Entry, Half, Keyspace, PartitionGuard, Store};
 
 /// A way to lock a partition, or to pass it over.
 pub(super) type Lock<'l, 's> = &'l dyn Fn(PartitionId) -> Option<PartitionGuard<'s>>;
@@ -71,16 +71,8 @@ impl Sweep {
                 (self.database, self.position) = (self.database + 1, 0);
                 continue;
             };
-            let next = keyspace.scan_segment(self.position, |entry| {
-                if let Some(selected) = select(entry, half) {
-                    let key = Found {
-                        partition: id,
-                        database,
-                        key: entry.key().into(),
-                    };
-                    found.push((key, selected));
-                }
-            });
+            let select = |entry: &Entry| select(entry, half);
+            let next = select_slice(keyspace, (id, database, self.position), found, select);
             self.position = next.unwrap_or(0);
             self.database += u32::from(next.is_none());
             return true;
@@ -88,4 +80,26 @@ impl Sweep {
         (self.partition, self.database, self.position) = (id.0 + 1, 0, 0);
         true
     }
+}
+
+/// Appends the selected keys of the slice at a position. Returns the position of the next slice; `None` at the end.
+pub(super) fn select_slice<T>(
+    keyspace: &Keyspace,
+    (partition, database, position): (PartitionId, DatabaseId, u64),
+    found: &mut Vec<(Found, T)>,
+    mut select: impl FnMut(&Entry) -> Option<T>,
+) -> Option<u64> {
+    keyspace.scan_segment(position, |entry| {
+        if let Some(selected) = select(entry) {
+            let key = entry.key().into();
+            found.push((
+                Found {
+                    partition,
+                    database,
+                    key,
+                },
+                selected,
+            ));
+        }
+    })
 }
