@@ -4,23 +4,26 @@
 //! a few random keys are sampled, the coldest seen lately stay in a small pool, and the coldest of the pool
 //! goes. An eviction is a change like any other: a `Delete` in the log.
 
+mod weights;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::{DatabaseId, PartitionId};
 
+use self::weights::{Table, Weights};
 use super::{Beside, Engine, Moment, Scope};
 use crate::config::{Config, MaxmemoryPolicy};
 use crate::store::access::LfuSettings;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::region::Access;
-use crate::store::{Half, Keyspace, Partition, PartitionGuard};
+use crate::store::{Entry, Half, Keyspace, PartitionGuard};
 
 /// Number of candidates remembered between evictions.
 const POOL_MAX: usize = 16;
 /// Number of consecutive samples without a candidate after which eviction gives up.
-const BARREN_SAMPLES_MAX: usize = 4;
+const BARREN_SAMPLES_MAX: usize = 16;
 /// Highest number of keys evicted per call, so that no command waits long after the limit was lowered. The background
 /// task evicts the rest.
 const EVICTIONS_PER_CALL: usize = 64;
@@ -67,6 +70,22 @@ impl EvictionPolicy {
         )
     }
 
+    /// Returns the number of keys that it may evict.
+    fn keys_in(self, keyspace: &Keyspace) -> usize {
+        match self.volatile_only() {
+            true => keyspace.volatile_len(),
+            false => keyspace.len(),
+        }
+    }
+
+    /// Returns the priority of a key: the highest goes first.
+    fn coldness(self, entry: &Entry, moment: &Moment) -> u64 {
+        match self.0 {
+            MaxmemoryPolicy::VolatileTtl => u64::MAX - entry.expire_at().unwrap_or(u64::MAX),
+            _ => moment.access.coldness(entry.access()),
+        }
+    }
+
     fn is_random(self) -> bool {
         matches!(
             self.0,
@@ -100,9 +119,18 @@ struct Candidate {
     key: Vec<u8>,
 }
 
-/// The coldest keys of recent samples, coldest last.
+#[derive(Default)]
+struct Samples {
+    /// The coldest keys of recent samples, coldest last.
+    coldest: Vec<Candidate>,
+    weights: Weights,
+}
+
+/// The state that evictions share.
 pub(super) struct Pool {
-    coldest: Mutex<Vec<Candidate>, { place::TURN }>,
+    samples: Mutex<Samples, { place::TURN }>,
+    /// See [`Engine::take_evicted_coldness`].
+    evicted_coldness: Mutex<Option<u64>>,
     /// By partition: whether this node decides which keys are evicted of databases that replicas merge. Of others, the
     /// leader does.
     leads: Box<[AtomicBool]>,
@@ -112,7 +140,8 @@ impl Pool {
     /// Creates an empty pool. This node decides for all partitions.
     pub fn new(partitions: u16) -> Self {
         Pool {
-            coldest: Mutex::default(),
+            samples: Mutex::default(),
+            evicted_coldness: Mutex::default(),
             leads: (0..partitions).map(|_| AtomicBool::new(true)).collect(),
         }
     }
@@ -135,7 +164,19 @@ impl Engine {
         if !self.is_over(settings) {
             return Ok(0);
         }
-        self.evict_some(settings, moment)
+        self.evict_some(settings, moment, None)
+    }
+
+    /// The same for keys that are colder than those that another node has evicted.
+    #[doc(hidden)]
+    pub fn evict_colder(&self, settings: &EvictionSettings, moment: Moment, than: u64) -> usize {
+        self.evict_some(settings, moment, Some(than)).unwrap_or(0)
+    }
+
+    /// Returns the coldness of the coldest key that [`Engine::evict`] has chosen since the last call.
+    #[doc(hidden)]
+    pub fn take_evicted_coldness(&self) -> Option<u64> {
+        self.eviction.evicted_coldness.lock().take()
     }
 
     fn is_over(&self, settings: &EvictionSettings) -> bool {
@@ -146,6 +187,7 @@ impl Engine {
         &self,
         settings: &EvictionSettings,
         moment: Moment,
+        colder_than: Option<u64>,
     ) -> Result<usize, OutOfMemory> {
         if !settings.policy.evicts() {
             return Err(OutOfMemory);
@@ -175,39 +217,58 @@ impl Engine {
             {
                 return Ok(evicted);
             }
-            let quiet = Moment {
-                touch: false,
-                database: candidate.database,
-                ..moment
-            };
-            let beside = self.store.lock_rest_with(&candidate.key);
-            let beside = beside.filter(|rest| !rest.is_read_only()).map(Beside::from);
-            let scope = Scope::Key(&candidate.key);
-            let mut transaction = self.begin_beside(scope, beside, quiet, &mut payload);
-            let found = transaction.peek(candidate.database, &candidate.key);
-            // The key may have lost its expiry since it was sampled, or the policy may have changed.
-            let may_go = found.is_some_and(|entry| {
-                !settings.policy.volatile_only() || entry.expire_at().is_some()
-            });
-            if may_go
-                && transaction.is_led()
-                && !transaction.is_sealed()
-                && !transaction.is_key_locked(&candidate.key)
-            {
-                if let Some(entry) = transaction.peek(candidate.database, &candidate.key) {
-                    self.tiering.note_evicted(entry);
+            match colder_than {
+                Some(coldness) if candidate.coldness <= coldness => continue,
+                Some(_) => {}
+                None => {
+                    let mut coldest = self.eviction.evicted_coldness.lock();
+                    *coldest = coldest.max(Some(candidate.coldness));
                 }
-                transaction.delete_whole(candidate.database, &candidate.key);
-                transaction.notify(
-                    candidate.database,
-                    EventClasses::EVICTED,
-                    "evicted",
-                    &candidate.key,
-                );
             }
-            evicted += usize::from(transaction.commit().is_some());
+            evicted +=
+                usize::from(self.evict_key(&candidate, settings.policy, moment, &mut payload));
         }
         Ok(evicted)
+    }
+
+    /// Returns whether that has changed anything.
+    fn evict_key(
+        &self,
+        candidate: &Candidate,
+        policy: EvictionPolicy,
+        moment: Moment,
+        payload: &mut Vec<u8>,
+    ) -> bool {
+        let quiet = Moment {
+            touch: false,
+            database: candidate.database,
+            ..moment
+        };
+        let beside = self.store.lock_rest_with(&candidate.key);
+        let beside = beside.filter(|rest| !rest.is_read_only()).map(Beside::from);
+        let scope = Scope::Key(&candidate.key);
+        let mut transaction = self.begin_beside(scope, beside, quiet, payload);
+        let found = transaction.peek(candidate.database, &candidate.key);
+        // The key may have lost its expiry since it was sampled, or the policy may have changed.
+        let may_go =
+            found.is_some_and(|entry| !policy.volatile_only() || entry.expire_at().is_some());
+        if may_go
+            && transaction.is_led()
+            && !transaction.is_sealed()
+            && !transaction.is_key_locked(&candidate.key)
+        {
+            if let Some(entry) = transaction.peek(candidate.database, &candidate.key) {
+                self.tiering.note_evicted(entry);
+            }
+            transaction.delete_whole(candidate.database, &candidate.key);
+            transaction.notify(
+                candidate.database,
+                EventClasses::EVICTED,
+                "evicted",
+                &candidate.key,
+            );
+        }
+        transaction.commit().is_some()
     }
 
     fn next_candidate(
@@ -216,23 +277,31 @@ impl Engine {
         moment: &Moment,
         lock: Lock,
     ) -> Option<Candidate> {
-        let mut pool = self.eviction.coldest.lock();
+        let samples = &mut *self.eviction.samples.lock();
         if settings.policy.is_random() {
-            pool.clear();
+            samples.coldest.clear();
         }
         for _ in 0..BARREN_SAMPLES_MAX {
-            if !self.sample(settings, moment, lock, &mut pool) && pool.is_empty() {
-                return None;
+            if self.sample(settings, moment, lock, samples).is_none() {
+                let is_complete = self.count(settings.policy, moment, lock, &mut samples.weights);
+                if samples.weights.is_empty() {
+                    return None;
+                }
+                self.sample(settings, moment, lock, samples);
+                if !is_complete {
+                    samples.weights = Weights::default();
+                }
             }
-            while let Some(candidate) = pool.pop() {
+            while let Some(candidate) = samples.coldest.pop() {
                 let Some(mut partition) = lock(self, candidate.partition) else {
                     continue;
                 };
                 partition.show(partition.half_of(candidate.database));
-                let there = partition
-                    .version_of(candidate.database, &candidate.key)
-                    .is_some();
-                if there {
+                let entry = partition.find(candidate.database, &candidate.key, 0);
+                // The key may have been used since it was sampled.
+                if entry
+                    .is_some_and(|it| settings.policy.coldness(it, moment) >= candidate.coldness)
+                {
                     return Some(candidate);
                 }
             }
@@ -240,88 +309,72 @@ impl Engine {
         None
     }
 
-    /// Adds a few random keys of one partition to the pool, or of the next one that has any. They are of one database,
-    /// chosen in proportion to its number of keys, so that many databases cost no more than one. Returns whether any
-    /// key can be evicted.
+    /// Adds a few random keys of one table to the candidates; `None` if the keys have to be counted first.
     fn sample(
         &self,
-        settings: &EvictionSettings,
+        &EvictionSettings {
+            policy, samples, ..
+        }: &EvictionSettings,
         moment: &Moment,
         lock: Lock,
-        pool: &mut Vec<Candidate>,
+        Samples { coldest, weights }: &mut Samples,
+    ) -> Option<()> {
+        let table = weights.draw(moment.now_ms)?;
+        let mut partition = lock(self, table.partition)?;
+        partition.show(partition.half_of(table.database));
+        let keyspace = (partition.keyspace(table.database))
+            .filter(|it| self.may_evict(&partition) && policy.keys_in(it) > table.keys / 2)?;
+        keyspace.sample(rand::random(), samples, policy.volatile_only(), |entry| {
+            let coldness = policy.coldness(entry, moment);
+            offer(
+                coldest,
+                coldness,
+                table.partition,
+                table.database,
+                entry.key(),
+            );
+        });
+        Some(())
+    }
+
+    /// Counts the keys that this node may evict. Returns whether it could lock all partitions.
+    fn count(
+        &self,
+        policy: EvictionPolicy,
+        moment: &Moment,
+        lock: Lock,
+        weights: &mut Weights,
     ) -> bool {
-        let volatile_only = settings.policy.volatile_only();
-        let mut is_any = false;
-        let partitions = self.store.layout().count();
-        let start = rand::random_range(0..partitions);
-        for step in 0..partitions {
-            let id = PartitionId((start + step) % partitions);
-            let Some(mut partition) = lock(self, id) else {
-                continue;
-            };
-            // Of two halves with keys, either may be the next.
-            let mut halves = [Half::Ordered, Half::Merging];
-            if rand::random() {
-                halves.reverse();
-            }
-            let may_evict = |partition: &PartitionGuard<'_>| match partition.half() {
-                _ if partition.region().access() != Access::Open => false,
-                Half::Ordered => partition.is_led(),
-                Half::Merging => self.eviction.leads(id) && partition.closed().is_empty(),
-            };
-            let is_merging = !partition.merged().is_empty();
-            let half = halves.into_iter().find(|half| {
-                if *half == Half::Merging && !is_merging {
-                    return false;
+        *weights = Weights::new(moment.now_ms);
+        let mut locked = 0;
+        for mut guard in self.store.ids().filter_map(|id| lock(self, id)) {
+            locked += 1;
+            for half in guard.halves() {
+                guard.show(half);
+                if !self.may_evict(&guard) {
+                    continue;
                 }
-                partition.show(*half);
-                may_evict(&partition) && database_at_random(&partition, volatile_only).is_some()
-            });
-            let found = half.and_then(|_| database_at_random(&partition, volatile_only));
-            let Some((database, keyspace)) = found else {
-                continue;
-            };
-            is_any = true;
-            let mut found = false;
-            keyspace.sample(rand::random(), settings.samples, volatile_only, |entry| {
-                found = true;
-                let coldness = match settings.policy.0 {
-                    MaxmemoryPolicy::VolatileTtl => {
-                        u64::MAX - entry.expire_at().unwrap_or(u64::MAX)
-                    }
-                    _ => moment.access.coldness(entry.access()),
-                };
-                offer(pool, coldness, id, database, entry.key());
-            });
-            if found {
-                break;
+                for database in guard.databases().filter(|it| guard.half_of(*it) == half) {
+                    let keys = guard.keyspace(database).map_or(0, |it| policy.keys_in(it));
+                    weights.add(Table {
+                        partition: guard.id(),
+                        database,
+                        keys,
+                    });
+                }
             }
         }
-        is_any
+        locked == self.store.layout().count()
     }
-}
 
-/// Returns the database of a random key, or of a random key with an expiry; `None` if there is no such key.
-fn database_at_random(
-    partition: &Partition,
-    volatile_only: bool,
-) -> Option<(DatabaseId, &Keyspace)> {
-    let keyspaces = || {
-        let databases = partition.databases();
-        databases.filter_map(|database| Some((database, partition.keyspace(database)?)))
-    };
-    let length_of = |keyspace: &Keyspace| match volatile_only {
-        true => keyspace.volatile_len(),
-        false => keyspace.len(),
-    };
-    let total: usize = keyspaces().map(|(_, keyspace)| length_of(keyspace)).sum();
-    let mut left = rand::random_range(0..total.max(1));
-    keyspaces().find(|(_, keyspace)| {
-        let length = length_of(keyspace);
-        let is_it = left < length;
-        left = left.saturating_sub(length);
-        is_it
-    })
+    /// Returns whether this node chooses the keys to evict in the half that is shown.
+    fn may_evict(&self, partition: &PartitionGuard<'_>) -> bool {
+        match partition.half() {
+            _ if partition.region().access() != Access::Open => false,
+            Half::Ordered => partition.is_led(),
+            Half::Merging => self.eviction.leads(partition.id()) && partition.closed().is_empty(),
+        }
+    }
 }
 
 /// Adds a key to the pool if there is space, or if it is colder than the warmest key there.

@@ -6,6 +6,8 @@
 const LRU_MASK: u32 = (1 << 24) - 1;
 /// Initial LFU counter of a new key: high enough that it is not evicted first.
 const LFU_INITIAL: u32 = 5;
+/// Another thread's batch may have used a key this much later than a clock's time. The key must not seem the oldest then.
+const AHEAD_MINUTES: u32 = 10;
 
 /// Computes access bits for a batch of commands that share one time.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +107,9 @@ impl AccessClock {
             return counter;
         }
         let elapsed = self.minutes().wrapping_sub(access >> 8) & 0xffff;
+        if elapsed > 0xffff - AHEAD_MINUTES {
+            return counter;
+        }
         counter.saturating_sub(elapsed / lfu.decay_minutes)
     }
 
@@ -119,6 +124,7 @@ impl AccessClock {
     /// Returns the eviction priority of an entry: larger values are evicted first.
     pub fn coldness(&self, access: u32) -> u64 {
         match self.lfu {
+            None if self.idle_seconds(access) > LRU_MASK - 60 * AHEAD_MINUTES => 0,
             None => self.idle_seconds(access).into(),
             Some(_) => 255 - u64::from(self.frequency(access)),
         }
@@ -135,6 +141,21 @@ mod tests {
         let before = AccessClock::new((wrap - 5) * 1000, None);
         let after = AccessClock::new((wrap + 7) * 1000, None);
         assert_eq!(after.idle_seconds(before.initial()), 12);
+    }
+
+    #[test]
+    fn a_use_in_a_later_batch_does_not_make_a_key_cold() {
+        let lfu = LfuSettings {
+            log_factor: 10,
+            decay_minutes: 1,
+        };
+        for lfu in [None, Some(lfu)] {
+            let [early, late] = [599_999, 600_000].map(|ms| AccessClock::new(ms, lfu));
+            assert_eq!(
+                early.coldness(late.initial()),
+                late.coldness(late.initial())
+            );
+        }
     }
 
     #[test]
