@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use coterie_base::aside::aside;
 use coterie_base::clock;
+use coterie_base::working_memory::Consumer;
 use coterie_config::config::Config;
 use coterie_disk::wal::{Hold, LogOffset};
 use coterie_engine::engine::ExpiryCycle;
@@ -24,7 +25,7 @@ use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
 use coterie_store::store::Databases;
 
-use super::overhead::Overhead;
+use super::index_share::IndexShare;
 
 /// Number of keys checked in one step of the expiry cycle before other tasks get their turn.
 const EXPIRY_STEP: usize = 1024;
@@ -171,21 +172,20 @@ pub async fn renew_certificates(node: Arc<Node>) {
 /// Evicts keys when memory is above a limit that was lowered, even if no client writes.
 pub async fn evict(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_millis(100));
-    let (mut overhead, mut polls) = (Overhead::default(), MemoryPolls::default());
+    let mut indexes = IndexShare::default();
+    let mut caches = node.engine.working_memory().reservation(Consumer::Client);
     loop {
         let config = node.config.load_full();
         node.resize_working_memory();
         node.update_headroom(&config);
-        node.share_eviction(&config);
-        if config.maxmemory == 0 {
-            overhead = Overhead::default();
-        } else {
-            if polls.is_due(&node) {
-                overhead.update(&node, &config);
-            }
-            evict_excess(&node, &config).await;
-            overhead.note_evicted(&node);
+        caches.resize(node.cache_bytes());
+        match config.maxmemory {
+            0 => indexes = IndexShare::default(),
+            _ => indexes.update(&node, &config),
         }
+        node.share_eviction(&config);
+        evict_excess(&node, &config).await;
+        indexes.note_evicted(&node);
         let is_exceeded = node.is_out_of_memory(&config);
         let exceeded = &node.statistics.memory_exceeded;
         exceeded.lock().note(is_exceeded, node.now_ms());

@@ -5,7 +5,7 @@ pub(crate) mod cluster;
 mod compression;
 mod damage;
 mod defragmentation;
-mod overhead;
+mod index_share;
 mod preflight;
 pub mod restart;
 

@@ -17,14 +17,20 @@ pub fn is_near(used: usize, limit: usize) -> bool {
 }
 
 pub fn memory(name: &str, facts: &Facts) -> Option<Finding> {
-    let [used, limit, overhead] =
-        ["used_memory", "maxmemory", "used_memory_overhead"].map(|it| facts.server.number(it));
-    let is_stuck = facts.server.number("current_eviction_exceeded_time") >= EVICTED_WITHIN_MS;
+    let number = |field| facts.server.number(field);
+    let [used, overhead] = ["used_memory", "used_memory_overhead"]
+        .map(|it| number(it).saturating_sub(number("mem_not_counted_for_evict")));
+    let (limit, exceeded_ms) = (
+        number("maxmemory"),
+        number("current_eviction_exceeded_time"),
+    );
     let (severity, outlook) = match facts.server.text("maxmemory_policy") {
         _ if !is_near(used, limit) || super::tier::makes_room(facts) => return None,
-        "noeviction" if used > limit => (Failure, "refuses writes that need more"),
+        "noeviction" if used > limit || exceeded_ms > 0 => {
+            (Failure, "refuses writes that need more")
+        }
         "noeviction" => (Warning, "will refuse writes at the limit"),
-        _ if used > limit && is_stuck => (Failure, "eviction does not free enough"),
+        _ if exceeded_ms >= EVICTED_WITHIN_MS => (Failure, "eviction does not free enough"),
         _ if is_near(overhead, limit) => (Warning, "little of that is data that it could evict"),
         // A cache that may evict every key is meant to be full.
         policy if policy.starts_with("allkeys") => return None,

@@ -3,12 +3,19 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Node;
+use super::memory::has_statistics;
 use crate::config::{Config, MaxmemoryPolicy};
+use crate::engine::tiering::TierSettings;
 use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
+
+/// The memory of an empty node: of the process, of each partition and of each worker.
+const PROCESS_BYTES: u64 = 7680 << 10;
+const PARTITION_BYTES: u64 = 3 << 10;
+const WORKER_BYTES: u64 = 256 << 10;
 
 /// The figures that turn `maxmemory` into the limit of the data.
 pub(super) struct Limits {
-    /// Memory that is not data; updated while `maxmemory` is set.
+    /// The reserve and the share of the indexes; updated while `maxmemory` is set.
     overhead_bytes: AtomicU64,
     /// Memory beyond `maxmemory` that a restore may use, and the time until which it may.
     headroom_bytes: AtomicU64,
@@ -134,6 +141,27 @@ impl Node {
             .is_none_or(|it| total() <= it.limit_bytes)
     }
 
+    /// Returns the part of `maxmemory` that neither keys nor indexes get: a reserve, and the stored libraries. Nothing in it
+    /// depends on running requests (M1).
+    #[doc(hidden)]
+    pub fn fixed_overhead(&self, config: &Config) -> u64 {
+        let libraries = self.functions.libraries();
+        let code: usize = libraries.iter().map(|it| it.code.len()).sum();
+        self.memory_reserve(config) + code as u64
+    }
+
+    /// Returns the part of `maxmemory` that stands for the node itself, if `used_memory` includes that.
+    #[doc(hidden)]
+    pub fn memory_reserve(&self, config: &Config) -> u64 {
+        if !has_statistics() {
+            return 0;
+        }
+        let partitions = u64::from(self.engine.store().layout().count());
+        let workers = self.threads.load(Relaxed) as u64;
+        let cache = TierSettings::of(config).cache_bytes() as u64;
+        PROCESS_BYTES + partitions * PARTITION_BYTES + workers * WORKER_BYTES + cache
+    }
+
     /// Returns the allocated bytes that are neither data nor about to be freed.
     pub fn overhead(&self, allocated_bytes: usize) -> u64 {
         let data = self.engine.store().allocated_bytes();
@@ -168,8 +196,7 @@ impl Node {
         self.limits.overhead_bytes.store(bytes, Relaxed);
     }
 
-    /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage. Eviction
-    /// must not remove keys to make up for them.
+    /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage.
     pub fn leaving_bytes(&self) -> usize {
         let peers = self.replication().map(|it| it.peers.all());
         let links = peers.iter().flat_map(|peers| peers.iter());

@@ -54,7 +54,7 @@ impl Node {
         sample.map_or_else(|| self.used_memory(), |it| it.allocated)
     }
 
-    /// Returns the bytes besides the dataset that count towards `maxmemory`.
+    /// Returns the allocated bytes that are neither data nor about to be freed. No limit depends on them.
     pub fn measure_overhead(&self) -> u64 {
         statistics().map_or(0, |it| self.overhead(it.allocated))
     }

@@ -89,7 +89,7 @@ impl Node {
         }
         self.engine.count_uses(uses_counted(&config));
         self.region.set_max_lag(config.region_max_lag_ms.into());
-        let others = self.measure_overhead().saturating_sub(self.index_bytes());
+        let others = self.fixed_overhead(&config);
         self.set_overhead(others + self.index_share(&config, others));
         // In a cluster, the new password comes with the agreed default user.
         if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {

@@ -91,7 +91,8 @@ impl Spilling {
         }
         if self.measured.is_none_or(|at| began - at >= MEMORY_INTERVAL) {
             self.measured = Some(began);
-            tiering.set_overhead(self.measure_overhead(node));
+            tiering.set_overhead(overhead(node));
+            self.purge_if_over(node);
         }
         match node.engine.spill_some() {
             Spilled::Bytes(bytes) => std::thread::sleep(tiering.delay_after(bytes)),
@@ -132,12 +133,11 @@ impl Spilling {
         }
     }
 
-    /// Returns the part of `maxmemory` that data must leave, so that resident memory stays near it. Unlike eviction, spilling
-    /// loses nothing, so it also makes up for fragmentation, mapped files and short peaks.
-    fn measure_overhead(&mut self, node: &Node) -> u64 {
+    /// Returns unused pages to the system while resident memory exceeds `maxmemory`.
+    fn purge_if_over(&mut self, node: &Node) {
         let maxmemory = node.config.load().maxmemory;
         if maxmemory == 0 || !memory::has_statistics() {
-            return 0;
+            return;
         }
         let unused = |it: &ProcessMemory| it.resident.saturating_sub(it.active);
         let mut process = ProcessMemory::read();
@@ -150,14 +150,18 @@ impl Spilling {
             self.metadata_bytes = unused(&process);
         }
         self.metadata_bytes = self.metadata_bytes.min(unused(&process));
-        let lasting = node.lasting_overhead();
-        let explained = node.engine.store().allocated_bytes() as u64 + lasting + maxmemory / 16;
-        // Spilling may free no whole pages, so there must be an end to it.
-        lasting
-            + (process.rss as u64)
-                .saturating_sub(explained)
-                .min(maxmemory / 4)
     }
+}
+
+/// Returns the part of `maxmemory` that data must leave, so that resident memory stays near it. Unlike eviction, spilling
+/// loses nothing, so it also leaves room for fragmentation and mapped files.
+fn overhead(node: &Node) -> u64 {
+    const MAPPED_BYTES: u64 = 48 << 20;
+    let maxmemory = node.config.load().maxmemory;
+    if maxmemory == 0 || !memory::has_statistics() {
+        return 0;
+    }
+    node.lasting_overhead() + (MAPPED_BYTES + maxmemory / 16).min(maxmemory / 4)
 }
 
 fn collect(node: &Node) -> Duration {

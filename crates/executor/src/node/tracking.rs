@@ -102,6 +102,8 @@ pub struct Tracking {
     clients: AtomicUsize,
     keys: AtomicUsize,
     items: AtomicUsize,
+    /// The total length of the keys.
+    key_bytes: AtomicUsize,
     /// Notified when a partition of a cluster was emptied and clients must be told.
     emptied: Notify,
     /// Number of emptied partitions so far, and of those that clients were told of.
@@ -120,6 +122,7 @@ impl Default for Tracking {
             clients: zero(),
             keys: zero(),
             items: zero(),
+            key_bytes: zero(),
             emptied: Notify::default(),
             emptyings: zero(),
             told_emptyings: zero(),
@@ -145,6 +148,12 @@ impl Tracking {
         self.items.load(Ordering::Relaxed)
     }
 
+    /// Estimates the memory of the table, whose slots and lists may be half empty.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        let slots = self.keys() * size_of::<(Box<[u8]>, Ids)>() + self.items() * size_of::<u64>();
+        2 * slots + self.key_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of prefixes.
     pub fn prefixes(&self) -> usize {
         self.prefixes.read().len()
@@ -160,6 +169,7 @@ impl Tracking {
             Some(ids) => ids,
             None => {
                 self.keys.fetch_add(1, Ordering::Relaxed);
+                self.key_bytes.fetch_add(key.len(), Ordering::Relaxed);
                 shard.entry(key.into()).or_default()
             }
         };
@@ -175,16 +185,25 @@ impl Tracking {
         let (key, mut ids) = shard.remove_entry(key)?;
         match kept.and_then(|id| ids.binary_search(&id).ok()) {
             Some(index) => _ = shard.insert(key, Ids::from_slice(&[ids.remove(index)])),
-            None => _ = self.keys.fetch_sub(1, Ordering::Relaxed),
+            None => {
+                self.keys.fetch_sub(1, Ordering::Relaxed);
+                self.key_bytes.fetch_sub(key.len(), Ordering::Relaxed);
+            }
         }
         self.items.fetch_sub(ids.len(), Ordering::Relaxed);
         Some(ids)
     }
 
-    /// Forgets arbitrary keys while there are more than `max`, and tells their clients. `added` keys have just come.
-    fn limit(&self, clients: &Registry, (max, added): (u64, usize), limit: &OutputBufferLimit) {
+    /// Forgets arbitrary keys while the table is too large, and tells their clients. `added` keys have just come.
+    fn limit(
+        &self,
+        clients: &Registry,
+        is_too_large: impl Fn() -> bool,
+        added: usize,
+        limit: &OutputBufferLimit,
+    ) {
         let mut forgotten = 0;
-        while self.keys() as u64 > max && forgotten < added + FORGOTTEN_MAX {
+        while is_too_large() && forgotten < added + FORGOTTEN_MAX {
             let start = rand::random_range(0..SHARDS);
             let key = (0..SHARDS).find_map(|step| {
                 let shard = self.shards[(start + step) % SHARDS].lock();
@@ -305,6 +324,8 @@ impl Tracking {
             let items: usize = cleared.values().map(SmallVec::len).sum();
             self.keys.fetch_sub(cleared.len(), Ordering::Relaxed);
             self.items.fetch_sub(items, Ordering::Relaxed);
+            let bytes = cleared.keys().map(|key| key.len()).sum();
+            self.key_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
         for client in clients.all() {
             let broadcast = client.tracking.lock().as_ref().map(|mode| mode.broadcast);
@@ -539,9 +560,14 @@ impl Node {
         }
         let config = self.config.load();
         let max = config.tracking_table_max_keys;
-        if is_wanted && max > 0 && self.tracking.keys() as u64 > max {
+        let is_too_large = || {
+            max > 0 && self.tracking.keys() as u64 > max
+                || self.tracking.allocated_bytes() > self.tracking_bytes_max()
+        };
+        if is_wanted && is_too_large() {
             let limit = config.client_output_buffer_limit.pubsub;
-            self.tracking.limit(&self.clients, (max, added), &limit);
+            self.tracking
+                .limit(&self.clients, is_too_large, added, &limit);
         }
     }
 }

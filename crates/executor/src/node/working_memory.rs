@@ -1,6 +1,6 @@
 //! Sizes a node's pool of working memory.
 
-use coterie_base::lock::Mutex;
+use coterie_base::lock::{Mutex, place};
 
 use super::{Node, usable_memory};
 
@@ -8,9 +8,12 @@ use super::{Node, usable_memory};
 const PROCESS_BYTES: u64 = 32 << 20;
 /// Keys must be able to leave a node whose data has taken all memory.
 const POOL_BYTES_MIN: u64 = 16 << 20;
+/// The fractions of the pool that cached scripts and tracked keys may take.
+const SCRIPTS_DIVISOR: usize = 4;
+const TRACKING_DIVISOR: usize = 4;
 
 /// The last sample of [`usable_memory`], which does I/O.
-struct UsableMemory(Mutex<u64>);
+struct UsableMemory(Mutex<u64, { place::ENTRY }>);
 
 impl Default for UsableMemory {
     fn default() -> Self {
@@ -38,6 +41,17 @@ impl Node {
             bytes => bytes,
         };
         self.engine.working_memory().set_limit(bytes as usize);
+        self.scripts.set_limit(bytes as usize / SCRIPTS_DIVISOR);
+    }
+
+    /// Returns the working memory of cached scripts and tracked keys. Each keeps to a share of the pool, since they last.
+    #[doc(hidden)]
+    pub fn cache_bytes(&self) -> usize {
+        self.scripts.allocated_bytes() + self.tracking.allocated_bytes()
+    }
+
+    pub(super) fn tracking_bytes_max(&self) -> usize {
+        self.engine.working_memory().limit() / TRACKING_DIVISOR
     }
 }
 

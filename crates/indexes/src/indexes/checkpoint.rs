@@ -53,7 +53,10 @@ pub fn load(node: &Node, id: u64, definition: &Arc<Definition>) -> Option<Index>
         tracing::info!(%index, bytes = file.size(), "loading a saved index");
         let mut loader = Loader::new(definition.clone());
         file.visit(ONLY, |block| loader.add(block).map_err(Failure::from))?;
-        Ok(Some(loader.finish()?))
+        let index = loader.finish()?;
+        // The next index may be loaded before the indexer has published any size.
+        node.indexes.live_bytes.fetch_add(index.memory(), Relaxed);
+        Ok(Some(index))
     };
     directory.exists().then(read)?.unwrap_or_else(|error| {
         tracing::warn!(%index, %error, "a saved index can't be used, and is built again from its documents");

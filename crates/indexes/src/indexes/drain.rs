@@ -10,6 +10,7 @@ use coterie_protocol::PartitionId;
 use coterie_search::Source;
 use hashbrown::HashSet;
 
+use super::Search;
 use super::contents::{Batch, Document, logged};
 use super::document::{Key, has_type, stamp};
 use super::items::Items;
@@ -43,9 +44,15 @@ pub fn now_ms(node: &Node) -> u64 {
 
 /// The limit is well above `maxmemory`, because an index that did fit before a restart must be built again even at that.
 pub fn has_memory_for(node: &Node, bytes: u64) -> bool {
-    let limit = node.config.load().maxmemory;
-    let overhead = || node.measure_overhead().max(node.index_bytes());
-    let used = || node.engine.store().allocated_bytes() as u64 + overhead();
+    let config = node.config.load();
+    let limit = config.maxmemory;
+    let used = || {
+        // A query may be building an index faster than the indexer publishes the sizes.
+        let indexes = Search::of(node).indexes.load();
+        let built: usize = indexes.iter().map(|it| it.sizes.live_bytes()).sum();
+        let keys = node.engine.store().allocated_bytes() as u64;
+        keys + node.index_bytes().max(built as u64) + node.memory_reserve(&config)
+    };
     limit == 0 || used() + bytes <= limit.saturating_add(limit / 4)
 }
 

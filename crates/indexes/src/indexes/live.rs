@@ -121,6 +121,10 @@ pub struct Sizes {
 }
 
 impl Sizes {
+    pub fn live_bytes(&self) -> usize {
+        (self.bytes.load(Relaxed)).saturating_sub(self.garbage_bytes.load(Relaxed))
+    }
+
     pub fn advance(&self, from: SizeRequest, to: SizeRequest) {
         let mut request = self.request.lock();
         if *request == from {

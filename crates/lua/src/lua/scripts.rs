@@ -13,6 +13,8 @@ use crate::lua::Digest;
 /// Maximum number of scripts cached by `EVAL`, of which the least recently used are evicted. Scripts that were
 /// loaded explicitly stay.
 const EXECUTED_MAX: usize = 500;
+/// The memory of a cached script besides its text.
+const ENTRY_BYTES: usize = 160;
 /// A script is stopped after this multiple of its time limit.
 const STOPPED_AFTER: u32 = 2;
 
@@ -33,6 +35,18 @@ struct Known {
     /// Scripts that were not loaded explicitly, the least recently used first.
     executed: VecDeque<Digest>,
     bytes: usize,
+    /// The memory above which scripts are evicted, and no more may be loaded.
+    limit: Option<usize>,
+}
+
+impl Known {
+    fn allocated_bytes(&self) -> usize {
+        self.bytes + self.texts.len() * ENTRY_BYTES
+    }
+
+    fn has_room_for(&self, bytes: usize) -> bool {
+        (self.limit).is_none_or(|limit| self.allocated_bytes() + bytes <= limit)
+    }
 }
 
 /// A running script. Dropped when it ends.
@@ -59,33 +73,49 @@ impl Scripts {
     /// Caches a script. With `is_loaded`, it stays until the cache is cleared.
     pub fn add(&self, name: Digest, text: &[u8], is_loaded: bool) -> Arc<[u8]> {
         let mut known = self.known.lock();
-        let Known {
-            texts,
-            executed,
-            bytes,
-        } = &mut *known;
         if is_loaded {
-            executed.retain(|other| *other != name);
+            known.executed.retain(|other| *other != name);
         }
-        if let Some((text, was_loaded)) = texts.get_mut(&name) {
+        if let Some((text, was_loaded)) = known.texts.get_mut(&name) {
             *was_loaded |= is_loaded;
             return text.clone();
         }
+        self.evict(&mut known, EXECUTED_MAX - usize::from(!is_loaded), text);
         let text: Arc<[u8]> = text.into();
-        *bytes += text.len();
-        texts.insert(name, (text.clone(), is_loaded));
-        if !is_loaded {
-            executed.push_back(name);
-            if executed.len() > EXECUTED_MAX
-                && let Some((text, _)) = executed
-                    .pop_front()
-                    .and_then(|oldest| texts.remove(&oldest))
-            {
-                *bytes -= text.len();
-                self.evicted.fetch_add(1, Ordering::Relaxed);
-            }
-        }
+        known.bytes += text.len();
+        known.texts.insert(name, (text.clone(), is_loaded));
+        known.executed.extend((!is_loaded).then_some(name));
         text
+    }
+
+    /// Evicts executed scripts until at most `count` are left, and a text fits.
+    fn evict(&self, known: &mut Known, count: usize, text: &[u8]) {
+        while (known.executed.len() > count || !known.has_room_for(text.len()))
+            && let Some(oldest) = known.executed.pop_front()
+        {
+            known.bytes -= known.texts.remove(&oldest).map_or(0, |it| it.0.len());
+            self.evicted.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether a script is loaded already, or fits beside those that are.
+    #[doc(hidden)]
+    pub fn may_load(&self, name: Digest, text: &[u8]) -> bool {
+        let known = self.known.lock();
+        let executed = known.executed.iter().filter_map(|it| known.texts.get(it));
+        let evictable: usize = executed.map(|it| it.0.len() + ENTRY_BYTES).sum();
+        let needed = known.allocated_bytes() - evictable + text.len();
+        known.limit.is_none_or(|it| needed <= it) || known.texts.get(&name).is_some_and(|it| it.1)
+    }
+
+    #[doc(hidden)]
+    pub fn set_limit(&self, bytes: usize) {
+        self.known.lock().limit = Some(bytes);
+    }
+
+    #[doc(hidden)]
+    pub fn allocated_bytes(&self) -> usize {
+        self.known.lock().allocated_bytes()
     }
 
     /// Returns the source of each cached script, and whether it was loaded explicitly. The others are in their order.
@@ -104,7 +134,11 @@ impl Scripts {
 
     /// Removes all scripts from the cache.
     pub fn clear(&self) {
-        *self.known.lock() = Known::default();
+        let mut known = self.known.lock();
+        *known = Known {
+            limit: known.limit,
+            ..Known::default()
+        };
     }
 
     /// Number of cached scripts, and the total length of their sources in bytes.

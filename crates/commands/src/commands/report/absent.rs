@@ -7,7 +7,6 @@ const SERVER: &[&str] = &["redis_git_dirty"];
 
 /// Modules, and replicas in Redis' sense.
 const MEMORY: &[&str] = &[
-    "mem_not_counted_for_evict",
     "mem_replication_backlog",
     "mem_total_replication_buffers",
     "mem_clients_slaves",

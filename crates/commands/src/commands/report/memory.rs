@@ -116,6 +116,8 @@ pub(super) fn memory(node: &Node) -> Vec<Field> {
     let difference = |name, value: i64| Field::new(name, Value::Integer(value));
     let system = total_system_bytes();
     let container = node.resources.lock().memory_limit;
+    let reserve = node.fixed_overhead(&config);
+    let uncounted = (figures.overhead()).saturating_sub((reserve + node.index_bytes()) as usize);
     let peak_ms = node.peak_ms.load(std::sync::atomic::Ordering::Relaxed);
     let defragmenting = node.statistics.defragmentation.lock().cpu_percent;
     let (unreclaimed, reclaimed) = node.engine.reclaimed();
@@ -142,6 +144,7 @@ pub(super) fn memory(node: &Node) -> Vec<Field> {
         Field::new("cgroup_memory_limit", Value::count(container)),
         Field::new("maxmemory", Value::count(config.maxmemory)),
         Field::new("maxmemory_human", Value::human(config.maxmemory)),
+        Field::new("maxmemory_reserve", Value::count(reserve)),
         Field::new(
             "maxmemory_policy",
             Value::text(config.maxmemory_policy.to_string()),
@@ -175,6 +178,7 @@ pub(super) fn memory(node: &Node) -> Vec<Field> {
             "mem_fragmentation_bytes",
             excess(process.anonymous, process.allocated),
         ),
+        bytes("mem_not_counted_for_evict", uncounted),
         bytes("mem_clients_normal", figures.clients),
         bytes("mem_cluster_links", link_buffers(node)),
         bytes("mem_aof_buffer", figures.log),

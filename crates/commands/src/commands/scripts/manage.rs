@@ -11,6 +11,11 @@ use coterie_protocol::OwnedRequest;
 pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let text = call.request.arg(2);
     let name = digest_of(text);
+    if !call.node.scripts.may_load(name, text) {
+        return Err(CommandError::line(
+            "OOM The loaded scripts would exceed a quarter of the working memory. Use SCRIPT FLUSH, or raise max-working-memory",
+        ));
+    }
     compile(text, name)?;
     call.node.scripts.add(name, text, true);
     let out = encoded(call.session.origin.resp, |it| it.bulk(name.as_bytes()));
