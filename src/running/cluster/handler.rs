@@ -76,6 +76,7 @@ impl Dispatch {
         sharding::register(&self.endpoints, &self.node);
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
+        super::eviction::register(&self.endpoints, &self.node);
         let _ = self.cluster.set(cluster.clone());
     }
 }

@@ -4,6 +4,7 @@
 //! requests never involve other nodes.
 
 mod agreement;
+mod eviction;
 mod file_reports;
 mod filling;
 mod handler;

@@ -47,6 +47,9 @@ impl Upkeep {
         self.keep("first-layout", layout::store_after_upgrade);
         self.keep("room", sharding::watch_room);
         self.keep("healing", healing::heal);
+        self.keep("evicted-coldness", |it| {
+            super::eviction::share_coldness(it.cluster.node(), it.replication)
+        });
         self.keep("replica-sync", filling::watch_replicas);
         self.keep("layout-log", sharding::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);

@@ -62,7 +62,8 @@ impl EvictionPolicy {
         self.0 != MaxmemoryPolicy::Noeviction
     }
 
-    fn volatile_only(self) -> bool {
+    #[doc(hidden)]
+    pub fn volatile_only(self) -> bool {
         use MaxmemoryPolicy::*;
         matches!(
             self.0,

@@ -8,6 +8,9 @@ use crate::config::{Config, MaxmemoryPolicy};
 use crate::engine::tiering::TierSettings;
 use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
+const UNLIMITED: u64 = u64::MAX;
+/// Keys that are colder than another leader's victims go until one part in this many of the limit is free.
+const COLDER_DIVISOR: u64 = 20;
 /// The memory of an empty node: of the process, of each partition and of each worker.
 const PROCESS_BYTES: u64 = 7680 << 10;
 const PARTITION_BYTES: u64 = 3 << 10;
@@ -22,6 +25,8 @@ pub(super) struct Limits {
     headroom_until_ms: AtomicU64,
     /// Memory of the data from which on this node evicts for the sake of other replicas.
     shared_bytes: AtomicU64,
+    /// Memory of the data at which another replica is full.
+    peers_bytes: AtomicU64,
 }
 
 impl Limits {
@@ -30,19 +35,32 @@ impl Limits {
             overhead_bytes: 0.into(),
             headroom_bytes: 0.into(),
             headroom_until_ms: 0.into(),
-            shared_bytes: u64::MAX.into(),
+            shared_bytes: UNLIMITED.into(),
+            peers_bytes: UNLIMITED.into(),
         }
     }
 }
 
 impl Node {
-    /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
-    /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
+    /// Returns whether this node or another replica has a `maxmemory`.
+    #[inline(always)]
+    pub(crate) fn has_memory_limit(&self, config: &Config) -> bool {
+        config.maxmemory > 0 || self.limits.peers_bytes.load(Relaxed) != UNLIMITED
+    }
+
+    /// Returns how much this node's `maxmemory` leaves for the keys.
+    fn own_limit(&self, config: &Config, headroom: u64) -> Option<u64> {
+        let all = config.maxmemory.saturating_add(headroom);
+        (config.maxmemory > 0).then(|| all.saturating_sub(self.lasting_overhead()))
+    }
+
+    /// Returns the smallest memory limit of the data among the replicas, and the eviction policy; `None` without a limit, and
+    /// while the disk tier keeps it.
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
-        let overhead = self.limits.overhead_bytes.load(Relaxed);
-        (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
-            limit_bytes: (config.maxmemory + self.limits.headroom_bytes.load(Relaxed))
-                .saturating_sub(overhead),
+        let own = self.own_limit(config, self.limits.headroom_bytes.load(Relaxed));
+        let applies = self.has_memory_limit(config) && !self.engine.tiering().keeps_limit();
+        applies.then(|| EvictionSettings {
+            limit_bytes: (own.unwrap_or(UNLIMITED)).min(self.limits.peers_bytes.load(Relaxed)),
             // The source decides which keys there are.
             policy: EvictionPolicy::of(
                 match self.following.is_on() || self.region.is_read_only() {
@@ -73,7 +91,7 @@ impl Node {
         self.limits.headroom_bytes.store(bytes, Relaxed);
     }
 
-    /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.
+    /// Returns the size of the data from which keys are evicted. In a cluster, some leaders begin before the others.
     #[inline]
     pub(crate) fn eviction_limit(&self, settings: &EvictionSettings) -> u64 {
         (settings.limit_bytes).min(self.limits.shared_bytes.load(Relaxed))
@@ -82,8 +100,9 @@ impl Node {
     /// Returns how many bytes of data and indexes fit without headroom or evictions; `None` without a limit.
     #[doc(hidden)]
     pub fn capacity(&self, config: &Config) -> Option<u64> {
-        let own = config.maxmemory.saturating_sub(self.lasting_overhead());
-        Some(self.eviction_limit(&self.eviction(config)?).min(own) + self.index_bytes())
+        let own = self.own_limit(config, 0).unwrap_or(UNLIMITED);
+        let keys = self.eviction_limit(&self.eviction(config)?).min(own);
+        Some(keys.saturating_add(self.index_bytes()))
     }
 
     /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
@@ -93,10 +112,9 @@ impl Node {
         if self.engine.store().allocated_bytes() as u64 <= limit_bytes {
             return Ok(0);
         }
-        // Asked first, since this node may begin to lead just after it has found nothing to evict.
-        let is_up_to_leaders = self
-            .replication()
-            .is_some_and(|it| it.leaves_eviction_to_leaders(settings.policy));
+        if (self.replication()).is_some_and(|it| it.leaves_eviction_to_leaders(settings.policy)) {
+            return Ok(0);
+        }
         let evicted = match self.engine.evict(
             &EvictionSettings {
                 limit_bytes,
@@ -105,8 +123,7 @@ impl Node {
             moment,
         ) {
             Err(OutOfMemory)
-                if is_up_to_leaders
-                    || self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
+                if self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
             {
                 0
             }
@@ -120,12 +137,31 @@ impl Node {
 
     /// Agrees with the other nodes on when this one evicts. To be called now and then.
     pub fn share_eviction(&self, config: &Config) {
+        let (mut shared, mut of_peers) = (None, None);
         if let Some(replication) = self.replication().filter(|it| it.is_clustered()) {
-            let settings = self
-                .eviction(config)
-                .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
-            let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
-            self.limits.shared_bytes.store(limit, Relaxed);
+            let own = self.own_limit(config, self.limits.headroom_bytes.load(Relaxed));
+            let own = own.filter(|_| !self.engine.tiering().keeps_limit());
+            let evicts = EvictionPolicy::of(config.maxmemory_policy).evicts();
+            let threshold = replication.share_eviction(own);
+            shared = evicts.then_some(threshold);
+            of_peers = replication.limit_of_peers();
+        }
+        (self.limits.shared_bytes).store(shared.unwrap_or(UNLIMITED), Relaxed);
+        (self.limits.peers_bytes).store(of_peers.unwrap_or(UNLIMITED), Relaxed);
+    }
+
+    /// Makes room for another leader, as far as this one has colder keys than it had to evict. Blocks.
+    #[doc(hidden)]
+    pub fn evict_colder_than(&self, coldness: u64) {
+        let config = self.config.load_full();
+        while self.pause.holds(true, self.now_ms()).is_none()
+            && let Some(mut settings) = self.eviction(&config)
+        {
+            settings.limit_bytes -= settings.limit_bytes / COLDER_DIVISOR;
+            match (self.engine).evict_colder(&settings, self.moment(&config), coldness) {
+                0 => return,
+                keys => self.statistics.evicted_keys.fetch_add(keys as u64, Relaxed),
+            };
         }
     }
 
@@ -185,7 +221,10 @@ impl Node {
     pub fn index_share(&self, config: &Config, others: u64) -> u64 {
         let (indexes, room) = (self.index_bytes(), config.maxmemory.saturating_sub(others));
         let both = indexes + self.engine.store().allocated_bytes() as u64;
-        match both > room && self.eviction(config).is_some_and(|it| it.policy.evicts()) {
+        match config.maxmemory > 0
+            && both > room
+            && self.eviction(config).is_some_and(|it| it.policy.evicts())
+        {
             true => (u128::from(indexes) * u128::from(room) / u128::from(both)) as u64,
             false => indexes,
         }

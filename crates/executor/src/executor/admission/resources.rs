@@ -32,7 +32,7 @@ pub(crate) fn check_resources(
     batch: &Batch,
 ) -> CommandResult {
     // A pause of writes keeps the data as it is, evictions included.
-    if batch.config.maxmemory > 0
+    if node.has_memory_limit(&batch.config)
         && node.pause.holds(true, batch.moment.now_ms).is_none()
         && let Some(settings) = node.eviction(&batch.config)
     {
@@ -71,7 +71,7 @@ pub fn check_allocation(node: &Node, transaction: &Transaction<'_>, bytes: usize
         // Checkpoints and the write-ahead log need the rest.
         None => machine_bytes() / 4 * 3,
     };
-    let others_give_way = config.maxmemory > 0
+    let others_give_way = node.has_memory_limit(&config)
         && (node.engine.tiering().keeps_limit()
             || config.maxmemory_policy != crate::config::MaxmemoryPolicy::Noeviction);
     let excess = if others_give_way { limit / 4 } else { 0 };

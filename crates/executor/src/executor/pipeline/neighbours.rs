@@ -151,7 +151,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         let (next, node, cx) = (Keyed::of(next)?, self.cx.node, &mut self.cx);
         let shares = transaction.changed_bytes() < SHARED_BYTES_MAX
             // Memory is counted at the unlock, which is early enough for spilling.
-            && (cx.batch.config.maxmemory == 0 || node.engine.tiering().keeps_limit())
+            && (!node.has_memory_limit(&cx.batch.config) || node.engine.tiering().keeps_limit())
             && transaction.is_unobserved()
             && (node.engine.waited_keys().is_empty() || !transaction.has_changes() || !is_waited_for(node, done.call()));
         let (true, Some((_, levels))) = (shares, here) else {

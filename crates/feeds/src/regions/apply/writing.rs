@@ -160,7 +160,9 @@ pub(super) fn check_memory(call: &Call<'_, '_>, writings: &[Writing<'_>]) -> Com
     let config = call.node.config.load();
     let used = call.node.engine.store().allocated_bytes() as u64;
     match call.node.eviction(&config) {
-        Some(it) if used > it.limit_bytes.saturating_add(config.maxmemory / 4) => {
+        Some(it)
+            if used.saturating_sub(it.limit_bytes) > config.maxmemory.max(it.limit_bytes) / 4 =>
+        {
             Err(CommandError::line(
                 "OOM The primary's data exceeds the standby's 'maxmemory': raise it, or turn on the disk tier",
             ))

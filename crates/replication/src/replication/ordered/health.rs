@@ -32,7 +32,7 @@ pub struct Health {
     pub round_trip_us: u32,
     /// Whether it can lead.
     pub fitness: Fitness,
-    /// Its limit for data, for each partition that it holds; 0 if it evicts nothing.
+    /// Its limit for data, for each partition that it holds; 0 if it has none.
     pub bytes_per_partition: u64,
 }
 
@@ -65,6 +65,10 @@ pub(super) struct Symptoms {
     pub paused_streams: AtomicU64,
     /// See [`Health::bytes_per_partition`].
     pub bytes_per_partition: AtomicU64,
+    /// See [`Replication::limit_of_peers`].
+    pub limit_of_peers: Mutex<Option<u64>>,
+    /// The size of the data below which this node leaves eviction to the leaders of fuller partitions.
+    pub spared_below: AtomicU64,
 }
 
 impl Replication {
