@@ -332,7 +332,7 @@ fn check_stalled_appends(disk: &Disk, writer: &mut Connection, other: &mut Conne
     assert_eq!(other.run("GET cold").text(), "intact");
     assert_eq!(other.run("DEL cold 0").integer(), Some(2));
     assert_eq!(other.run("EXISTS n").integer(), Some(0));
-    // The memory of other tests in this process counts too, so spilling could never reach the low limit.
+    // The low limit is below the node's reserve, so spilling could never reach it.
     other.expect_ok("CONFIG SET maxmemory 100gb");
     drop(closed);
     for count in 1..=3 {

@@ -6,8 +6,6 @@ use coterie_harness::{Connection, Options, Program, Reply, Server, wait_until};
 
 const MEGABYTE: u64 = 1 << 20;
 const VALUE: usize = 1000;
-/// The server measures its memory several times in this time.
-const SETTLED: Duration = Duration::from_millis(300);
 /// Number of keys that don't expire. With the volatile ones, of about a kilobyte each, they take five megabytes.
 const KEPT: usize = 2000;
 const VOLATILE: usize = 3000;
@@ -36,7 +34,7 @@ fn fill(policy: &str) -> Filled {
         .collect();
     assert!(client.pipeline(&kept).iter().all(Reply::is_ok));
     assert!(client.pipeline(&volatile).iter().all(Reply::is_ok));
-    let maxmemory = settled_memory(&mut client) + 2 * MEGABYTE;
+    let maxmemory = counted_memory(&mut client) + 2 * MEGABYTE;
     assert!(
         client
             .run(&format!("CONFIG SET maxmemory {maxmemory}"))
@@ -49,18 +47,9 @@ fn fill(policy: &str) -> Filled {
     }
 }
 
-/// Returns the used memory once no more of it is given back: a slow disk makes data wait for the log.
-fn settled_memory(client: &mut Connection) -> u64 {
-    wait_until("no data waits for the log", || {
-        client.info("aof_buffer_length") == 0
-    });
-    let mut last = client.info("used_memory");
-    wait_until("the used memory settles", || {
-        std::thread::sleep(SETTLED);
-        let before = std::mem::replace(&mut last, client.info("used_memory"));
-        before <= last + MEGABYTE / 16
-    });
-    last
+/// Returns the memory that `maxmemory` limits.
+fn counted_memory(client: &mut Connection) -> u64 {
+    client.info("used_memory_dataset") + client.info("maxmemory_reserve")
 }
 
 impl Filled {
@@ -90,14 +79,10 @@ impl Filled {
     }
 
     fn assert_within_limit(&mut self) {
-        let used = settled_memory(&mut self.client);
-        // One write may be accepted before memory is checked again, and buffers count as well.
-        let limit = self.maxmemory + MEGABYTE;
-        assert!(
-            used <= limit,
-            "used_memory {used} is above maxmemory {}",
-            self.maxmemory
-        );
+        assert!(counted_memory(&mut self.client) <= self.maxmemory);
+        wait_until("the reserve covers the rest", || {
+            self.client.info("used_memory") <= self.maxmemory + 3 * MEGABYTE
+        });
         assert!(self.client.info("evicted_keys") > 0);
     }
 }
@@ -107,17 +92,11 @@ const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemo
 #[test]
 fn noeviction() {
     let mut filled = fill("noeviction");
-    let mut refusal = None;
-    wait_until("there is no room left", || {
-        refusal = filled.write(6000, false);
-        // Buffers may have taken room that is free again.
-        std::thread::sleep(SETTLED);
-        filled.write(1, false).is_some()
-    });
+    let refusal = filled.write(6000, false);
     assert_eq!(refusal, Some(Reply::Error(OUT_OF_MEMORY.into())));
     assert_eq!(filled.client.info("evicted_keys"), 0);
     assert_eq!(filled.count("kept", 0..KEPT), KEPT);
-    // The overhead of the process varies by more than the last value took.
+    // Deleting one value must not make room.
     let lower = format!("CONFIG SET maxmemory {}", filled.maxmemory - MEGABYTE / 2);
     let c = &mut filled.client;
     assert!(c.run(&lower).is_ok());
@@ -244,7 +223,7 @@ fn a_key_is_found_among_many_that_were_deleted() {
         let large = "x".repeat(4 * MEGABYTE as usize);
         client.run("CONFIG SET maxmemory 0");
         assert!(client.run(&format!("SET large {large} EX 1000")).is_ok());
-        let maxmemory = client.info("used_memory") - 2 * MEGABYTE;
+        let maxmemory = counted_memory(&mut client) - 2 * MEGABYTE;
         client.run(&format!("CONFIG SET maxmemory {maxmemory}"));
         let reply = client.run(&format!("SET new {round}"));
         assert!(reply.is_ok(), "round {round}: {reply}");

@@ -1,5 +1,6 @@
 //! Limits and resources: connections, buffers, passwords, memory, and that no client stalls the others.
 
+mod budget;
 mod buffers;
 mod clients;
 mod connections;
@@ -14,4 +15,5 @@ mod quiet;
 mod replies;
 mod rounds;
 mod scripts;
+mod skew;
 mod working_memory;
