@@ -21,8 +21,8 @@
 //!
 //! # Features
 //!
-//! The default feature `jemalloc` makes jemalloc the global allocator. `used_memory` and `maxmemory` then cover the whole
-//! process, including what your program allocates.
+//! The default feature `jemalloc` makes jemalloc the global allocator. `used_memory` then covers the whole process.
+//! `maxmemory` limits the node's data and a fixed reserve, whatever your program allocates.
 //!
 //! A program with its own allocator sets `default-features = false`. `used_memory` and `maxmemory` then cover only the
 //! node's dataset, and figures that need the allocator's statistics are omitted.
