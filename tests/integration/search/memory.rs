@@ -56,11 +56,17 @@ fn shards_hold_and_send_only_their_results() {
 #[test]
 fn queries_that_fit_only_alone_take_turns() {
     let (server, mut client) = indexed(options());
-    fill(&mut client, DOCUMENTS);
-    client.expect_ok("CONFIG SET max-working-memory 400kb");
+    // So many hits are listed on a thread of its own, and take a megabyte.
+    fill(&mut client, 10_000);
+    client.expect_ok("CONFIG SET max-working-memory 1800kb");
     std::thread::scope(|scope| {
         for mut client in [(); 4].map(|()| server.connect()) {
-            scope.spawn(move || run(&mut client, &[&wide("GROUPBY 1 @tag")]));
+            scope.spawn(move || {
+                run(
+                    &mut client,
+                    &["FT.AGGREGATE idx * GROUPBY 1 @tag TIMEOUT 0"],
+                )
+            });
         }
     });
 }

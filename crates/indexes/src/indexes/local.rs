@@ -1,6 +1,7 @@
 //! Answers a question from this node's own index: takes a snapshot, matches, and loads the documents.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
@@ -107,15 +108,14 @@ impl Task {
     /// Answers on this thread as far as that is quick. Waits without a thread while the index is built (Q7).
     pub async fn run(self: Arc<Self>, node: &Arc<Node>) -> Result<Found, Interrupt> {
         let (search, mut threads) = (Search::of(node), None);
-        let is_crowded = |own: &Threads| {
-            search.threads.available_permits() + usize::from(own.is_some()) < THREADS_MAX
+        let offloads = search.offloads.load(SeqCst);
+        let began_alone = search.threads.available_permits() == THREADS_MAX;
+        let ran_alone = |own: &Threads| {
+            began_alone && search.offloads.load(SeqCst) == offloads + u64::from(own.is_some())
         };
-        let was_crowded = is_crowded(&threads);
         match self.attempt(node, &mut threads).await {
             // Queries that fit only one at a time take turns.
-            Err(Interrupt::Memory(error))
-                if error.is_temporary() && (was_crowded || is_crowded(&threads)) =>
-            {
+            Err(Interrupt::Memory(error)) if error.is_temporary() && !ran_alone(&threads) => {
                 drop(threads);
                 let all = search
                     .threads(THREADS_MAX, self.deadline)
@@ -184,6 +184,7 @@ impl Task {
                 done => return done,
             }
             *threads = Some(Arc::new(Search::of(node).threads(1, self.deadline).await?));
+            Search::of(node).offloads.fetch_add(1, SeqCst);
         }
         let (task, node, threads) = (self.clone(), node.clone(), threads.clone());
         aside(move || {

@@ -30,6 +30,7 @@ mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
@@ -62,6 +63,8 @@ struct Search {
     saving: Mutex<(), { place::TURN }>,
     saving_due: Notify,
     threads: Arc<Semaphore>,
+    /// How often a query has moved to one of them.
+    offloads: AtomicU64,
     /// The part of the working memory that the cursors of all indexes may hold.
     cursor_quota: Arc<MemoryPool>,
 }
@@ -80,6 +83,7 @@ impl Default for Search {
             saving: Mutex::default(),
             saving_due: Notify::new(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            offloads: AtomicU64::new(0),
             cursor_quota: MemoryPool::unlimited(),
         }
     }
