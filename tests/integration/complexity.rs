@@ -8,6 +8,7 @@ fn small_jobs_on_large_values_are_not_offloaded() {
     let (client, debugger) = (&mut server.connect(), &mut server.connect());
     let fill = "for i = 1, 17000 do redis.call('XADD', 's', i, 'a', 1) end \
         for i = 1, 100 do redis.call('SADD', 'large', i, string.rep(i, 9000)) end \
+        for i = 1, 100 do redis.call('RPUSH', 'list', string.rep(i, 9000), i) end \
         redis.call('SADD', 'few', 1, 2, 'x') \
         redis.call('XGROUP', 'CREATE', 's', 'g', 0) \
         redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>') \
@@ -19,12 +20,16 @@ fn small_jobs_on_large_values_are_not_offloaded() {
     ] {
         assert_eq!(client.run(line).integer(), Some(198), "{line}");
     }
+    assert_eq!(client.run("LPOS list 100").integer(), Some(199));
     // From here on, an offloaded command gets no reply.
     debugger.expect_ok("DEBUG BREAKPOINT");
     for (line, count) in [
         ("SINTERCARD 2 large few", 2),
         ("ZINTERSTORE out 2 large few", 2),
         ("SDIFFSTORE out few large", 1),
+        ("LPOS list 2", 3),
+        ("LREM list -1 99", 1),
+        ("LINSERT list AFTER 2 x", 200),
     ] {
         assert_eq!(client.run(line).integer(), Some(count), "{line}");
     }

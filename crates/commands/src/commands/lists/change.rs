@@ -42,12 +42,12 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
         Ok(0) | Err(_) => usize::MAX,
         Ok(limit) => limit,
     };
-    let loader = call.loader();
+    let (loader, haste) = (call.loader(), call.haste);
     let end = if count < 0 { End::Right } else { End::Left };
     let mut positions = Vec::new();
     if let Some(list) = list(call)? {
         for_each_match(
-            loader,
+            (loader, haste),
             list,
             value,
             (end, usize::MAX),
@@ -95,7 +95,7 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
         () if place.eq_ignore_ascii_case(b"after") => 1,
         () => return Err(CommandError::Syntax),
     };
-    let loader = call.loader();
+    let (loader, haste) = (call.loader(), call.haste);
     let actor = call.transaction.actor();
     let Some(list) = list_of(call.transaction.get(call.database, key))? else {
         call.reply.integer(0);
@@ -103,7 +103,7 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let mut found = None;
     for_each_match(
-        loader,
+        (loader, haste),
         list,
         pivot,
         (End::Left, usize::MAX),

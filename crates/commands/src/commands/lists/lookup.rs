@@ -122,7 +122,7 @@ impl Search {
     /// Returns the indices of the matching elements.
     fn run(
         &self,
-        loader: Loader<'_>,
+        context: (Loader<'_>, &Haste),
         list: ListView<'_>,
         wanted: &[u8],
     ) -> Result<Vec<usize>, CommandError> {
@@ -133,7 +133,7 @@ impl Search {
         };
         let (mut matches, mut indices) = (0, Vec::new());
         for_each_match(
-            loader,
+            context,
             list,
             wanted,
             (end, self.looked_at),
@@ -153,9 +153,9 @@ impl Search {
 pub fn lpos(call: &mut Call<'_, '_>) -> CommandResult {
     let wanted = call.request.arg(2);
     let search = Search::parse(call.request.skip(3))?;
-    let loader = call.loader();
+    let (loader, haste) = (call.loader(), call.haste);
     let found = match list(call)? {
-        Some(list) => search.run(loader, list, wanted)?,
+        Some(list) => search.run((loader, haste), list, wanted)?,
         None => Vec::new(),
     };
     match (search.count, found.first()) {

@@ -1,23 +1,29 @@
 //! Finds the elements of a list that have a value.
 
 use super::End;
-use crate::executor::CommandResult;
 use crate::executor::cold::shelves::Loader;
+use crate::executor::{CommandResult, Haste};
 use crate::store::{ListView, Position};
 
 /// Compares the `count` elements from an end inward. Calls `found` with the distance from that end and the position of
 /// each match, as long as it returns `true`.
 pub fn for_each_match(
-    loader: Loader<'_>,
+    (loader, haste): (Loader<'_>, &Haste),
     list: ListView<'_>,
     value: &[u8],
     (end, count): (End, usize),
     found: &mut dyn FnMut(usize, Position) -> bool,
 ) -> CommandResult {
-    let mut compared = 0;
+    let count = count.min(list.len());
+    // Most searches end near their start, so a long one is offloaded only after trying a part.
+    let mut tried = count;
+    while haste.allow_part(list, tried).is_err() {
+        tried /= 8;
+    }
+    let (mut compared, mut wants_more) = (0, true);
     loader.search(
         list,
-        end.indices(count, list.len()),
+        end.indices(tried, list.len()),
         end.inward(),
         |part, indices| {
             let before = compared;
@@ -25,7 +31,7 @@ pub fn for_each_match(
             let goes_on = |(at, (position, is_equal)): (usize, (Position, bool))| {
                 !is_equal || found(before + at, position)
             };
-            Ok(match end {
+            wants_more = match end {
                 End::Left => part
                     .compared(value)
                     .take(indices.len())
@@ -37,7 +43,12 @@ pub fn for_each_match(
                     .take(indices.len())
                     .enumerate()
                     .all(goes_on),
-            })
+            };
+            Ok(wants_more)
         },
-    )
+    )?;
+    match wants_more {
+        true => haste.allow_part(list, count),
+        false => Ok(()),
+    }
 }

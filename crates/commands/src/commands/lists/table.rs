@@ -60,9 +60,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "linsert",
         arity: 5,
         handler: Handler::Data(change::linsert),
-        flags: Flags::WRITE
-            .union(Flags::DENYOOM)
-            .union(Flags::WHOLE_VALUES),
+        flags: Flags::WRITE.union(Flags::DENYOOM),
         keys: Keys::FIRST,
         key_specs: &[KeySpec::first(PUSHED)],
         docs: Docs {
@@ -163,7 +161,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "lpos",
         arity: -3,
         handler: Handler::Data(lookup::lpos),
-        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
+        flags: Flags::READONLY,
         keys: Keys::FIRST,
         key_specs: &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))],
         docs: Docs {
@@ -239,7 +237,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "lrem",
         arity: 4,
         handler: Handler::Data(change::lrem),
-        flags: Flags::WRITE.union(Flags::WHOLE_VALUES),
+        flags: Flags::WRITE,
         keys: Keys::FIRST,
         key_specs: &[KeySpec::first(KeyFlags::RW.union(KeyFlags::DELETE))],
         docs: Docs {
