@@ -94,3 +94,17 @@ fn ranges_and_paths_that_multiply_their_input_are_refused() {
     }
     assert_eq!(client.run("JSON.GET j").text(), document);
 }
+
+#[test]
+fn a_page_that_does_not_fit_stays_in_its_cursor() {
+    let (_server, mut client) = indexed(options());
+    fill(&mut client, 200);
+    client.expect_ok(LIMIT);
+    let query = format!("FT.AGGREGATE idx * LOAD 3 @n AS {}", "x".repeat(10_000));
+    lacks_memory(&mut client, &query);
+    lacks_memory(&mut client, &format!("{query} WITHCURSOR"));
+    let id = client.run(&format!("{query} WITHCURSOR COUNT 1")).items()[1].text();
+    let read = |count| format!("FT.CURSOR READ idx {id} COUNT {count}");
+    refuses(&mut client, &read(1000), "working memory");
+    assert_eq!(client.run(&read(5)).items()[0].items().len(), 1 + 5);
+}

@@ -231,6 +231,9 @@ fn encode(node: &Node, question: &Question, answer: Answer) -> Result<Vec<u8>, C
     let mut memory = reservation(node);
     let encoded = question.encode(answer, &mut memory)?;
     let limit = reply_limit::of_server(&node.config.load());
+    question
+        .reserve(&mut memory, encoded.len())
+        .map_err(refusal)?;
     Ok(reply_limit::build(RespVersion::Resp2, limit, |reply| {
         reply.array(1);
         reply.bulk(&encoded);

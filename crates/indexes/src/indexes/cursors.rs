@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_protocol::RespVersion;
 use coterie_protocol::text::parse_u64;
-use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_search::{CursorOptions, Results};
 
 use super::access::{Permissions, READ};
-use super::{Search, find, refusal};
+use super::{Search, build_reply, find, refusal};
 use crate::executor::{CommandError, CommandResult, Control, reply_limit};
 use crate::lock::Mutex;
 use crate::node::Node;
@@ -76,9 +76,16 @@ impl Cursors {
         // JavaScript and Lua keep integers of this size exactly.
         let new_id = || rand::random_range(1..1u64 << 48);
         let Some(by_vector) = by_vector else {
-            let cursor = Cursor::new(node, results, options, options.count)?;
-            return Ok(reply_limit::build(resp, limit, |reply| {
-                self.write_page(new_id(), cursor, reply)
+            let (id, mut cursor) = (
+                new_id(),
+                Cursor::new(node, results, options, options.count)?,
+            );
+            return Ok(build_reply(node, (resp, limit), |reply| {
+                // An error names no cursor, so none may stay behind.
+                if cursor.results.write_page(cursor.page_rows, id, reply) && !reply.has_overflowed()
+                {
+                    self.0.lock().insert(id, cursor);
+                }
             }));
         };
         let cursors = [
@@ -94,12 +101,6 @@ impl Cursors {
                 reply.integer(id as i64);
             }
         }))
-    }
-
-    fn write_page(&self, id: u64, mut cursor: Cursor, reply: &mut ReplyWriter<'_>) {
-        if cursor.results.write_page(cursor.page_rows, id, reply) {
-            self.0.lock().insert(id, cursor);
-        }
     }
 
     fn take(&self, id: u64, now_ms: u64) -> Option<Cursor> {
@@ -154,7 +155,13 @@ pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
         cursor.page_rows = usize::try_from(count).unwrap_or(usize::MAX);
     }
     cursor.read_ms = call.now_ms;
-    index.cursors.write_page(id, cursor, call.reply);
+    let limit = reply_limit::of_clients(&call.node.config.load());
+    let page = build_reply(call.node, (call.reply.version(), limit), |reply| {
+        if cursor.results.write_page(cursor.page_rows, id, reply) {
+            index.cursors.0.lock().insert(id, cursor);
+        }
+    });
+    call.reply.raw(&page);
     Ok(())
 }
 

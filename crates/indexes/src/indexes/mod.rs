@@ -34,15 +34,16 @@ use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
-use coterie_protocol::DatabaseId;
+use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion};
 use coterie_search::{Definition, Index};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::executor::CommandError;
+use crate::executor::{CommandError, reply_limit};
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::indexes::{Catalog, Indexer, StoredIndex};
+use crate::node::reply_memory::ReplyMemory;
 use live::{LiveIndex, SizeRequest};
 use pace::{Interrupt, Pace};
 
@@ -204,4 +205,19 @@ fn refusal(error: impl Into<coterie_search::Error>) -> CommandError {
 
 fn reservation(node: &Node) -> Reservation {
     node.engine.working_memory().reservation(Consumer::Query)
+}
+
+/// Returns the reply that `write` makes, or an error if that exceeds the limit or the working memory.
+fn build_reply(
+    node: &Node,
+    (resp, limit): (RespVersion, usize),
+    write: impl FnOnce(&mut ReplyWriter<'_>),
+) -> Vec<u8> {
+    let (mut out, mut memory) = (Vec::new(), ReplyMemory::new(node.engine.working_memory()));
+    let mut reply = ReplyWriter::with_limit(&mut out, resp, limit).within(&mut memory);
+    write(&mut reply);
+    match reply.has_overflowed() {
+        true => reply_limit::overflow_error(resp, &mut memory),
+        false => out,
+    }
 }

@@ -14,7 +14,7 @@ use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, PUSHDOWN, Question, settings};
-use super::{Search, find, info, refusal};
+use super::{Search, build_reply, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
 use crate::executor::routing::router::SPREAD;
@@ -226,7 +226,7 @@ impl Finish {
                 let names = &mut answers.whole()?.names;
                 names.sort_unstable();
                 names.dedup();
-                Ok(reply_limit::build(self.resp, self.limit, |reply| {
+                Ok(build_reply(&self.node, (self.resp, self.limit), |reply| {
                     reply.set(names.len());
                     names.iter().for_each(|name| reply.bulk(name));
                 }))
@@ -250,7 +250,7 @@ impl Finish {
         }
         results.set_elapsed(self.began.elapsed());
         let Some(options) = query.cursor() else {
-            return Ok(reply_limit::build(self.resp, self.limit, |it| {
+            return Ok(build_reply(&self.node, (self.resp, self.limit), |it| {
                 results.write(it)
             }));
         };

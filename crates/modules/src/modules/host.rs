@@ -193,7 +193,6 @@ impl Resources for Server<'_, '_> {
         let (pool, mut memory) = (self.node.engine.working_memory(), self.memory.borrow_mut());
         let memory = memory.get_or_insert_with(|| pool.reservation(Consumer::Query));
         let reserved = memory.try_resize(self.working_bytes.get());
-        self.progress
-            .check(reserved.map_err(|it| CommandError::Line(it.to_string().into())))
+        self.progress.check(reserved)
     }
 }

@@ -97,7 +97,8 @@ impl Results {
         self.write_rows(self.rows.rows().iter(), reply);
     }
 
-    /// Writes the next rows and the cursor's identifier, which is 0 after the last. Returns whether rows remain.
+    /// Writes the next rows and the cursor's identifier, which is 0 after the last. Returns whether rows remain,
+    /// as all do if the reply has no room for them.
     pub fn write_page(&mut self, count: usize, id: u64, reply: &mut ReplyWriter<'_>) -> bool {
         let remains = self.rows.rows().len() > count;
         reply.array(2);
@@ -105,8 +106,11 @@ impl Results {
             self.rows.rows().range(..count.min(self.rows.rows().len())),
             reply,
         );
-        self.rows.by_ref().take(count).for_each(drop);
         reply.integer(if remains { id as i64 } else { 0 });
+        if reply.has_overflowed() {
+            return true;
+        }
+        self.rows.by_ref().take(count).for_each(drop);
         remains
     }
 

@@ -67,7 +67,7 @@ fn run_on(
         budget: &budget,
     });
     if let Some(refusal) = budget.refusal() {
-        return Err(CommandError::Line(refusal.to_string().into()));
+        return Err(refusal.into());
     }
     match outcome {
         Ok(writes) if writes.is_empty() => Ok(()),

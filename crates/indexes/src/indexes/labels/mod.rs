@@ -14,7 +14,7 @@ use super::access::Permissions;
 use super::live::LiveIndex;
 use super::query::{ask_under_locks, prepare};
 use super::question::{Answers, Question};
-use super::{Search, reservation};
+use super::{Search, build_reply, reservation};
 use crate::aside::aside;
 use crate::executor::interruption::refusal;
 use crate::executor::routing::whole_replica::WholeReplica;
@@ -121,7 +121,7 @@ impl Asked {
             return Err(self.permissions.refuse(node, SOME_KEYS));
         }
         let (rows, mut written) = (Vec::from_iter(found.into_iter().map(|it| it.1)), Ok(()));
-        let reply = reply_limit::build(self.resp, limit, |it| {
+        let reply = build_reply(node, (self.resp, limit), |it| {
             written = self.query.reply(&rows, &mut memory, it)
         });
         written
