@@ -1,8 +1,7 @@
 //! Calls the command of a data type, and gives it keys, time and settings.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
-use coterie_base::working_memory::{Consumer, Reservation, STEP_BYTES};
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
@@ -14,6 +13,7 @@ use crate::engine::links::{Links, Needed};
 use crate::executor::admission::resources::check_allocation;
 use crate::executor::cold::shelves::{INCOMPLETE, Loader};
 use crate::executor::interruption::{Progress, refusal};
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult, Haste, table};
 use crate::node::Node;
 
@@ -86,8 +86,7 @@ fn evaluate(
             loader: call.loader(),
             progress: Progress::default(),
             missing: RefCell::default(),
-            working_bytes: Cell::new(0),
-            memory: RefCell::default(),
+            memory: WorkingSet::new(call.node).into(),
         };
         writes.clear();
         let outcome = handler(&mut command::Call {
@@ -117,9 +116,7 @@ struct Server<'c, 'x> {
     missing: RefCell<Links>,
     loader: Loader<'c>,
     progress: Progress<CommandError>,
-    working_bytes: Cell<usize>,
-    /// The reservation of those bytes, which a small command does without.
-    memory: RefCell<Option<Reservation>>,
+    memory: RefCell<WorkingSet<'c>>,
 }
 
 impl Host for Server<'_, '_> {
@@ -186,13 +183,6 @@ impl Resources for Server<'_, '_> {
     }
 
     fn reserve(&self, bytes: usize) -> Outcome {
-        self.working_bytes.update(|it| it.saturating_add(bytes));
-        if self.working_bytes.get() < STEP_BYTES {
-            return Ok(());
-        }
-        let (pool, mut memory) = (self.node.engine.working_memory(), self.memory.borrow_mut());
-        let memory = memory.get_or_insert_with(|| pool.reservation(Consumer::Query));
-        let reserved = memory.try_resize(self.working_bytes.get());
-        self.progress.check(reserved)
+        self.progress.check(self.memory.borrow_mut().grow(bytes))
     }
 }

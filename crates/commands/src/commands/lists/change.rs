@@ -4,6 +4,7 @@ use super::removal::Removal;
 use super::search::for_each_match;
 use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
@@ -44,7 +45,8 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let (loader, haste) = (call.loader(), call.haste);
     let end = if count < 0 { End::Right } else { End::Left };
-    let mut positions = Vec::new();
+    let (mut positions, mut memory, mut reserved) =
+        (Vec::new(), WorkingSet::new(call.node), Ok(()));
     if let Some(list) = list(call)? {
         for_each_match(
             (loader, haste),
@@ -53,10 +55,13 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
             (end, usize::MAX),
             &mut |_, position| {
                 positions.push(position);
-                positions.len() < limit
+                // It becomes a run of two positions, and an effect.
+                reserved = memory.grow(3 * size_of_val(&position) + size_of::<Effect<'_>>());
+                reserved.is_ok() && positions.len() < limit
             },
         )?;
     }
+    reserved?;
     let mut removal = Removal::new(call);
     positions.iter().for_each(|position| removal.add(*position));
     removal.make(call, call.request.arg(1), "lrem")?;
