@@ -122,12 +122,16 @@ impl Window {
         first: &'a Scanner,
         mut input: &'a [u8],
     ) -> impl Iterator<Item = (Request<'a>, Prepared)> {
-        indices.map(
+        let mut first = (indices.start == 0).then_some(first);
+        self.0[indices].iter().map(
             #[inline(always)]
-            move |index| {
-                let (request, prepared, bytes) = self.request(index, first, input);
-                input = &input[bytes..];
-                (request, prepared)
+            move |scanned| {
+                let bytes;
+                (bytes, input) = input.split_at(scanned.bytes);
+                (
+                    first.take().unwrap_or(&scanned.scanner).request(bytes),
+                    scanned.prepared,
+                )
             },
         )
     }
@@ -140,16 +144,9 @@ impl Window {
         first: &'a Scanner,
         input: &'a [u8],
     ) -> (Request<'a>, Prepared, usize) {
-        let Scanned {
-            scanner,
-            bytes,
-            prepared,
-        } = &self.0[index];
-        (
-            if index == 0 { first } else { scanner }.request(&input[..*bytes]),
-            *prepared,
-            *bytes,
-        )
+        let only = self.requests(index..index + 1, first, input).next();
+        let (request, prepared) = only.expect("the range has one index");
+        (request, prepared, self.0[index].bytes)
     }
 }
 

@@ -181,10 +181,10 @@ fn get_or_load(call: &mut Call<'_, '_>) -> CommandResult {
 #[inline(always)]
 fn get_loaded(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
-    match string_of(entry)? {
-        Some(entry) => {
-            call.haste.allow_bytes(entry.value().len())?;
-            call.reply.bulk(entry.value());
+    match string_of(entry)?.map(|it| it.value()) {
+        Some(value) => {
+            call.haste.allow_bytes(value.len())?;
+            call.reply.bulk(value);
         }
         None => call.reply.null(),
     }
