@@ -36,15 +36,18 @@ fn a_snapshot_reserves_what_changes_and_outlives_its_key() {
 
 #[test]
 fn a_snapshot_without_room_begins_again_and_then_ends_under_any_load() {
-    let server = server(&[("max-working-memory", "4mb")]);
+    let server = server(&[]);
     let client = &mut server.connect();
     for key in ["zset", "list"] {
+        client.expect_ok("CONFIG SET max-working-memory 4mb");
         let mut watcher = within(client, key);
         write(client, key, 0..ELEMENTS, 1);
         wait_until("a reset", || has_reset(&watcher.next_page(client)));
         while summary(&watcher.next_page(client)).is_empty() {}
         write(client, key, 0..ELEMENTS, 2);
         assert!(client.info("working_memory_transfer") < 1 << 20);
+        // The comparison needs the value in one reply.
+        client.expect_ok("CONFIG SET max-working-memory 0");
         assert!(!has_reset(&watcher.assert_mirrors(client, "*")), "{key}");
     }
 }
@@ -56,9 +59,17 @@ fn a_large_string_is_one_event_if_that_fits() {
     write(client, "string", 0..400, 0);
     assert_eq!(
         summary(&Watcher::new("").assert_mirrors(client, "*")),
-        "set string"
+        "set string, synced"
     );
     client.expect_ok("CONFIG SET max-working-memory 2mb");
-    let reply = client.run("COTERIE.WATCH snapshot");
-    assert!(reply.text().contains("max-working-memory"), "{reply:.200}");
+    let mut cursor = "snapshot".to_owned();
+    wait_until("the refusal", || {
+        let reply = client.call(&["COTERIE.WATCH", &cursor, "KEY", "string"]);
+        if reply.is_error("ERR") {
+            assert!(reply.text().contains("max-working-memory"), "{reply}");
+            return true;
+        }
+        cursor = reply.items()[0].text();
+        false
+    });
 }
