@@ -32,9 +32,14 @@ pub trait Defragment {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress;
 }
 
-/// The place at which a walk has paused: an index for each level, the outermost last.
+/// The place at which a walk has paused.
 #[derive(Default)]
-pub struct Cursor(Vec<usize>);
+pub struct Cursor {
+    /// An index for each level, the outermost last.
+    path: Vec<usize>,
+    /// Whether anything of the current key was moved.
+    is_key_hit: bool,
+}
 
 /// The results of some steps.
 #[derive(Clone, Copy, Default, Debug)]
@@ -66,7 +71,7 @@ const VISIT_BYTES: usize = 512;
 /// Walks over structures on the current thread.
 pub struct Defragmenter {
     slabs: Box<dyn Slabs>,
-    path: Vec<usize>,
+    cursor: Cursor,
     visits_left: usize,
     is_in_key: bool,
     pub counts: Counts,
@@ -76,7 +81,7 @@ impl Defragmenter {
     pub fn new(slabs: Box<dyn Slabs>) -> Self {
         Defragmenter {
             slabs,
-            path: Vec::new(),
+            cursor: Cursor::default(),
             visits_left: 0,
             is_in_key: false,
             counts: Counts::default(),
@@ -90,11 +95,11 @@ impl Defragmenter {
         cursor: &mut Cursor,
         visits: usize,
     ) -> Progress {
-        (self.path, self.visits_left) = (std::mem::take(&mut cursor.0), visits);
+        (self.cursor, self.visits_left) = (std::mem::take(cursor), visits);
         // Unwinding could leave a structure without the part that was being moved, or with its old address.
         catch_unwind(AssertUnwindSafe(|| root.defragment(self)))
             .unwrap_or_else(|_| std::process::abort())
-            .inspect_err(|_| cursor.0 = std::mem::take(&mut self.path))
+            .inspect_err(|_| *cursor = std::mem::take(&mut self.cursor))
     }
 
     /// Walks over the parts of a structure.
@@ -108,16 +113,16 @@ impl Defragmenter {
         items: &mut [T],
         mut visit: impl FnMut(&mut T, &mut Self) -> Progress,
     ) -> Progress {
-        let first = self.path.pop().unwrap_or(0);
+        let first = self.cursor.path.pop().unwrap_or(0);
         for (index, item) in items.iter_mut().enumerate().skip(first) {
             let progress = match self.visits_left {
                 // Every step gets further, however few visits it has.
                 0 if index > first => Err(Paused),
                 _ => visit(item, self),
             };
-            progress.inspect_err(|_| self.path.push(index))?;
+            progress.inspect_err(|_| self.cursor.path.push(index))?;
             // The item may have become shallower than the path.
-            self.path.clear();
+            self.cursor.path.clear();
             self.visits_left = self.visits_left.saturating_sub(1);
         }
         Ok(())
@@ -131,8 +136,9 @@ impl Defragmenter {
         let hits = self.counts.hits;
         let progress = visit(self);
         self.is_in_key = false;
+        self.cursor.is_key_hit |= self.counts.hits > hits;
         progress?;
-        match self.counts.hits > hits {
+        match std::mem::take(&mut self.cursor.is_key_hit) {
             true => self.counts.key_hits += 1,
             false => self.counts.key_misses += 1,
         }
@@ -145,7 +151,7 @@ impl Defragmenter {
     /// Unless `bytes` is 0, the address must be in a live allocation of the global allocator.
     pub unsafe fn should_move(&mut self, address: *const u8, bytes: usize) -> bool {
         // Allocations on the way back to the cursor have had their turn.
-        if bytes == 0 || !self.path.is_empty() {
+        if bytes == 0 || !self.cursor.path.is_empty() {
             return false;
         }
         // SAFETY: guaranteed by the caller.
