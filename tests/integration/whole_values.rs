@@ -29,7 +29,7 @@ fn fill(client: &mut Connection) {
             &format!("RPUSH {{a}}list {}", all("user:# ")),
             &format!("XADD {{a}}stream 1-1 field {}", all("user:#")),
             &format!("SET {{a}}text {}", all("user:#")),
-            &format!("JSON.SET {{a}}json $ [{}0]", all("#00,")),
+            &format!("JSON.SET {{a}}json $ [{}0]", all("10#,")),
             "HEXPIREAT {a}hash 9000000000 FIELDS 2 user:7 user:1400",
             "EXPIREAT {a}ranks 9000000000",
             "XGROUP CREATE {a}stream group 0",
