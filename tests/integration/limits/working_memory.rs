@@ -170,7 +170,11 @@ fn a_request_that_does_not_fit_is_skipped() {
     }
     api.post("/set/k", &long).expect_error(507, REFUSED);
     assert_eq!(c.run("EXISTS k"), Reply::Integer(0));
-    assert!(c.call(&["SET", "k", &long[..3 * MIB / 2]]).is_ok());
+    let fitting = ["SET", "k", &long[..3 * MIB / 2]];
+    assert!(c.call(&fitting).is_ok());
+    c.expect_ok("MULTI");
+    assert_eq!(c.call(&fitting).text(), "QUEUED");
+    assert!(c.run("EXEC").items()[0].is_ok());
     api.get("/mget/k/k").expect_error(507, REFUSED);
     await_empty_pool(&mut c);
 }

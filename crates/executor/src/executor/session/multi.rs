@@ -18,6 +18,7 @@ use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
+use crate::node::reply_memory::SPARE_BYTES;
 
 /// Commands that were queued since `MULTI`.
 #[derive(Default)]
@@ -75,7 +76,11 @@ impl Queue {
             let memory = self
                 .memory
                 .get_or_insert_with(|| pool.reservation(Consumer::Client));
-            memory.try_resize(bytes)?;
+            match request_bytes(request) > 2 * SPARE_BYTES {
+                // It was admitted on its arrival, and its buffer is freed only once it is queued.
+                true => memory.try_overdraw(bytes)?,
+                false => memory.try_resize(bytes)?,
+            }
         }
         Ok(())
     }
