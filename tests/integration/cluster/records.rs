@@ -22,7 +22,7 @@ const READS: &[(&str, &str)] = &[
     ("RPUSH @ %a %b %c %d", "RPOP @ 3"),
     ("HSET @ a %a b %b", "HGETEX @ EX 9000 FIELDS 1 b"),
     ("HSET @ a %a b %b", "HGETDEL @ FIELDS 1 b"),
-    ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0", "XREADGROUP GROUP g c STREAMS @ >"),
+    ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0", "EVAL return(redis.call('XREADGROUP','GROUP','g','c','STREAMS','@','>')) 1 @"),
     ("XADD @ 1 f %a | XGROUP CREATE @ g 0 | XREADGROUP GROUP g c STREAMS @ >", "XCLAIM @ g d 0 1"),
     ("HSET @ a %a b %b", "EVAL return{redis.call('HGETALL','@'),redis.call('HINCRBY','@','n',1)} 1 @"),
     ("HSET @ a %a b %b c %c d %d e %e", "EVAL return{redis.call('HGET','@','c'),redis.call('HINCRBY','@','n',1)} 1 @"),
@@ -137,10 +137,14 @@ fn replies_that_are_not_logged_survive_a_failover_and_a_restart() {
 fn forwarded_replies_are_neither_logged_nor_kept() {
     let (cluster, leader, follower) = three_nodes();
     let mut client = cluster.client(leader);
-    run(&mut client, "SET page %abcdefghij | RPUSH jobs %a %b %c %d");
+    run(
+        &mut client,
+        "SET page %abcdefghij | RPUSH jobs %a %b %c %d | XADD events 1 f %a | XGROUP CREATE events g 0",
+    );
     for lines in [
         "LPOP jobs | LPOP jobs",
         "BLPOP jobs 0",
+        "XREADGROUP GROUP g c STREAMS events >",
         "MULTI | GET page | EXPIRE page 9000 | EXEC",
         "EVAL return(redis.call('GET','page')) 1 page | SET page b NX GET | GETDEL page",
     ] {

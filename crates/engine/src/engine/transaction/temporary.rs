@@ -75,6 +75,7 @@ impl Transaction<'_> {
         }
     }
 
+    /// Also drops the markers of moved values, whose effects may be gone. Followers then build those values from the record.
     fn without_temporary_keys(&self) -> Option<Vec<u8>> {
         let effects = || Effects::new(self.record_database, self.payload);
         let deletions = Deletions::among(effects())?;
