@@ -23,7 +23,7 @@ pub(super) fn costs(call: &mut Control<'_, '_>) -> Outcome {
         ("total_net_repl_input_bytes", node.link_bytes().0),
         ("total_net_repl_input_messages", messages),
         ("evicted_keys", node.statistics.evicted_keys.load(Relaxed)),
-        ("lazyfree_pending_objects", node.engine.reclaimed().0 as _),
+        ("lazyfree_pending_objects", node.engine.reclaimed().0),
         ("maintenance_pending_keys", store.unmaintained_keys() as u64),
     ];
     pool.reset_peak();
