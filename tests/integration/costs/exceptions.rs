@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use coterie_harness::glob_match;
 
-use super::limits::Count::{self, Logged};
+use super::limits::Count::{self, Allocated, Logged, Reserved, Unreserved};
 use super::limits::Limits;
 use super::meter::Costs;
 
@@ -15,11 +15,46 @@ struct Exception {
     reason: &'static str,
 }
 
-const EXCEPTIONS: &[Exception] = &[Exception {
-    examples: &["*: RENAME* no tag)"],
-    counts: &[Logged, Count::Allocated, Count::Reserved],
-    reason: "Each partition has its own history, so a value that moves to another is logged there.",
-}];
+const EXCEPTIONS: &[Exception] = &[
+    Exception {
+        examples: &["*: RENAME* no tag)"],
+        counts: &[Logged, Allocated, Reserved],
+        reason: "Each partition has its own history, so a value that moves to another is logged there.",
+    },
+    Exception {
+        examples: &["array: ARRING @new *"],
+        counts: &[Logged],
+        reason: "Resizing a ring renumbers its elements, and no edit expresses that yet.",
+    },
+    Exception {
+        examples: &["time series: TS.ADD @a 1000 *"],
+        counts: &[Logged],
+        reason: "A sample in the past rewrites its compressed chunk, which CHUNK_SIZE bounds.",
+    },
+    Exception {
+        examples: &[
+            "json: JSON.FORGET @new $..id *",
+            "json: JSON.NUMINCRBY @a $.map.*",
+        ],
+        counts: &[Unreserved],
+        reason: "Applying an edit takes some hundred bytes for each match, which no replica reserves yet.",
+    },
+    Exception {
+        examples: &["keys: MSET <<*", "scripts: MULTI ; <<*"],
+        counts: &[Unreserved],
+        reason: "Thousands of small writes take several times their request, not all of which is reserved yet.",
+    },
+    Exception {
+        examples: &["string: BITOP *"],
+        counts: &[Unreserved],
+        reason: "It holds about three times its result, and reserves it once.",
+    },
+    Exception {
+        examples: &["items: ITEM.CALL_RO *"],
+        counts: &[Unreserved],
+        reason: "The first MiB of a Lua heap needs no reservation.",
+    },
+];
 
 /// The patterns that have been needed so far, with the index of their exception.
 #[derive(Default)]
@@ -50,8 +85,11 @@ impl Exceptions {
         (value > limit).then(|| format!("{count:?} grows from {small} to {value}, above {limit}"))
     }
 
-    pub fn unneeded(&self) -> impl Iterator<Item = String> {
-        let unneeded = patterns().filter(|it| !self.0.contains(it));
+    /// Returns a finding for each pattern that was not needed. Peaks of memory depend on the route and the timing, so
+    /// only the full test has enough measurements to judge those.
+    pub fn unneeded(&self, is_full: bool) -> impl Iterator<Item = String> {
+        let is_judged = move |index: usize| is_full || EXCEPTIONS[index].counts.contains(&Logged);
+        let unneeded = patterns().filter(move |it| is_judged(it.0) && !self.0.contains(it));
         unneeded.map(|(index, pattern)| {
             let reason = EXCEPTIONS[index].reason;
             format!("{pattern} no longer needs the exception \"{reason}\"")

@@ -44,7 +44,7 @@ impl Count {
             Count::Reply | Count::Traffic => 8 << 10,
             Count::Allocated | Count::Reserved => 64 << 10,
             Count::Unreserved => 256 << 10,
-            Count::Logged => 1 << 10,
+            Count::Logged => 1536,
             Count::Messages => 32,
         }
     }
@@ -79,14 +79,16 @@ impl Limits<'_> {
             Count::Traffic => {
                 (large.request + large.reply + large.logged) * 5 / 4 + count.allowance()
             }
-            Count::Messages => large.traffic / (8 << 10) + count.allowance(),
+            Count::Messages => {
+                (large.request + large.reply + large.logged) / (8 << 10) + count.allowance()
+            }
         }
     }
 
     /// Returns the limit of a count that may grow with the elements: twice its tenfold, since buffers double. The
-    /// smaller run counts as at least two copies of its elements, because it may have fitted into existing buffers.
+    /// smaller run counts as at least six copies of its elements, because it may have fitted into existing buffers.
     pub fn linear(&self, count: Count) -> usize {
-        let tenfold = (10 * count.of(&self.small)).max(2 * self.elements * ELEMENT_BYTES);
+        let tenfold = (10 * count.of(&self.small)).max(6 * self.elements * ELEMENT_BYTES);
         2 * tenfold + count.allowance()
     }
 

@@ -1,11 +1,14 @@
 //! Runs requests in a cluster of three nodes, and counts their costs.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coterie_harness::{Cluster, Connection, Link, Reply, Setup, encode_command, wait_until};
 use coterie_sweep::{CLEANUP, Command, Example, Fixture, Variables};
 
 const SEGMENT_BYTES: usize = 64 << 20;
+/// Bounds of the rate and size of the heartbeats that a node receives, which are not charged to a request.
+const HEARTBEAT_MS: usize = 2;
+const HEARTBEAT_BYTES: usize = 64;
 
 /// How a request reaches the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +53,7 @@ impl Costs {
     }
 
     /// Returns the costs at one node.
-    fn between(before: &Counters, after: &Counters) -> Costs {
+    fn between(before: &Counters, after: &Counters, heartbeats: usize) -> Costs {
         let growth = |of: fn(&Counters) -> usize| of(after).saturating_sub(of(before));
         let allocated = after.allocated_peak.unwrap_or(0);
         let allocated = allocated.saturating_sub(growth(|it| it.data));
@@ -61,8 +64,8 @@ impl Costs {
             // A buffer that doubles has up to twice its reservation, but never touches the rest.
             unreserved: allocated.saturating_sub(2 * reserved),
             logged: growth(|it| it.logged),
-            traffic: growth(|it| it.traffic),
-            messages: growth(|it| it.messages),
+            traffic: growth(|it| it.traffic).saturating_sub(heartbeats * HEARTBEAT_BYTES),
+            messages: growth(|it| it.messages).saturating_sub(heartbeats),
             ..Costs::default()
         }
     }
@@ -190,9 +193,11 @@ impl Meter {
         let mut client = self.cluster.client((self.leader + entrance) % 3);
         client.call(&["PING"]);
         std::thread::sleep(pause);
+        let began = Instant::now();
         let before = self.nodes.each_mut().map(counters_at_rest);
         let outcome = execute(&mut client, &request);
         let after = self.nodes.each_mut().map(Counters::read);
+        let heartbeats = began.elapsed().as_millis() as usize / HEARTBEAT_MS;
         drop(client);
         if [example.preparation, example.request]
             .iter()
@@ -205,7 +210,10 @@ impl Meter {
             reply: outcome?.bytes,
             ..Costs::default()
         };
-        let nodes = before.iter().zip(&after).map(|(a, b)| Costs::between(a, b));
+        let nodes = before
+            .iter()
+            .zip(&after)
+            .map(|(a, b)| Costs::between(a, b, heartbeats));
         Ok(nodes.fold(sizes, |all, node| all.combine(node, usize::max)))
     }
 }

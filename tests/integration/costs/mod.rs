@@ -19,6 +19,8 @@ use meter::{Costs, Meter, Route};
 
 /// The smaller of the two sizes.
 const ELEMENTS: usize = 200;
+/// The fixtures that even the quick test repeats with a common hash tag.
+const ALWAYS_TAGGED: [&str; 2] = ["keys", "sorted set"];
 /// Background work can only add to a count, so the lowest of several measurements is the request's own. While one is
 /// above its limit, the next follows after these pauses, in milliseconds.
 const PAUSES_MS: [u64; 7] = [0, 10, 10, 30, 100, 300, 1000];
@@ -45,11 +47,13 @@ fn costs_follow_the_job() {
     assert!(!fixtures.is_empty(), "no example matches {filter:?}");
     for fixture in &fixtures {
         sweep.check_fixture(fixture, false);
-        sweep.check_fixture(fixture, true);
+        if is_full() || ALWAYS_TAGGED.contains(&fixture.name) {
+            sweep.check_fixture(fixture, true);
+        }
     }
     let mut findings = Vec::from_iter(sweep.findings);
     if variables.iter().all(Option::is_none) {
-        findings.extend(sweep.exceptions.unneeded());
+        findings.extend(sweep.exceptions.unneeded(is_full()));
     }
     if cfg!(all(debug_assertions, feature = "jemalloc")) && !sweep.meter.counts_allocations() {
         findings.push("This server does not count its allocations.".into());
@@ -137,19 +141,26 @@ impl Sweep {
     }
 }
 
-/// Returns the routes of an example. Each gets both routes and both kinds of keys, and the full test all combinations.
+/// Returns the routes of an example. A write through a follower also runs at the leader, so one is enough to be quick.
 fn routes(example: &Example, is_tagged: bool) -> Vec<Route> {
     let quick = if is_tagged {
         Route::Leader
     } else {
         Route::Follower
     };
-    let full = vec![Route::Leader, Route::Follower];
-    let mut routes = quick_or_full(vec![quick], full);
+    let mut routes = if is_full() {
+        vec![Route::Leader, Route::Follower]
+    } else {
+        vec![quick]
+    };
     // A transaction must be able to undo a change, which must not take a copy of the value.
-    let is_small_change = (example.work, example.change) == (Growth::Constant, Growth::Constant);
-    if is_tagged && is_small_change && !example.request.contains(" ; ") {
+    let is_small_change = example.is_cheap() && example.change == Growth::Constant;
+    if !is_tagged && is_small_change && !example.request.contains(" ; ") {
         routes.push(Route::Transaction);
     }
     routes
+}
+
+fn is_full() -> bool {
+    quick_or_full(false, true)
 }

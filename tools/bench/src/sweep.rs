@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use coterie_sweep::{CLEANUP, Command, Example, Fixture, Growth, Variables, fixtures};
+use coterie_sweep::{CLEANUP, Command, Example, Fixture, Variables, fixtures};
 
 use crate::{
     cases::Settings,
@@ -139,8 +139,7 @@ impl Leader {
     /// Returns the CPU time of a request, in microseconds.
     fn measure(&mut self, example: &Example) -> Result<f64> {
         interrupt::check()?;
-        let is_cheap = example.work == Growth::Constant && !example.preparation.contains("COPY");
-        let count = if is_cheap { PIPELINE } else { 1 };
+        let count = if example.is_cheap() { PIPELINE } else { 1 };
         let mut runs = Vec::from_iter((0..count).map(|_| self.variables.next_run()));
         let all = |runs: &[Variables], template| {
             Vec::from_iter(runs.iter().flat_map(|it| it.commands(template)))

@@ -25,6 +25,13 @@ pub struct Example {
     pub request: &'static str,
 }
 
+impl Example {
+    /// Returns whether neither the request nor its preparation handles a whole value.
+    pub fn is_cheap(&self) -> bool {
+        self.work == Growth::Constant && !self.preparation.contains("COPY")
+    }
+}
+
 /// Data, and the examples that run on it.
 pub struct Fixture {
     pub name: &'static str,
