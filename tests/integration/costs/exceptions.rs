@@ -45,11 +45,6 @@ const EXCEPTIONS: &[Exception] = &[
         reason: "Thousands of small writes take several times their request, not all of which is reserved yet.",
     },
     Exception {
-        examples: &["string: BITOP *"],
-        counts: &[Unreserved],
-        reason: "It holds about three times its result, and reserves it once.",
-    },
-    Exception {
         examples: &["items: ITEM.CALL_RO *"],
         counts: &[Unreserved],
         reason: "The first MiB of a Lua heap needs no reservation.",

@@ -2,6 +2,7 @@
 
 use crate::commands::rewrite::rewrite;
 use crate::commands::value::string_of;
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::Effect;
@@ -75,13 +76,19 @@ impl Operation {
 }
 
 /// Returns the result of an operation on the source keys.
-fn combine_all(call: &mut Call<'_, '_>, operation: Operation) -> Result<Vec<u8>, CommandError> {
+fn combine_all(
+    call: &mut Call<'_, '_>,
+    operation: Operation,
+    memory: &mut WorkingSet<'_>,
+) -> Result<Vec<u8>, CommandError> {
     let mut result = Vec::new();
     // The union of all strings but the first; for `ONE`, the bits that several strings have.
     let mut others = Vec::new();
+    let buffers = 1 + usize::from(operation.singles_first_out() || operation == Operation::One);
     for (index, source) in call.request.iter().skip(3).enumerate() {
         let entry = string_of(call.transaction.get(call.database, source))?;
         let value = entry.map_or(&[][..], Entry::value);
+        memory.grow(buffers * value.len().saturating_sub(result.len().max(others.len())))?;
         if index == 0 && operation != Operation::Not {
             result.extend_from_slice(value);
         } else if operation.singles_first_out() {
@@ -130,7 +137,8 @@ pub fn bitop(call: &mut Call<'_, '_>) -> CommandResult {
         ));
     }
     call.transaction.count_lookups();
-    let result = combine_all(call, operation)?;
+    let memory = &mut WorkingSet::new(call.node);
+    let result = combine_all(call, operation, memory)?;
     let key = call.request.arg(2);
     if !result.is_empty() {
         let old = call.transaction.overwritten_kind(call.database, key);
