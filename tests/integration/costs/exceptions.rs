@@ -22,6 +22,11 @@ const EXCEPTIONS: &[Exception] = &[
         reason: "Each partition has its own history, so a value that moves to another is logged there.",
     },
     Exception {
+        examples: &["string: MULTI ; INCR * (Follower*"],
+        counts: &[Logged],
+        reason: "The reply must survive a failover, and can't yet refer to a key that was only read.",
+    },
+    Exception {
         examples: &["array: ARRING @new *"],
         counts: &[Logged],
         reason: "Resizing a ring renumbers its elements, and no edit expresses that yet.",
@@ -64,7 +69,7 @@ impl Exceptions {
         limits: &Limits<'_>,
         large: &Costs,
     ) -> Option<String> {
-        let (value, strict) = (count.of(large), limits.of(count, large));
+        let (value, strict) = (limits.value(count, large), limits.of(count, large));
         let mut limit = strict;
         for (index, pattern) in patterns() {
             // A count near its limit still needs its exception, or noise would decide.
@@ -76,8 +81,9 @@ impl Exceptions {
                 limit = strict + limits.linear(count);
             }
         }
-        let small = count.of(&limits.small);
-        (value > limit).then(|| format!("{count:?} grows from {small} to {value}, above {limit}"))
+        let (small, large) = (count.of(&limits.small), count.of(large));
+        (value > limit)
+            .then(|| format!("{count:?} is {small} and then {large}; the limit is {limit}"))
     }
 
     /// Returns a finding for each pattern that was not needed. Peaks of memory depend on the route and the timing, so

@@ -58,6 +58,18 @@ pub struct Limits<'a> {
 }
 
 impl Limits<'_> {
+    /// Returns the value that is compared with the limit. The largest replies are never recorded, so the log of the smaller
+    /// run counts too, apart from a small value that is logged whole.
+    pub fn value(&self, count: Count, large: &Costs) -> usize {
+        const SMALL_VALUE_BYTES: usize = 4 << 10;
+        match count {
+            Count::Logged => large
+                .logged
+                .max(self.small.logged.saturating_sub(SMALL_VALUE_BYTES)),
+            _ => count.of(large),
+        }
+    }
+
     /// Returns the limit of a count that has no exception.
     pub fn of(&self, count: Count, large: &Costs) -> usize {
         let Example {
