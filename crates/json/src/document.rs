@@ -82,7 +82,7 @@ impl Value for Document {
     }
 
     fn apply(&mut self, edit: &[u8]) -> Result<(), Malformed> {
-        self.root = edit::apply(self.root(), &edit::decode(edit)?)?;
+        self.root = edit::apply(self.root(), edit)?;
         Ok(())
     }
 

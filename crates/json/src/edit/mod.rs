@@ -19,13 +19,16 @@ use crate::LEVELS_MAX;
 use crate::location::{Location, Step};
 use crate::node::{Array, Node, flat_text};
 use crate::packed;
+use crate::tree::Owned;
 use crate::validate::take_value;
-pub use apply::apply;
 
 const SET: u8 = 0x01;
 const REMOVE: u8 = 0x02;
 const SPLICE: u8 = 0x03;
 const APPEND: u8 = 0x04;
+
+/// The most operations that are applied together. Each takes some hundred bytes meanwhile, on every replica.
+const BATCH_MAX: usize = if cfg!(test) { 7 } else { 256 };
 
 #[derive(Clone, Copy)]
 pub struct Operation<'a> {
@@ -114,5 +117,21 @@ fn take_number(bytes: &mut &[u8]) -> Result<usize, Malformed> {
 
 /// Reads the operations of an edit.
 pub fn decode(mut edit: &[u8]) -> Result<Vec<Operation<'_>>, Malformed> {
-    std::iter::from_fn(|| (!edit.is_empty()).then(|| Operation::take(&mut edit))).collect()
+    take_operations(&mut edit, usize::MAX)
+}
+
+fn take_operations<'a>(edit: &mut &'a [u8], most: usize) -> Result<Vec<Operation<'a>>, Malformed> {
+    std::iter::from_fn(|| (!edit.is_empty()).then(|| Operation::take(edit)))
+        .take(most)
+        .collect()
+}
+
+/// Returns a value after an edit.
+pub fn apply(original: Node<'_>, mut edit: &[u8]) -> Result<Owned, Malformed> {
+    let mut edited = None;
+    while !edit.is_empty() {
+        let node = edited.as_ref().map_or(original, Owned::node);
+        edited = Some(apply::apply(node, &take_operations(&mut edit, BATCH_MAX)?)?);
+    }
+    edited.ok_or(Malformed)
 }
