@@ -194,6 +194,13 @@ impl Engine {
             }
         }
         let guard = self.store.lock(change.partition);
+        // To a copy that waits to be filled, each edit of a large string would look like long padding, and take a thread.
+        if guard
+            .copy()
+            .is_some_and(|it| !it.would_take(change.from, change.end))
+        {
+            return Ok(Ok(None));
+        }
         let has_long_effect = || {
             let mut effects = Effects::new(change.database, effects).flatten();
             effects.any(|(database, effect)| guard.takes_long(database, &effect))
