@@ -356,7 +356,8 @@ impl Flusher {
             if segment.number == written.segment() {
                 segment.sync_before(written.position())?;
                 if batch.is_mapped {
-                    self.folios.split_if_slow(&segment, written);
+                    let appended = self.shared.marks.appended();
+                    self.folios.split_if_slow(&segment, written, appended);
                 }
             } else if segment.is_hot
                 && (self.last_synced + 1..written.segment()).contains(&segment.number)

@@ -27,16 +27,19 @@ impl Folios {
         }
     }
 
-    /// To be called when a mapped segment has just been synced up to `end`. May do I/O.
-    pub fn split_if_slow(&mut self, segment: &Segment, end: LogOffset) {
+    /// To be called when a mapped segment has just been synced up to `end`, and the log has `appended` by now. May do I/O.
+    pub fn split_if_slow(&mut self, segment: &Segment, end: LogOffset, appended: LogOffset) {
         let within = |at: LogOffset| (at.segment() == end.segment()).then(|| at.position());
         let before = within(std::mem::replace(&mut self.synced, end));
         let grown = end.position().saturating_sub(before.unwrap_or(0));
-        if grown >= SLOW_BYTES || end.position() >= segment.capacity {
+        let is_slow = grown < SLOW_BYTES;
+        // Any append during a sync dirties the last folio again, so the pause after a burst is the best chance to split it.
+        if (is_slow || appended <= end) && end.position() < segment.capacity {
+            segment.split_folio(end.position());
+        }
+        if !is_slow {
             return;
         }
-        // It may have been dirty at the last attempt, or have left the page cache since.
-        segment.split_folio(end.position());
         let from = within(self.split).unwrap_or(0).max(end.position());
         let to = end.position().saturating_add(4 * grown + AHEAD_BYTES);
         for position in (from..to.min(segment.capacity)).step_by(STEP_BYTES).skip(1) {
