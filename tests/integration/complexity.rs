@@ -1,19 +1,33 @@
 //! Commands that need only a small part of a large value.
 
-use coterie_harness::{Options, Program, Server};
+use coterie_harness::{Connection, Options, Program, Server};
+
+/// Writes a stream, a set and a list, each of which is too large to go through on a worker.
+fn fill(client: &mut Connection) {
+    let mut lines = Vec::from_iter((1..=17_000).map(|id| format!("XADD s {id} a 1")));
+    for number in 1..=100 {
+        let long = number.to_string().repeat(9000);
+        lines.push(format!("SADD large {number} {long}"));
+        lines.push(format!("RPUSH list {long} {number}"));
+    }
+    let rest = [
+        "SADD few 1 2 x",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c STREAMS s >",
+        "XCLAIM s g c 0 9000 TIME 5",
+    ];
+    let lines = lines.iter().map(String::as_str).chain(rest);
+    let replies = client.pipeline(&Vec::from_iter(
+        lines.map(|it| Vec::from_iter(it.split(' '))),
+    ));
+    assert!(replies.iter().all(|it| !it.is_error("")));
+}
 
 #[test]
 fn small_jobs_on_large_values_are_not_offloaded() {
     let server = Server::start(Options::new(Program::Subject).flag("partitions", "1"));
     let (client, debugger) = (&mut server.connect(), &mut server.connect());
-    let fill = "for i = 1, 17000 do redis.call('XADD', 's', i, 'a', 1) end \
-        for i = 1, 100 do redis.call('SADD', 'large', i, string.rep(i, 9000)) end \
-        for i = 1, 100 do redis.call('RPUSH', 'list', string.rep(i, 9000), i) end \
-        redis.call('SADD', 'few', 1, 2, 'x') \
-        redis.call('XGROUP', 'CREATE', 's', 'g', 0) \
-        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>') \
-        redis.call('XCLAIM', 's', 'g', 'c', 0, 9000, 'TIME', 5)";
-    assert!(!client.call(&["EVAL", fill, "0"]).is_error(""));
+    fill(client);
     for line in [
         "SDIFFSTORE rest large few few",
         "ZDIFFSTORE rest 2 large few",
