@@ -24,7 +24,7 @@ const EXCEPTIONS: &[Exception] = &[
     Exception {
         examples: &["string: MULTI ; INCR * (Follower*"],
         counts: &[Logged],
-        reason: "The reply must survive a failover, and can't yet refer to a key that was only read.",
+        reason: "The reply must survive a failover, and can't refer to a value in another partition.",
     },
     Exception {
         examples: &["array: ARRING @new *"],
