@@ -60,7 +60,7 @@ impl<'n> WorkingSet<'n> {
 
     #[inline]
     pub fn grow(&mut self, bytes: usize) -> CommandResult {
-        self.bytes += bytes;
+        self.bytes = self.bytes.saturating_add(bytes);
         match &mut self.reservation {
             Some(reservation) => reservation.try_resize(self.bytes)?,
             None => self.reservation = reserve(self.node, self.bytes)?,
