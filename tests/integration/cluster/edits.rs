@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use coterie_harness::pages::{blocks, text};
-use coterie_harness::{Cluster, Connection, Link, Setup, repository, wait_until};
+use coterie_harness::{
+    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, repository, wait_until,
+};
 use serde_json::Value;
 
 use super::reports::report;
@@ -309,14 +311,16 @@ fn a_rewritten_file_leaves_the_password_to_requirepass() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("coterie.toml");
     fs::write(&file, "").unwrap();
-    let mut cluster = Cluster::start(setup(1).flag("config", file.to_str().unwrap()));
-    cluster.client(0).expect_ok("ACL SETUSER app on >own");
-    cluster.client(0).expect_ok("CONFIG REWRITE");
-    cluster.kill(0);
+    let options = Options::new(Program::Subject).flag("config", file.to_str().unwrap());
+    let mut server = Server::start(options);
+    server.connect().expect_ok("ACL SETUSER app on >own");
+    server.connect().expect_ok("CONFIG REWRITE");
+    server.kill();
     fs::write(&file, format!("requirepass = 'new'\n{}", text(&file))).unwrap();
-    cluster.spawn_prepared(0);
-    wait_until("the start", || login(&cluster, 0, "app own").is_some());
-    let is_admitted = |words| login(&cluster, 0, words).is_some();
+    server.restart();
+    let mut client = server.connect_as(Protocol::Resp2);
+    client.expect_ok("AUTH app own");
+    let is_admitted = |words| client.run(&format!("AUTH {words}")).is_ok();
     assert_eq!(["default any", "new"].map(is_admitted), [false, true]);
 }
 
