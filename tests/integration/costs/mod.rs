@@ -9,7 +9,6 @@ mod meter;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_sweep::{Example, Fixture, Growth, Variables, fixtures};
 
 use cache::Cache;
@@ -162,5 +161,5 @@ fn routes(example: &Example, is_tagged: bool) -> Vec<Route> {
 }
 
 fn is_full() -> bool {
-    quick_or_full(false, true)
+    std::env::var_os("COTERIE_SWEEP_FULL").is_some()
 }
