@@ -128,7 +128,7 @@ fn a_hybrid_query_has_a_cursor_for_each_search() {
         "SEARCH red SCORER DISMAX VSIM @v $v KNN 2 K 2 PARAMS 2 v <0> WITHCURSOR",
     );
     let mut by_text = store.results(Hybrid, &split(line)).unwrap();
-    let by_vector = by_text.split_hybrid().unwrap();
+    let by_vector = by_text.split_hybrid().unwrap().unwrap();
     let row = |key, score| ["__key", key, "__score", score];
     assert_eq!(
         reply(Resp2, |it| by_text.write(it)),
