@@ -124,7 +124,10 @@ fn wrong_imports(file: &str, module: &str, text: &str) -> Vec<String> {
         // Log targets are strings that look like paths.
         let is_log_target = !is_own_crate && line.matches('"').count() % 2 == 1;
         // A macro that the crate exports is at its root.
-        if line.contains("//") || is_log_target || text[at..].starts_with("{plant, select}") {
+        let is_macro = ["{plant, select}", "defragment_fields!"]
+            .iter()
+            .any(|it| text[at..].starts_with(it));
+        if line.contains("//") || is_log_target || is_macro {
             continue;
         }
         for path in paths(&text[at..]) {
@@ -168,8 +171,8 @@ fn sources() -> Vec<PathBuf> {
 fn is_layered(source: &Path) -> bool {
     let manifest = fs::read_to_string(source.with_file_name("Cargo.toml")).expect("a manifest");
     let is_named = |name: &str| manifest.contains(&format!("name = \"coterie-{name}\""));
-    // These take only such things as locks and number formats from the base.
-    let is_data_type = ["arrays", "series", "types", "vector-sets"]
+    // These take only such things as locks, working memory and number formats from the base.
+    let is_data_type = ["arrays", "json", "search", "series", "types", "vector-sets"]
         .into_iter()
         .any(is_named);
     (manifest.contains("coterie-base.workspace") && !is_data_type) || is_named("base")
