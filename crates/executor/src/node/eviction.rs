@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Returns the part of `maxmemory` that neither keys nor indexes get: a reserve, and the stored libraries. Nothing in it
-    /// depends on running requests (M1).
+    /// depends on running requests.
     #[doc(hidden)]
     pub fn fixed_overhead(&self, config: &Config) -> u64 {
         let libraries = self.functions.libraries();

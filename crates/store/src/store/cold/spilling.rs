@@ -22,9 +22,11 @@ impl Entry {
     pub fn spillable_bytes(&self) -> Option<usize> {
         let can_go = if self.is_stub() {
             self.loaded().is_some() || self.compressed().is_some()
-        } else if self.stays_in_memory() || self.own_chunks().is_some_and(|it| it.cold_len() > 0) {
-            false
-        } else if self.is_being_read() || self.is_being_received() {
+        } else if self.stays_in_memory()
+            || self.own_chunks().is_some_and(|it| it.cold_len() > 0)
+            || self.is_being_read()
+            || self.is_being_received()
+        {
             false
         } else if let Some(metadata) = self.metadata() {
             // Counters and sketches are computed from the value at each merge.
