@@ -3,10 +3,11 @@
 //! A writer saves what it is about to change, unless that has been read. A value that is removed goes to its readers whole. Both
 //! are reserved in the pool. Without room the snapshot is given up, so that a reader neither holds up a writer nor makes it fail.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use coterie_base::lock::{Mutex, MutexGuard, place};
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use once_cell::race::OnceBox;
 
 use super::text::UnreadText;
 use super::{Item, Origin, ReadError, UnreadElements};
@@ -185,7 +186,7 @@ impl Snapshot {
 
 /// The snapshots of a value. Those that have ended are removed by its next change or reader.
 #[derive(Default)]
-pub struct Readers(OnceLock<Box<Snapshots>>);
+pub struct Readers(OnceBox<Snapshots>);
 
 // The views of collections were released with these auto traits, which a lock lacks.
 impl std::panic::UnwindSafe for Readers {}
@@ -233,7 +234,7 @@ impl Readers {
             state.reserve(0, bytes_max)
         });
         if !is_any {
-            self.0.take();
+            *self = Readers::default();
         }
     }
 
