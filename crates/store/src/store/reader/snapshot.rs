@@ -256,6 +256,7 @@ impl Entry {
 
     /// Whether a reader depends on the value staying under its key and in memory.
     #[inline]
+    #[doc(hidden)]
     pub fn is_being_read(&self) -> bool {
         self.readers().is_some_and(Readers::is_any)
     }
