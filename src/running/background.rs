@@ -19,6 +19,7 @@ use coterie_executor::node::clients::Client;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::latency::EXPIRE_CYCLE;
 use coterie_executor::node::resources::Resources;
+use coterie_executor::node::route_checks::RouteSampler;
 use coterie_executor::node::slow_clients::SlowClients;
 use coterie_executor::node::{last_backup, rates};
 use coterie_protocol::NodeId;
@@ -113,6 +114,7 @@ pub async fn sample(node: Arc<Node>) {
     let mut ticks = clock::ticks(rates::INTERVAL);
     let mut polls = MemoryPolls::default();
     let mut last = ticks.tick().await;
+    let mut routes = RouteSampler::default();
     loop {
         let now = ticks.tick().await;
         let elapsed = now - last;
@@ -137,6 +139,10 @@ pub async fn sample(node: Arc<Node>) {
             node.note_memory(node.used_memory());
         }
         node.hot_keys.stop_if_due(node.now_ms());
+        routes.sample(
+            node.replication().map(|it| &**it),
+            &node.blocked.route_checks,
+        );
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::origin::Origin;
 use super::outstanding::Outstanding;
+use super::route_checks::RouteChecks;
 use super::turns::Turns;
 use crate::engine::{PlaceId, WaitedKeys};
 use crate::lock::{Mutex, place};
@@ -143,6 +144,8 @@ pub struct BlockedClients {
     keys: Arc<WaitedKeys>,
     tables: Mutex<Tables, { place::TABLE }>,
     pub(crate) turns: Turns,
+    #[doc(hidden)]
+    pub route_checks: RouteChecks,
 }
 
 impl BlockedClients {
@@ -152,6 +155,7 @@ impl BlockedClients {
             keys,
             tables: Mutex::default(),
             turns: Turns::default(),
+            route_checks: RouteChecks::default(),
         })
     }
 

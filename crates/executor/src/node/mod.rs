@@ -41,6 +41,7 @@ pub mod region;
 pub mod region_link;
 pub mod reply_memory;
 pub mod resources;
+pub mod route_checks;
 mod settings;
 pub mod sharding;
 mod shutdowns;

@@ -91,7 +91,7 @@ impl Place<'_> {
             return sleep(AWAIT_MAX + ANSWER_MARGIN + tolerance(&self.parked.node)).await;
         }
         loop {
-            sleep(AWAIT_MAX).await;
+            self.parked.node.blocked.route_checks.due(None).await;
             if !self.is_right() {
                 return;
             }

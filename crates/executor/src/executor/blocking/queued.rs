@@ -1,10 +1,9 @@
 //! The wait of a client in the queues of this node, up to the next event that it must act on.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use coterie_protocol::Request;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::executor::routing::router::{Router, Way};
 use crate::executor::session::{Origin, Session};
@@ -12,9 +11,6 @@ use crate::executor::{CommandError, table};
 use crate::node::Node;
 use crate::node::blocked::{End, Waiting, Wake};
 use crate::node::statistics::Entered;
-
-/// Interval at which a waiting client checks whether its keys have moved to another node.
-const ROUTE_CHECK: Duration = Duration::from_millis(500);
 
 /// A client in the queues of this node. There may be many, so it keeps nothing that its place has, too.
 pub struct Queued {
@@ -28,8 +24,15 @@ impl Queued {
     pub async fn next_wake(&self) -> Option<Wake> {
         let _counted = self.count_if_limited();
         loop {
-            if let Ok(wake) = timeout_at(self.next_check(), self.waiting.woken()).await {
-                return Some(wake);
+            let deadline = self
+                .deadline
+                .into_iter()
+                .chain(self.waiting.anew_at())
+                .min();
+            tokio::select! {
+                biased;
+                wake = self.waiting.woken() => return Some(wake),
+                () = self.node.blocked.route_checks.due(deadline) => {}
             }
             if is_past(self.deadline) {
                 if self.waiting.time_out() {
@@ -46,11 +49,6 @@ impl Queued {
     /// Counts the client for `INFO` if it has a timeout.
     pub fn count_if_limited(&self) -> Option<Entered<'_>> {
         (self.deadline).map(|_| self.node.statistics.limited_waits.enter())
-    }
-
-    fn next_check(&self) -> Instant {
-        let times = self.deadline.into_iter().chain(self.waiting.anew_at());
-        times.fold(Instant::now() + ROUTE_CHECK, Instant::min)
     }
 
     /// Returns whether time alone may have brought a result, or another node has the keys by now.
