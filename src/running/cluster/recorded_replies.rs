@@ -1,8 +1,9 @@
-//! Frees the last recorded replies of each origin, of whose arrival no later request tells.
+//! Frees the last recorded replies of each origin, of whose arrival no later request tells, and spills the others.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
 use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
@@ -31,6 +32,22 @@ pub(super) async fn release(replication: Arc<Replication>) {
         for origin in replies.origins() {
             replies.release(origin, settled(&replication, origin).await);
         }
+    }
+}
+
+pub(super) async fn spill(replication: Arc<Replication>) {
+    let mut due = replication.engine.store().large_replies().spill_due();
+    let mut has_failed = false;
+    while due.changed().await.is_ok() {
+        let engine = replication.engine.clone();
+        let spilled = aside(move || engine.spill_replies(usize::MAX)).await;
+        if let Err(error) = &spilled {
+            if !has_failed {
+                tracing::warn!(%error, "can't move the replies for retried writes to disk; the oldest are dropped if they fill max-working-memory");
+            }
+            clock::next_tick(INTERVAL).await;
+        }
+        has_failed = spilled.is_err();
     }
 }
 

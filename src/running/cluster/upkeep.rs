@@ -79,6 +79,9 @@ impl Upkeep {
         self.keep("recorded-replies", |it| {
             recorded_replies::release(it.replication)
         });
+        self.keep("spilled-replies", |it| {
+            recorded_replies::spill(it.replication)
+        });
         self.keep("actor", renew_actor);
         self.keep("introduction", introduction::keep_introduced);
         self.keep("namesakes", namesakes::reclaim_name);

@@ -61,6 +61,14 @@ fn logged(node: &mut Connection, work: impl FnOnce(&mut Connection)) -> u64 {
     node.info("log_bytes_since_checkpoint") - before
 }
 
+/// Returns the first of a block of request ids.
+fn issue(cluster: &Cluster, node: usize) -> RequestId {
+    let call = request_id::issue_call(DatabaseId(0));
+    let (_, issued) =
+        call_as_client(cluster.cluster_address(node), Service::Client, &call).unwrap();
+    request_id::read_issued(&issued).unwrap()
+}
+
 /// Sends a write with an id, which only a native client can choose.
 fn send(cluster: &Cluster, node: usize, id: RequestId, line: &str) -> String {
     let mut body = request_id::tags(&[Some(id)]);
@@ -79,18 +87,19 @@ fn fail_over(cluster: &mut Cluster, leader: usize, follower: usize) {
     });
 }
 
+fn crash_all(cluster: &mut Cluster) {
+    cluster
+        .running()
+        .into_iter()
+        .for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.wait_until_formed();
+}
+
 #[test]
 fn replies_that_are_not_logged_survive_a_failover_and_a_restart() {
     let (mut cluster, leader, follower) = three_nodes();
-    let (address, issue) = (
-        cluster.cluster_address(follower),
-        request_id::issue_call(DatabaseId(0)),
-    );
-    let (_, issued) = call_as_client(address, Service::Client, &issue).unwrap();
-    let (mut id, mut client) = (
-        request_id::read_issued(&issued).unwrap(),
-        cluster.client(leader),
-    );
+    let (mut id, mut client) = (issue(&cluster, follower), cluster.client(leader));
     let mut sent = Vec::new();
     for (index, (fill, read)) in READS.iter().enumerate() {
         let [fill, read, overwrite] =
@@ -121,15 +130,81 @@ fn replies_that_are_not_logged_survive_a_failover_and_a_restart() {
     };
     fail_over(&mut cluster, leader, follower);
     retry_all(&cluster);
-    cluster
-        .running()
-        .into_iter()
-        .for_each(|node| cluster.kill(node));
-    (0..3).for_each(|node| cluster.restart(node));
-    cluster.wait_until_formed();
+    crash_all(&mut cluster);
     retry_all(&cluster);
     // Nobody can ask a native client whether it has its replies.
     assert!(cluster.client(follower).info("working_memory_reply") > 0);
+}
+
+/// Keys with large values, and the ids of the requests that take them.
+struct Jobs(Vec<(RequestId, String)>);
+
+impl Jobs {
+    fn create(cluster: &Cluster, node: usize, count: usize, bytes: usize) -> Jobs {
+        let (mut id, mut client) = (issue(cluster, node), cluster.client(node));
+        Jobs(Vec::from_iter((0..count).map(|index| {
+            let value = format!("{index:04}").repeat(bytes / 4);
+            run(&mut client, &format!("SET job:{index} {value}"));
+            id.number += 1;
+            (id, format!("${bytes}\r\n{value}\r\n"))
+        })))
+    }
+
+    /// Expects the value of each, however often it is called.
+    fn take(&mut self, cluster: &Cluster, node: usize) {
+        for (index, (id, expected)) in self.0.iter_mut().enumerate() {
+            let reply = send(cluster, node, *id, &format!("GETDEL job:{index}"));
+            assert!(reply == *expected, "job {index}: {reply:.80}");
+            id.is_resent = true;
+        }
+    }
+}
+
+#[test]
+fn replies_that_exceed_working_memory_survive_a_failover_and_a_restart() {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
+    let mut cluster = Cluster::start(setup.flag("max-working-memory", "8mb"));
+    let leader = cluster.only_leader();
+    let follower = (leader + 1) % 3;
+    let mut jobs = Jobs::create(&cluster, leader, 160, 60_000);
+    let wait_for_spills = |cluster: &Cluster| {
+        wait_until("the replies keep to their share", || {
+            (0..3).all(|node| cluster.client(node).info("working_memory_reply") <= 2 << 20)
+        });
+    };
+    jobs.take(&cluster, leader);
+    wait_for_spills(&cluster);
+    fail_over(&mut cluster, leader, follower);
+    jobs.take(&cluster, follower);
+    crash_all(&mut cluster);
+    wait_for_spills(&cluster);
+    jobs.take(&cluster, follower);
+}
+
+#[test]
+fn replies_survive_a_checkpoint_that_lacks_their_values() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "1"));
+    let leader = cluster.only_leader();
+    // These keys make the scan last for several requests.
+    let ballast = Vec::from_iter((0..20_000).map(|it| format!("{it} x")));
+    for pairs in ballast.chunks(500) {
+        run(
+            &mut cluster.client(leader),
+            &format!("MSET {}", pairs.join(" ")),
+        );
+    }
+    let mut jobs = Jobs::create(&cluster, leader, 100, 1000);
+    let mut nodes = [0, 1, 2].map(|node| cluster.client(node));
+    nodes.iter_mut().for_each(|it| run(it, "BGSAVE"));
+    jobs.take(&cluster, leader);
+    wait_until("the checkpoints end", || {
+        nodes
+            .iter_mut()
+            .all(|it| it.info("rdb_bgsave_in_progress") == 0)
+    });
+    crash_all(&mut cluster);
+    jobs.take(&cluster, leader);
+    assert_eq!(cluster.client(leader).run("DBSIZE").integer(), Some(20_000));
 }
 
 #[test]

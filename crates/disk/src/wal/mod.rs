@@ -27,6 +27,7 @@ mod huge_page;
 mod inspect;
 mod log;
 mod loss;
+mod mapped;
 mod marks;
 mod offset;
 mod open;
@@ -66,6 +67,8 @@ pub use format::untimed_end;
 pub use inspect::{Inspection, inspect};
 pub use log::Log;
 pub use loss::Loss;
+#[doc(hidden)]
+pub use mapped::MappedFile;
 pub use offset::{LogOffset, ParseLogOffsetError};
 pub use options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options, SyncFailureHook};
 pub use record::{MAX_PAYLOAD, Record, RecordHeader};

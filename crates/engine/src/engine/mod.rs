@@ -53,6 +53,7 @@ pub mod sections;
 #[cfg(test)]
 mod siblings_tests;
 mod space;
+mod spilled_replies;
 mod spool;
 pub mod tiering;
 mod time;

@@ -10,6 +10,7 @@ pub(super) mod rebuilt;
 mod replay;
 mod resync;
 mod share;
+mod unsettled;
 mod values;
 
 use std::path::Path;
@@ -212,6 +213,8 @@ pub(super) fn open(
         access: AccessClock::new(now_ms, lfu),
         checkpoint: checkpoint.as_ref(),
         log: &recovery,
+        unsettled: unsettled::Unsettled::of(&recovery),
+        spilling: Default::default(),
         untimed,
         threads: options.threads.max(1),
         gate: crate::lock::RwLock::new(()),

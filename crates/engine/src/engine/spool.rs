@@ -83,7 +83,7 @@ impl Spool {
 }
 
 /// Creates a file for about this many bytes, unless the WAL may need the space.
-fn create(engine: &Engine, bytes: usize) -> io::Result<File> {
+pub(super) fn create(engine: &Engine, bytes: usize) -> io::Result<File> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     if engine.log.headroom()? / 2 < bytes as u64 {
         return Err(io::ErrorKind::StorageFull.into());

@@ -41,11 +41,6 @@ impl AccessClock {
         self.lfu.is_some()
     }
 
-    #[doc(hidden)]
-    pub fn now_ms(&self) -> u64 {
-        self.now_ms
-    }
-
     fn seconds(&self) -> u32 {
         lru_clock(self.now_ms)
     }

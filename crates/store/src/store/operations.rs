@@ -6,18 +6,20 @@
 //! its operations can be forgotten.
 
 use std::collections::VecDeque;
-use std::sync::Weak;
+use std::sync::Arc;
 
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_protocol::{Actor, DatabaseId, Version};
 use smallvec::SmallVec;
 
 use crate::store::effect::{Effect, OperationId, OperationKind, encode_database};
 use crate::store::intents::Intents;
-use crate::store::replies::{Dictionary, LargeReplies};
+use crate::store::replies::{Dictionary, LargeReplies, LargeReply};
 
 /// Maximum memory for the operations of a partition, in bytes. Those of native clients, which stay for seconds, may fill it.
 const BYTES_MAX: usize = 4 << 20;
-/// Size of the largest reply that counts there.
+/// Size of the largest reply that needs no allocation.
+const INLINE_REPLY_BYTES: usize = 16;
+/// Size of the largest reply that is not among the [`LargeReplies`].
 const SMALL_REPLY_BYTES: usize = 128;
 /// Memory of an operation besides its key and reply, in bytes.
 const ENTRY_BYTES: usize = size_of::<Operation>();
@@ -45,28 +47,31 @@ struct Operation {
 
 enum Reply {
     Missing,
-    Small(SmallVec<[u8; 16]>),
-    /// One of the [`LargeReplies`].
-    Large(Weak<Vec<u8>>),
+    Small(SmallVec<[u8; INLINE_REPLY_BYTES]>),
+    Large(Box<LargeReply>),
 }
 
 impl Reply {
+    fn bytes(&self) -> usize {
+        match self {
+            Reply::Missing => 0,
+            Reply::Small(reply) => reply.len(),
+            Reply::Large(reply) => reply.length,
+        }
+    }
+
     fn get(&self) -> Option<Box<[u8]>> {
         match self {
             Reply::Missing => None,
             Reply::Small(reply) => Some(reply[..].into()),
-            Reply::Large(reply) => Some(reply.upgrade()?[..].into()),
+            Reply::Large(reply) => Some(reply.get()?[..].into()),
         }
     }
 }
 
 impl Operation {
     fn bytes(&self) -> usize {
-        let reply = match &self.reply {
-            Reply::Small(reply) => reply.len(),
-            Reply::Missing | Reply::Large(_) => 0,
-        };
-        ENTRY_BYTES + self.key.len() + reply
+        ENTRY_BYTES + self.key.len() + self.reply.bytes()
     }
 }
 
@@ -139,7 +144,7 @@ impl Operations {
         database: DatabaseId,
         effect: &Effect<'_>,
         version: Version,
-        (large, partition): (&LargeReplies, PartitionId),
+        large: &Arc<LargeReplies>,
     ) {
         if self.intents.note(effect) {
             return;
@@ -169,33 +174,54 @@ impl Operations {
         if id.number < origin.floor {
             return;
         }
+        let (place, reply) = (origin.place_of(id.number), dictionary.decode(reply));
+        // A checkpoint has the replies that a replay over its later values can't rebuild.
+        if place.is_ok() && reply.is_none() {
+            return;
+        }
         let operation = Operation {
             number: id.number,
             database,
             version,
             key: SmallVec::from_slice(key),
-            reply: match dictionary.decode(reply).filter(|it| !it.is_empty()) {
+            reply: match reply.filter(|it| !it.is_empty()) {
                 None => Reply::Missing,
                 Some(reply) if reply.len() <= SMALL_REPLY_BYTES => {
                     Reply::Small(SmallVec::from_slice(&reply))
                 }
-                Some(reply) => {
-                    Reply::Large(large.add((id, partition), settled, reply.into_owned()))
-                }
+                Some(reply) => Reply::Large(Box::new(large.add(id, settled, reply.into_owned()))),
             },
         };
         self.bytes += operation.bytes();
-        match origin.place_of(id.number) {
+        match place {
             Ok(at) => self.bytes -= std::mem::replace(&mut origin.kept[at], operation).bytes(),
             Err(at) => origin.kept.insert(at, operation),
         }
         self.make_room();
     }
 
+    /// Drops the oldest replies if replies take most of the memory, and returns whether they did. Unlike a higher floor,
+    /// that refuses no request that a later one has overtaken.
+    fn drop_replies(&mut self) -> bool {
+        let all = self.origins.iter_mut().flat_map(|origin| &mut origin.kept);
+        let mut large = Vec::from_iter(all.filter(|it| it.reply.bytes() > INLINE_REPLY_BYTES));
+        if large.iter().map(|it| it.reply.bytes()).sum::<usize>() <= BYTES_MAX / 2 {
+            return false;
+        }
+        large.sort_by_key(|it| it.version);
+        for operation in large {
+            if self.bytes <= BYTES_MAX / 4 * 3 {
+                break;
+            }
+            self.bytes -= std::mem::replace(&mut operation.reply, Reply::Missing).bytes();
+        }
+        self.bytes <= BYTES_MAX
+    }
+
     /// Forgets the older half if the operations take too much memory. Origins that ask for those get
     /// [`Known::Forgotten`].
     fn make_room(&mut self) {
-        if self.bytes <= BYTES_MAX {
+        if self.bytes <= BYTES_MAX || self.drop_replies() {
             return;
         }
         let mut versions: Vec<Version> = self.all().map(|(_, found)| found.version).collect();
@@ -213,13 +239,15 @@ impl Operations {
 
     /// Appends all recorded operations as effects, and which ones are forgotten.
     pub fn encode_all(&self, out: &mut Vec<u8>) {
-        self.encode_requests(out);
+        self.encode_since(Version::ZERO, out);
+        self.encode_floors(out);
         self.intents.encode_all(out);
     }
 
-    fn encode_requests(&self, out: &mut Vec<u8>) {
+    /// Appends the operations from a version on.
+    pub fn encode_since(&self, first: Version, out: &mut Vec<u8>) {
         let mut last = DatabaseId::DEFAULT;
-        for (origin, found) in self.all() {
+        for (origin, found) in self.all().filter(|(_, it)| it.version >= first) {
             if found.database != last {
                 encode_database(found.database, out);
                 last = found.database;
@@ -236,6 +264,9 @@ impl Operations {
             };
             effect.encode(out);
         }
+    }
+
+    fn encode_floors(&self, out: &mut Vec<u8>) {
         // An origin may have no operation left that tells its floor. One below the floor does, and is not recorded itself.
         // Its key only has to be of this partition.
         let keys = self.all().map(|(_, found)| &found.key);
@@ -267,10 +298,6 @@ mod tests {
 
     const KEY: &[u8] = b"key";
 
-    thread_local! {
-        static LARGE: LargeReplies = LargeReplies::default();
-    }
-
     fn id(origin: u16, number: u64) -> OperationId {
         OperationId {
             origin: Actor(origin),
@@ -286,14 +313,12 @@ mod tests {
             kind: OperationKind::default(),
             reply,
         };
-        LARGE.with(|large| {
-            operations.note(
-                DatabaseId(0),
-                &effect,
-                Version::from_bits(at),
-                (large, PartitionId(0)),
-            )
-        });
+        operations.note(
+            DatabaseId(0),
+            &effect,
+            Version::from_bits(at),
+            &Arc::default(),
+        );
     }
 
     fn done() -> Known {
@@ -320,7 +345,7 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_what_did_not_fit_is_not_taken_for_undone() {
         let mut operations = Operations::default();
-        let reply = [b'x'; SMALL_REPLY_BYTES];
+        let reply = vec![b'x'; 1000];
         for number in 0..40_000 {
             note(&mut operations, id(1, number), 0, &reply, number + 1);
             assert!(operations.bytes <= BYTES_MAX);
@@ -355,7 +380,6 @@ mod tests {
             note(&mut operations, id(1, number), 0, &reply, number);
             assert!(operations.bytes <= BYTES_MAX);
         }
-        LARGE.with(|large| large.release(Actor(1), Some(2)));
         assert_eq!(operations.find(id(1, 0)), Known::Unknown);
         assert_eq!(operations.find(id(1, 1)), Known::Done(None));
         assert!(matches!(operations.find(id(1, 100)), Known::Done(Some(_))));
@@ -376,7 +400,7 @@ mod tests {
             let mut copy = Operations::default();
             for effect in Effects::new(DatabaseId::DEFAULT, &encoded) {
                 let (database, effect) = effect.unwrap();
-                copy.note(database, &effect, Version::from_bits(100), (&LargeReplies::default(), PartitionId(0)));
+                copy.note(database, &effect, Version::from_bits(100), &Arc::default());
             }
             prop_assert_eq!(copy.all().count(), leader.all().count());
             for (origin, found) in leader.all() {

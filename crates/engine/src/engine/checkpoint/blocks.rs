@@ -51,6 +51,8 @@ const SHELVES: u8 = 9;
 const TIME: u8 = 10;
 /// Form of a block with the [`Progress`] of a resynchronization, which follows that of form [`COPY`].
 const PROGRESS: u8 = 11;
+/// Form of a block with one entry: the requests that were executed during the walk, with their replies.
+const REQUESTS: u8 = 12;
 /// Size of the largest block that is compressed.
 const COMPRESSED_BYTES_MAX: usize = 16 << 20;
 
@@ -187,6 +189,32 @@ pub(super) fn encode_progress(progress: &Progress, block: &mut Vec<u8>) {
     block.push(PROGRESS);
     block.extend_from_slice(&[0; 2]);
     progress.encode(block);
+}
+
+/// Appends the block with the requests that were executed after a version, if there are any.
+pub(super) fn encode_requests(partition: &Partition, after: Version, block: &mut Vec<u8>) {
+    let mut requests = Vec::new();
+    partition.encode_requests_after(after, &mut requests);
+    if !requests.is_empty() {
+        block.push(REQUESTS);
+        block.extend_from_slice(&[0; 2]);
+        encode_entry((partition.version(), 0), block, |it| {
+            it.append(&mut requests)
+        });
+    }
+}
+
+/// Unlike a plain block, this leaves the versions of the requests' keys alone.
+fn restore_requests(
+    partition: &mut Partition,
+    saved: &Saved<'_>,
+    access: &AccessClock,
+) -> Result<(), MalformedEffect> {
+    for effect in Effects::new(saved.database, saved.effects).of(Half::Ordered) {
+        let (database, effect) = effect?;
+        partition.apply(database, &effect, saved.version, access);
+    }
+    Ok(())
 }
 
 /// State of a replicated partition as a whole.
@@ -332,6 +360,7 @@ pub(in crate::engine) fn restore_block(
             partition.set_progress(Some(progress.ok_or(Problem::Block)?));
             Ok(0)
         }
+        REQUESTS => decode_block(rest, |it| restore_requests(partition, &it, access)).map(|_| 0),
         TIME => {
             let [time_ms] = rest.get(2..).and_then(numbers).ok_or(Problem::Block)?;
             partition.restore_time(time_ms);

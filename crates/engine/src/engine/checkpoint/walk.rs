@@ -9,6 +9,7 @@ mod renamed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
@@ -213,7 +214,17 @@ impl<'a> Walk<'a, '_> {
             }
             self.half = Half::Ordered;
         }
-        self.write_gone()
+        self.write_gone()?;
+        self.write_requests(start)
+    }
+
+    /// Writes the requests since the walk began. Their logged replies may refer to values that were gone before it reached them.
+    fn write_requests(&mut self, start: Version) -> Result<(), Interruption> {
+        if self.walker == Walker::Checkpoint && self.engine.may_write(Capability::CompactRecords) {
+            let partition = self.engine.store.lock(self.partition);
+            blocks::encode_requests(&partition, start, &mut self.block);
+        }
+        self.write_block()
     }
 
     fn lock(&mut self) -> Result<PartitionGuard<'a>, Interruption> {

@@ -1,9 +1,10 @@
 //! Replays the records of the log over the partitions that one thread loads.
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
-use coterie_store::store::replies::{KEPT_FOR, Source};
+use coterie_store::store::replies::Source;
 
 use super::followed::Versions;
+use super::unsettled::Unsettled;
 use super::{Problem, RecoveryError, check_layout};
 use crate::engine::MANY;
 use crate::engine::filling::replace_part;
@@ -43,6 +44,8 @@ pub(super) struct Loading<'a> {
     pub start: Version,
     /// Whether all records are known to be new, whatever the versions of the entries say.
     pub skips_nothing: bool,
+    /// `None` for a backup, which answers no retries.
+    pub unsettled: Option<&'a Unsettled<'a>>,
 }
 
 impl<'a> Loader<'a> {
@@ -190,6 +193,7 @@ impl<'a> Loading<'a> {
             partition: store.lock(id),
             start: Version::ZERO,
             skips_nothing: false,
+            unsettled: None,
         }
     }
 
@@ -361,10 +365,7 @@ impl<'a> Loading<'a> {
             return;
         }
         self.partition.show(Half::Ordered);
-        // Copying values for replies that nobody waits for would take far longer than their small records suggest.
-        if Source::of(change.1).is_some()
-            && u128::from(access.now_ms().saturating_sub(version.millis())) > KEPT_FOR.as_millis()
-        {
+        if Source::of(change.1).is_some() && !self.unsettled.is_some_and(|it| it.contains(own)) {
             return;
         }
         let present = self.partition.version_of(database, key);

@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 
+use coterie_base::working_memory::Consumer;
 use coterie_protocol::{PartitionId, Stamp, Version};
 
+use super::unsettled::Unsettled;
 use super::{Loader, Loading, RecoveryError, Untimed};
 use crate::engine::changes::Retention;
 use crate::engine::checkpoint::{has_shelves, restore_block};
 use crate::engine::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY};
-use crate::lock::{RwLock, place};
+use crate::lock::{Mutex, RwLock, place};
 use crate::seams::Limit;
 use crate::store::effect::Stamped;
 use crate::store::{AccessClock, Half};
@@ -21,6 +23,8 @@ use crate::wal::{LogOffset, Record, Recovery};
 
 /// Size of the records and cold values after which a thread looks at the memory limit again.
 const BATCH_BYTES: Limit = Limit::new(512 << 10).in_unit_tests(1 << 10);
+/// Memory for recorded replies. The pool has no limit yet, and may get a small one.
+const REPLY_BYTES: usize = 8 << 20;
 
 /// The state that the threads of a recovery share.
 pub(super) struct Load<'a> {
@@ -30,6 +34,9 @@ pub(super) struct Load<'a> {
     pub access: AccessClock,
     pub checkpoint: Option<&'a Checkpoint>,
     pub log: &'a Recovery,
+    pub unsettled: Unsettled<'a>,
+    /// Held while recorded replies are spilled.
+    pub spilling: Mutex<(), { place::TABLE }>,
     pub untimed: Option<Untimed>,
     pub threads: usize,
     /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
@@ -85,12 +92,21 @@ impl Load<'_> {
         let shared = self.gate.read();
         let result = work();
         drop(shared);
+        self.spill_replies();
         if self.engine.tiering.must_wait() {
             let _alone = self.gate.write();
             self.engine.make_room_in_recovery(self.first_file);
             self.return_unused_pages();
         }
         result
+    }
+
+    fn spill_replies(&self) {
+        if self.engine.working_memory().used_by(Consumer::Reply) > REPLY_BYTES {
+            let _alone = self.spilling.lock();
+            // A node must start with a full disk too. It reports the error once it runs.
+            let _ = self.engine.spill_replies(REPLY_BYTES);
+        }
     }
 
     /// The allocator would keep the pages of spilled values for seconds, and can't use them for values of other sizes.
@@ -158,15 +174,20 @@ impl Load<'_> {
         loader.untimed = self.untimed;
         for loading in loader.partitions.iter_mut().flatten() {
             loading.start = self.start(loading.partition.id());
+            loading.unsettled = Some(&self.unsettled);
         }
+        let mut replay = |loader: &mut Loader<'_>, record: &Record<'_>| {
+            self.spill_replies();
+            loader.replay_indexed(record, indexed)
+        };
         if self.engine.store.may_have_stubs() {
             let (batch, addresses) = loader.take_batch(records);
             let _loaded = self.engine.tiering.preload_blocking(&addresses);
             batch
                 .iter()
-                .try_for_each(|record| loader.replay_indexed(record, indexed))?;
+                .try_for_each(|record| replay(&mut loader, record))?;
         } else {
-            records.try_for_each(|record| loader.replay_indexed(&record, indexed))?;
+            records.try_for_each(|record| replay(&mut loader, &record))?;
         }
         if records.peek().is_none() {
             for loading in loader.partitions.iter_mut().flatten() {

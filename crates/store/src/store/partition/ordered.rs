@@ -290,7 +290,7 @@ impl Partition {
         {
             ordered
                 .operations
-                .note(database, effect, version, (&self.large_replies, self.id));
+                .note(database, effect, version, &self.large_replies);
         }
     }
 
@@ -350,6 +350,14 @@ impl Partition {
             ordered.operations.encode_all(out);
         }
         self.region.encode_all(out);
+    }
+
+    /// Appends only the requests that were executed after a version.
+    #[doc(hidden)]
+    pub fn encode_requests_after(&self, version: Version, out: &mut Vec<u8>) {
+        if let Some(ordered) = &self.ordered {
+            ordered.operations.encode_since(version.successor(), out);
+        }
     }
 
     /// Returns the place of a key in the order in which a copy is filled.

@@ -7,16 +7,13 @@ mod dictionary;
 mod large;
 mod source;
 
-use std::time::Duration;
-
 pub(super) use dictionary::Dictionary;
 pub use dictionary::long_strings;
 pub use large::LargeReplies;
+pub(super) use large::LargeReply;
 pub use source::{Selection, Source};
 
 /// Maximum size of a reply that is recorded, and of its dictionary, in bytes. A larger one is lost with its executor.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024;
-/// Time for which a large reply is kept if its origin can't be asked. Retries end well before, even under back pressure.
-pub const KEPT_FOR: Duration = Duration::from_secs(60);
 /// Length of the shortest string that is worth a reference.
 const STRING_BYTES_MIN: usize = 32;
