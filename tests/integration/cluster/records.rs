@@ -23,6 +23,8 @@ const READS: &[(&str, &str)] = &[
     ("HSET @ a %a b %b", "HGETEX @ EX 9000 FIELDS 1 b"),
     ("HSET @ a %a b %b", "HGETDEL @ FIELDS 1 b"),
     ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0", "EVAL return(redis.call('XREADGROUP','GROUP','g','c','STREAMS','@','>')) 1 @"),
+    ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0 | XREADGROUP GROUP g c STREAMS @ >", "XCLAIM @ g d 0 2"),
+    ("XADD @ 1 f %a | XADD @ 2 f %b | XGROUP CREATE @ g 0 | XREADGROUP GROUP g c STREAMS @ >", "XAUTOCLAIM @ g d 0 0"),
     ("HSET @ a %a b %b", "EVAL return{redis.call('HGETALL','@'),redis.call('HINCRBY','@','n',1)} 1 @"),
     ("HSET @ a %a b %b c %c d %d e %e", "EVAL return{redis.call('HGET','@','c'),redis.call('HINCRBY','@','n',1)} 1 @"),
     ("RPUSH @ %a %b %c", "EVAL return{redis.call('LRANGE','@',0,1),redis.call('LTRIM','@',2,-1)} 1 @"),

@@ -29,7 +29,7 @@ const EXCEPTIONS: &[Exception] = &[
     Exception {
         examples: &["array: ARRING @new *"],
         counts: &[Logged],
-        reason: "Resizing a ring renumbers its elements, and no edit expresses that yet.",
+        reason: "Resizing a ring gives each element a new index, which takes linear time in Redis too.",
     },
     Exception {
         examples: &["time series: TS.ADD @a 1000 *"],

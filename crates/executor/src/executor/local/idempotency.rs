@@ -99,11 +99,7 @@ impl Once {
         database: DatabaseId,
         (spec, request): (&CommandSpec, Request<'_>),
     ) {
-        let mut flags = spec
-            .key_specs
-            .iter()
-            .map(|it| key_access::flags(it, request));
-        if flags.any(|it| it.contains(KeyFlags::ACCESS))
+        if may_return_values(spec, request)
             && !spec.flags.intersects(Flags::TWO_PHASE | Flags::INTERNAL)
         {
             for key in spec.keys.of(request) {
@@ -160,6 +156,15 @@ impl Once {
             reply,
         };
         transaction.note_operation(database, &effect);
+    }
+}
+
+fn may_return_values(spec: &CommandSpec, request: Request<'_>) -> bool {
+    match spec.name {
+        // Their key specifications are those of Redis, which lack `ACCESS`.
+        "xclaim" | "xautoclaim" => !request.iter().any(|it| it.eq_ignore_ascii_case(b"justid")),
+        _ => (spec.key_specs.iter())
+            .any(|it| key_access::flags(it, request).contains(KeyFlags::ACCESS)),
     }
 }
 
