@@ -1,9 +1,11 @@
 //! A machine: the files and clocks that outlast a process, and when that process runs.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coterie_base::clock::Clock;
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::seams::{random_range, simulated};
 use coterie_cluster::topology::Topology;
 use coterie_config::config::{Config, log_durability};
@@ -24,6 +26,11 @@ use super::{Ms, one_in};
 pub const BEGINNING: Ms = 1_800_000_000_000;
 /// A process to which nothing comes runs this seldom, so its timers are late. That saves most of the work.
 const IDLE: Ms = 4;
+
+thread_local! {
+    /// The version of the clusters in this thread's run, as far as their protocol allows it.
+    pub static CLUSTER_VERSION: Cell<ClusterVersion> = const { Cell::new(ClusterVersion::NEWEST) };
+}
 
 type Hook = Box<dyn Fn(&Process)>;
 
@@ -213,6 +220,12 @@ impl Machine {
             (now, self.life_ms),
         ));
         let _inside = process.runtime.enter();
+        let (engine, version) = (&process.node.engine, CLUSTER_VERSION.get());
+        if version.protocol() <= network.newest_version {
+            engine
+                .raise_cluster_version(version)
+                .expect("there is space");
+        }
         self.on_start.iter().for_each(|hook| hook(process));
     }
 

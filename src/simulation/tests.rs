@@ -6,6 +6,7 @@ mod follower_reads;
 mod group;
 mod idle;
 mod reboots;
+mod records;
 mod regions;
 mod renames;
 mod resync;
@@ -23,11 +24,13 @@ use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 use std::thread;
 
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::seams::simulated::{self, Flaw};
 use coterie_base::seams::unit_tests::quick_or_full;
 
 use super::faults::Fault;
 use super::judge::{Call, Outcome};
+use super::machine::CLUSTER_VERSION;
 use super::world::World;
 use super::world::layouts::Layouts;
 use super::{Ms, one_of};
@@ -40,6 +43,9 @@ const SEARCHED_SEEDS: u64 = 10_000;
 
 /// The default of `failure-timeout-ms`.
 const DEFAULT_TIMEOUT: Ms = 160;
+
+/// One run in this many writes the oldest format, as before an upgrade is finalized.
+const OLD_FORMAT_EVERY: u64 = 3;
 
 /// One run in this many has a single fault.
 const SINGLE_FAULT_EVERY: u64 = 16;
@@ -115,6 +121,9 @@ fn simulate(
     // A thread of its own leaves nothing behind for the next seed, or for another test.
     let running = thread::spawn(move || {
         simulated::begin(seed, flaw);
+        if seed % OLD_FORMAT_EVERY == OLD_FORMAT_EVERY - 1 {
+            CLUSTER_VERSION.set(ClusterVersion::OLDEST_WRITTEN);
+        }
         let result = panic::catch_unwind(scenario);
         PANIC.take().map_or_else(|| result.expect("no panic"), Err)
     });

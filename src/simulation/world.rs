@@ -7,6 +7,7 @@ pub mod group;
 mod idle;
 pub mod layouts;
 mod reboots;
+mod records;
 pub mod regions;
 mod renames;
 pub mod resync;

@@ -1,6 +1,5 @@
 //! A scenario in which whole values move between keys, databases and partitions during random faults.
 
-use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::seams::random_range;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::store::{Checksum, Store};
@@ -27,24 +26,26 @@ const WRITES: &[&str] = &[
 
 impl World {
     /// All replicas must end with the same data, whether they have moved a value, replayed it or been sent it.
-    pub fn run_renames(mut self, workload: Workload) -> Result<Vec<Call>, String> {
-        // The change feed needs the values of all renames.
+    pub fn run_renames(self, workload: Workload) -> Result<Vec<Call>, String> {
+        self.run_and_compare(workload, World::send_rename)
+    }
+
+    /// Sends writes to databases 1 and 2 during random faults, and then compares their replicas.
+    pub(super) fn run_and_compare(
+        mut self,
+        workload: Workload,
+        send: fn(&mut World),
+    ) -> Result<Vec<Call>, String> {
+        // The change feed needs the values of all writes.
         let change_log_size = one_of(&[0, 0, 0, 1 << 30]);
         for machine in &mut self.machines {
             machine.config.databases = 3;
             machine.config.change_log_size = change_log_size;
-            machine.on_start.push(Box::new(|process| {
-                process
-                    .node
-                    .engine
-                    .raise_cluster_version(ClusterVersion::NEWEST)
-                    .unwrap();
-            }));
         }
         self.heal()?;
         for _ in 0..1500 {
             if one_in(5) {
-                self.send_rename();
+                send(&mut self);
             }
             self.disturb(workload);
             self.work(64)?;
@@ -57,7 +58,7 @@ impl World {
                     .map(|it| checksum(it.node.engine.store(), id)),
             );
             if all.iter().any(|it| *it != all[0]) {
-                return Err(format!("unequal: the renamed keys of {id:?}"));
+                return Err(format!("unequal: the keys of {id:?}"));
             }
         }
         self.finish()

@@ -1,0 +1,16 @@
+//! Records that omit values lose neither data nor replies, whatever happens to the cluster.
+
+use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, seeds, simulate, sweep};
+use crate::simulation::world::workload::Workload;
+
+fn small_records(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let layouts = Layouts::choose();
+        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_small_records(Workload::choose(layouts))
+    })
+}
+
+#[test]
+fn replies_that_refer_to_values_survive_faults() {
+    sweep(small_records, seeds(2));
+}
