@@ -61,7 +61,10 @@ impl Replication {
         let is_held = self.routes().route(partition).all_holders() & peer.bit() != 0;
         // Otherwise the start may still bring it in step.
         let has_start = peer.ordered.acknowledged() >= leaders.started_at(partition);
-        if leaders.leads(partition) && is_held && has_start {
+        // Reports are not ordered with the log stream, and may predate a resynchronization. One that still holds is repeated.
+        let may_be_stale =
+            promised <= leaders.term(partition) && peer.lacks.was_in_flight_within(LOOK_EVERY);
+        if leaders.leads(partition) && is_held && has_start && !may_be_stale {
             let promised = promised.max(leaders.term(partition));
             self.hear_of_copy(
                 peer,

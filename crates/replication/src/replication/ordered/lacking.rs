@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use coterie_protocol::PartitionId;
+use tokio::time::Instant;
 
 use crate::lock::{Mutex, place};
 
@@ -54,6 +56,13 @@ struct Sets {
     all: BTreeSet<PartitionId>,
     /// Those that are not being sent to it.
     unfilled: BTreeSet<PartitionId>,
+    last_filled: Option<Delivery>,
+}
+
+/// The state of the batch that ends a resynchronization.
+enum Delivery {
+    InFlight,
+    Acknowledged(Instant),
 }
 
 impl Lacking {
@@ -110,12 +119,30 @@ impl Lacking {
 
     /// The whole partition was sent.
     pub fn filled(&self, partition: PartitionId) {
-        self.sets.lock().unfilled.remove(&partition);
+        let mut sets = self.sets.lock();
+        sets.unfilled.remove(&partition);
+        sets.last_filled = Some(Delivery::InFlight);
+    }
+
+    /// The peer has acknowledged all partitions that were sent.
+    pub(super) fn acknowledged(&self) {
+        if let Some(delivery @ Delivery::InFlight) = &mut self.sets.lock().last_filled {
+            *delivery = Delivery::Acknowledged(Instant::now());
+        }
+    }
+
+    /// Returns whether the end of a resynchronization is in flight, or was less than some time ago.
+    pub(super) fn was_in_flight_within(&self, time: Duration) -> bool {
+        match self.sets.lock().last_filled {
+            Some(Delivery::InFlight) => true,
+            Some(Delivery::Acknowledged(at)) => at.elapsed() < time,
+            None => false,
+        }
     }
 
     /// Sends everything again: earlier parts may not have arrived.
     pub fn begin_again(&self) {
-        self.change(|sets| sets.unfilled = sets.all.clone());
+        self.change(|sets| (sets.unfilled, sets.last_filled) = (sets.all.clone(), None));
     }
 
     /// Whether it lacks a partition.
@@ -142,6 +169,21 @@ impl Lacking {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_is_in_flight_until_it_is_acknowledged_or_its_stream_ends() {
+        let lacking = Lacking::default();
+        let state = || [Duration::ZERO, Duration::MAX].map(|it| lacking.was_in_flight_within(it));
+        lacking.acknowledged();
+        assert_eq!(state(), [false, false]);
+        lacking.filled(PartitionId(3));
+        assert_eq!(state(), [true, true]);
+        lacking.acknowledged();
+        assert_eq!(state(), [false, true]);
+        lacking.filled(PartitionId(3));
+        lacking.begin_again();
+        assert_eq!(state(), [false, false]);
+    }
 
     #[test]
     fn a_shared_bit_stays_as_long_as_one_is_lacking() {

@@ -113,6 +113,7 @@ async fn open(
         gap,
         sent_before: Some(log.appended()),
         resync: Resync::default(),
+        resync_answers: None,
         flow_control: FlowControl::default(),
         filling: None,
         piece: None,
@@ -148,6 +149,8 @@ struct Sending<'a> {
     /// The end of what earlier connections may have brought, until the peer has been told that it has all of that.
     sent_before: Option<LogOffset>,
     resync: Resync,
+    /// The value of `answers` from which the peer has all batches of resynchronizations; `None` if it has them.
+    resync_answers: Option<u64>,
     flow_control: FlowControl,
     filling: Option<Filling>,
     /// A piece that was read, and is sent behind the records before it.
@@ -169,6 +172,9 @@ impl Sending<'_> {
         loop {
             let (changed, reader) = (self.peer.ordered.changed(), &batches.reader);
             self.forget_acknowledged();
+            if (self.resync_answers.take_if(|it| *it <= self.answers)).is_some() {
+                self.peer.lacks.acknowledged();
+            }
             if self.in_flight.is_empty()
                 && self.piece.is_none()
                 && self.peer.ordered.acknowledge(reader.position())
@@ -202,10 +208,12 @@ impl Sending<'_> {
                 changed.await;
             } else if is_due {
                 self.send_piece(reader.position()).await?;
+                self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
             } else if self.sent_before.is_some_and(|end| end <= reader.position()) {
                 self.tell_caught_up(reader.position()).await?;
             } else if self.resync.is_due(reader.position(), limit) {
                 self.send_steps(reader.position()).await?;
+                self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
                 batches.replayed.clone_from(self.resync.active());
             } else if let Some(end) = self.pause() {
                 let _ = timeout_at(end, changed).await;
