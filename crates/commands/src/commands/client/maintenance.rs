@@ -15,8 +15,8 @@ use crate::node::cluster_view::{ClusterView, Liveness};
 use crate::node::endpoints::Endpoints;
 use crate::topology::{Member, MemberState};
 
-/// Time from one look at the node's state and its clients to the next.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// Time from one look at the node's state and its clients to the next; a multiple of the thread's other ticks.
+const INTERVAL: Duration = Duration::from_millis(200);
 
 /// `CLIENT MAINT_NOTIFICATIONS (ON [MOVING-ENDPOINT-TYPE type] | OFF)`. Libraries send it unasked, and take an error
 /// for a server without notices.

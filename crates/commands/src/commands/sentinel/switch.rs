@@ -11,7 +11,10 @@ use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
 
 /// Time from one look at the members to the next; short beside the time that it takes to find one dead.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// It is a multiple of the thread's other ticks, and so causes no wake-up of its own.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// The same without subscribers, when a look only keeps a later one from hearing of old changes.
+const UNHEARD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A channel and a message.
 type Event = (&'static str, String);
@@ -23,7 +26,8 @@ pub async fn announce_masters(node: Arc<Node>) {
     let kinds = [PortKind::PLAIN, PortKind::TLS, sentinel];
     let mut known = kinds.map(|kind| (kind, roles(&node, &ClusterView::of(&node), kind)));
     loop {
-        crate::clock::next_tick(INTERVAL).await;
+        let is_heard = node.pubsub.is_listened_to();
+        crate::clock::next_tick(if is_heard { INTERVAL } else { UNHEARD_INTERVAL }).await;
         if node.others().is_none() {
             continue;
         }
