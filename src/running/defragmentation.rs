@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::allocator::defragment::{Counts, Cursor, Defragmenter};
+use coterie_base::allocator::defragment::{Counts, Cursor, Defragment, Defragmenter, Progress};
 use coterie_base::allocator::{Controls, Statistics, controls};
 use coterie_base::aside::aside;
 use coterie_base::clock;
@@ -105,10 +105,7 @@ fn report(node: &Node, cpu_percent: u32, counts: Counts) {
 
 /// Works in bursts, to the end of the data or until `activedefrag` is turned off.
 async fn make_pass(node: &Arc<Node>) -> io::Result<Pass> {
-    let mut pass = Pass {
-        partitions: node.engine.store().ids().collect(),
-        ..Pass::default()
-    };
+    let mut pass = Pass::new(node);
     // The highest so far, so that the pass does not slow down as it succeeds.
     let mut fragmentation = 0;
     while !pass.is_complete() && node.config.load().activedefrag {
@@ -123,42 +120,61 @@ async fn make_pass(node: &Arc<Node>) -> io::Result<Pass> {
     Ok(pass)
 }
 
-/// A walk over all partitions.
+/// Locks its partition for one step at a time.
+struct PartitionWalk(Arc<Node>, PartitionId);
+
+impl Defragment for PartitionWalk {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        let mut partition = self.0.engine.store().lock_within(self.1, LOCK_WITHIN);
+        partition.defragment(defragmenter)
+    }
+}
+
+/// A walk over all partitions and indexes.
 #[derive(Default)]
 struct Pass {
     /// Those that are left. The cursor is in the last.
-    partitions: Vec<PartitionId>,
+    walks: Vec<Box<dyn Defragment + Send>>,
     cursor: Cursor,
     freed_bytes: usize,
+    /// In CPU time. The pauses are multiples of it, so they would grow to minutes with waits for locks or a core.
     worked: Duration,
 }
 
 impl Pass {
+    fn new(node: &Arc<Node>) -> Self {
+        let mut pass = Pass::default();
+        #[cfg(feature = "search")]
+        pass.walks
+            .extend(coterie_indexes::indexes::to_defragment(node));
+        for id in node.engine.store().ids() {
+            pass.walks.push(Box::new(PartitionWalk(node.clone(), id)));
+        }
+        pass
+    }
+
     fn is_complete(&self) -> bool {
-        self.partitions.is_empty()
+        self.walks.is_empty()
     }
 
     fn burst(&mut self, node: &Node) -> io::Result<Counts> {
-        let began = Instant::now();
+        let (began, cpu_before) = (Instant::now(), clock::thread_cpu_time());
         let allocator = controls().ok_or(io::ErrorKind::Unsupported)?;
         let visits = node.config.load().active_defrag_max_scan_fields as usize;
         let mut defragmenter = Defragmenter::new(allocator.slabs()?);
-        let mut waited = Duration::ZERO;
-        while let Some(&id) = self.partitions.last()
-            && began.elapsed() < BURST
-        {
-            let asked = Instant::now();
-            let partition = node.engine.store().lock_within(id, LOCK_WITHIN);
-            waited += asked.elapsed();
-            if partition
-                .is_none_or(|mut it| defragmenter.step(&mut it, &mut self.cursor, visits).is_ok())
+        while let Some(walk) = self.walks.last_mut() {
+            if defragmenter
+                .step(&mut **walk, &mut self.cursor, visits)
+                .is_ok()
             {
-                self.partitions.pop();
-                self.cursor = Cursor::default();
+                self.walks.pop();
+            }
+            if began.elapsed() >= BURST {
+                break;
             }
         }
         self.freed_bytes += defragmenter.counts.freed_bytes;
-        self.worked += began.elapsed() - waited;
+        self.worked += clock::thread_cpu_time().saturating_sub(cpu_before);
         Ok(defragmenter.counts)
     }
 }

@@ -116,6 +116,13 @@ pub fn now_ns() -> u64 {
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 
+/// Returns the CPU time that the current thread has used.
+#[doc(hidden)]
+pub fn thread_cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 /// Returns an interval whose ticks are aligned with all others of the same period, so that a thread with many of them
 /// wakes up once for all. Missed ticks are skipped.
 pub fn ticks(period: Duration) -> tokio::time::Interval {

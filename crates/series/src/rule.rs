@@ -150,3 +150,5 @@ impl Encoded for Rule {
         })
     }
 }
+
+coterie_types::defragment_fields!(Rule: destination);

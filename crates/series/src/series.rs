@@ -177,4 +177,4 @@ pub fn set_in(samples: &mut Vec<Sample>, sample: Sample) {
     }
 }
 
-coterie_types::defragment_fields!(Series: labels, sealed, open);
+coterie_types::defragment_fields!(Series: labels, source, rules, sealed, open);

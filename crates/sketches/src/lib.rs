@@ -4,7 +4,7 @@
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod bloom;
 mod command;

@@ -376,4 +376,28 @@ impl Defragment for Pages {
     }
 }
 
-coterie_types::defragment_fields!(Tree: tail);
+coterie_types::defragment_fields!(Tree: root, tail);
+
+impl Defragment for Node {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Node::Zeros => Ok(()),
+            Node::Page(page) => defragment_unshared(page, defragmenter),
+            Node::Branch(children) => defragment_unshared(children, defragmenter),
+        }
+    }
+}
+
+#[allow(unsafe_code)]
+fn defragment_unshared<T: Clone + Defragment>(
+    node: &mut Arc<T>,
+    defragmenter: &mut Defragmenter,
+) -> Progress {
+    // SAFETY: a value is in the allocation of its `Arc`.
+    if node.is_unique()
+        && unsafe { defragmenter.should_move(Arc::as_ptr(node).cast(), size_of::<T>()) }
+    {
+        *node = Arc::new(T::clone(node));
+    }
+    Arc::get_mut(node).map_or(Ok(()), |it| it.defragment(defragmenter))
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coterie_types::codec::{Reader, Writer};
+use coterie_types::defragment::Defragment;
 use coterie_types::{
     Change, Command, DataType, Event, Malformed, RdbField, RdbPlace, Slices, Tag, Value,
     shared_bytes, size_class,
@@ -183,6 +184,10 @@ impl Value for VectorSet {
                 .into_iter()
                 .flat_map(|it| graph::save(&it)),
         )
+    }
+
+    fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
+        Some(self)
     }
 
     fn snapshot(&self) -> Arc<dyn Value> {

@@ -21,7 +21,7 @@ mod space;
 
 pub use element::Element;
 pub use encoding::DecodeError;
-pub use graph::{Layers, Node};
+pub use graph::{Layers, LinkAllocations, Node};
 pub use index::{Algorithm, Filter, Hnsw, Index, Neighbor, ParameterError, Query, Step, Stopped};
 pub use points::{Occupant, Plan, Point, PointGraph};
 pub use projection::Projection;

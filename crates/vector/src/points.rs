@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::encoding::{DecodeError, Reader, Writer, ensure};
-use crate::graph::{Beam, Distances, Graph, Layers, Link, Node, Sweep, Vectors};
+use crate::graph::{Beam, Distances, Graph, Layers, Link, LinkAllocations, Node, Sweep, Vectors};
 use crate::index::Hnsw;
 use crate::quantizer::{Code, Quantizer};
 
 /// A named vector.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Point {
     pub name: Box<[u8]>,
     pub code: Code,
@@ -73,6 +73,15 @@ impl PointGraph {
         self.points[node as usize]
             .as_ref()
             .expect("a node in use has a point")
+    }
+
+    /// Replaces the point of a node by a copy of it.
+    pub fn replace(&mut self, node: Node, copy: Arc<Point>) {
+        self.points[node as usize] = Some(copy);
+    }
+
+    pub fn link_allocations_mut(&mut self, node: Node) -> Option<LinkAllocations<'_>> {
+        self.graph.allocations_mut(node)
     }
 
     /// Gives a point a node, whose link must be planned next.

@@ -65,6 +65,10 @@ impl Vector {
     pub fn blob(&self) -> &[u8] {
         &self.blob
     }
+
+    pub(crate) fn allocation_mut(&mut self) -> &mut Box<[u8]> {
+        &mut self.blob
+    }
 }
 
 /// The element type, dimensions and metric that the vectors of an index share.

@@ -240,3 +240,5 @@ impl Contents {
         self.items.follow(&self.index);
     }
 }
+
+coterie_base::defragment_fields!(Contents: index, field_expiries, items);

@@ -68,3 +68,5 @@ impl FieldExpiries {
         self.by_next.retain(|it| stays(&it.1));
     }
 }
+
+coterie_base::defragment_fields!(FieldExpiries: by_omitted, by_next);

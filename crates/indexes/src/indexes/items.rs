@@ -238,3 +238,6 @@ impl ItemTable {
 fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     one.into_iter().chain(other).min()
 }
+
+coterie_base::defragment_fields!(ItemTable: by_name);
+coterie_base::defragment_fields!(Listed);

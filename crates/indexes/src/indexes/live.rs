@@ -232,6 +232,11 @@ impl LiveIndex {
         self.contents.read()
     }
 
+    /// Locks the contents for background work. A writer that waits keeps other queries out, so it gives way to a long one at once.
+    pub fn try_contents_mut(&self) -> Option<WriteGuard<'_, Contents>> {
+        self.contents.write_within(MOMENT / 4)
+    }
+
     /// Returns the contents once they have the batch with this number. They are a snapshot if that batch ends in one, unless
     /// another thread has applied later batches and none in the queue does.
     pub fn contents_from(
@@ -297,9 +302,7 @@ impl LiveIndex {
         if !self.has_batches() && !self.may_maintain(&*read()?) {
             return Ok(false);
         }
-        // A writer that waits keeps other queries out, so it gives way to a long one at once.
-        let contents = self.contents.write_within(MOMENT / 4);
-        let mut contents = contents.ok_or(Interrupt::Timeout)?;
+        let mut contents = self.try_contents_mut().ok_or(Interrupt::Timeout)?;
         if !self.apply_next(node, &mut contents, pace)? && self.may_maintain(&contents) {
             let began = Instant::now();
             contents.index.maintain();

@@ -8,6 +8,7 @@ mod checkpoint;
 pub mod cluster;
 mod contents;
 pub mod cursors;
+mod defragment;
 mod document;
 mod drain;
 mod expiries;
@@ -48,6 +49,7 @@ use live::{LiveIndex, SizeRequest};
 use pace::{Interrupt, Pace};
 
 pub use checkpoint::keep_saving;
+pub use defragment::to_defragment;
 pub use indexer::keep_indexing;
 
 /// Number of queries that run on threads of their own at a time.

@@ -5,6 +5,7 @@ use std::hash::BuildHasher;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use smallvec::SmallVec;
 
@@ -72,6 +73,12 @@ impl Term {
 
     pub fn has_dead_entries(&self) -> bool {
         self.dead > 0
+    }
+
+    /// Returns the stems under which it is listed.
+    fn stems(&self) -> impl Iterator<Item = Box<[u8]>> {
+        let languages = Language::all().filter(|language| self.languages & language.bit() != 0);
+        languages.filter_map(|language| stem_of(&self.key, language))
     }
 
     /// Returns whether dead entries are over a third of the list. A sweep then costs at most three steps for each.
@@ -296,8 +303,7 @@ impl Dictionary {
         {
             entry.remove();
         }
-        let languages = Language::all().filter(|language| term.languages & language.bit() != 0);
-        for stem in languages.filter_map(|language| stem_of(&term.key, language)) {
+        for stem in term.stems() {
             let Some(listed) = self.by_stem.get_mut(&stem) else {
                 continue;
             };
@@ -326,6 +332,37 @@ impl Dictionary {
             self.dead_entries -= dropped;
             term.sweeping = Some(next as u32);
         }
+    }
+
+    fn move_terms(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        defragmenter.each(&mut self.terms, |term, it| {
+            let Some(term) = term else { return Ok(()) };
+            if it.should_move_shared(&term.key)
+                && let Some(id) = self.by_order.remove(&term.key)
+            {
+                term.key = Arc::from(&term.key[..]);
+                self.by_order.insert(term.key.clone(), id);
+                // Stems are allocated with their terms, and so are as scattered.
+                for stem in term.stems() {
+                    if let Some(listed) = self.by_stem.remove(&stem) {
+                        self.by_stem.insert(stem, listed);
+                    }
+                }
+            }
+            term.postings.defragment(it)
+        })
+    }
+
+    fn move_order(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        self.by_order.defragment(defragmenter)
+    }
+}
+
+impl Defragment for Dictionary {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        defragmenter.each([Self::move_terms, Self::move_order], |part, it| {
+            part(self, it)
+        })
     }
 }
 

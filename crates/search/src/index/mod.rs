@@ -1,5 +1,6 @@
 //! An index: its documents, and their addition and removal.
 
+mod defragment;
 mod dictionary;
 mod info;
 mod points;

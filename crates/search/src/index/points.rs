@@ -122,3 +122,5 @@ impl Points {
         }
     }
 }
+
+coterie_base::defragment_fields!(Points: by_slot, by_value);

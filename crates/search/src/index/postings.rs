@@ -260,3 +260,8 @@ impl<'a> Cursor<'a> {
         (self.next == number).then(|| block.occurrences(entry))
     }
 }
+
+coterie_base::defragment_fields!(Postings: blocks);
+coterie_base::defragment_fields!(Block: entries, occurrences);
+coterie_base::defragment_fields!(Entry);
+coterie_base::defragment_fields!(Occurrence);

@@ -2,6 +2,7 @@
 //!
 //! Edits never touch it. It keeps a snapshot of its own, the *basis*, whose difference to any other is cheap to find.
 
+mod defragment;
 mod linker;
 mod saved;
 

@@ -150,6 +150,9 @@ pub(crate) struct Graph {
     heap_size: usize,
 }
 
+/// The lists of a node's bottom layer and of its upper ones. Defragmentation may replace them by copies.
+pub type LinkAllocations<'g> = (&'g mut Box<[Node]>, &'g mut Box<[Box<[Node]>]>);
+
 impl Graph {
     pub fn new(m: usize) -> Self {
         // One link for each node would make a list instead of a graph.
@@ -164,6 +167,11 @@ impl Graph {
             cursor: None,
             heap_size: 0,
         }
+    }
+
+    pub fn allocations_mut(&mut self, node: Node) -> Option<LinkAllocations<'_>> {
+        let links = self.links.get_mut(node as usize)?;
+        Some((&mut links.bottom, &mut links.upper))
     }
 
     pub fn state(&self, node: Node) -> State {

@@ -1,5 +1,6 @@
 //! An index of the vectors of numbered documents, and the changes to its contents.
 
+mod allocations;
 mod encoding;
 mod parameters;
 mod query;

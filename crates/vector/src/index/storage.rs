@@ -53,6 +53,11 @@ impl Storage {
         self.slots.get(node as usize)?.as_ref()
     }
 
+    pub fn allocation_mut(&mut self, node: Node) -> Option<&mut Box<[u8]>> {
+        let slot = self.slots.get_mut(node as usize)?.as_mut()?;
+        Some(slot.vector.allocation_mut())
+    }
+
     pub fn vector(&self, node: Node) -> &Vector {
         &self.get(node).expect("a node in use has a vector").vector
     }

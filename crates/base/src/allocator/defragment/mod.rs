@@ -1,10 +1,12 @@
 //! Moves the allocations of a data structure out of sparse slabs, in steps of bounded length.
 //!
-//! A walk that pauses leaves the path of indices to where it was. If the structure changes before the next step, some allocations
+//! A walk that pauses leaves the path to where it was. If the structure changes before the next step, some allocations
 //! are passed over or visited twice, which does no harm.
 
 mod pointers;
+mod trees;
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -35,10 +37,17 @@ pub trait Defragment {
 /// The place at which a walk has paused.
 #[derive(Default)]
 pub struct Cursor {
-    /// An index for each level, the outermost last.
-    path: Vec<usize>,
+    /// The outermost level is last.
+    path: Vec<Level>,
     /// Whether anything of the current key was moved.
     is_key_hit: bool,
+}
+
+/// The place within one container.
+enum Level {
+    Index(usize),
+    /// A `Bound` of the keys of a tree.
+    Key(Box<dyn Any + Send>),
 }
 
 /// The results of some steps.
@@ -107,20 +116,23 @@ impl Defragmenter {
         self.each(parts, |part, it| part.defragment(it))
     }
 
-    /// Walks over some items.
+    /// Walks over some items. Their iterator must be short, or skip in constant time.
     pub fn each<T>(
         &mut self,
-        items: &mut [T],
-        mut visit: impl FnMut(&mut T, &mut Self) -> Progress,
+        items: impl IntoIterator<Item = T>,
+        mut visit: impl FnMut(T, &mut Self) -> Progress,
     ) -> Progress {
-        let first = self.cursor.path.pop().unwrap_or(0);
-        for (index, item) in items.iter_mut().enumerate().skip(first) {
+        let first = match self.cursor.path.pop() {
+            Some(Level::Index(index)) => index,
+            _ => 0,
+        };
+        for (index, item) in items.into_iter().enumerate().skip(first) {
             let progress = match self.visits_left {
                 // Every step gets further, however few visits it has.
                 0 if index > first => Err(Paused),
                 _ => visit(item, self),
             };
-            progress.inspect_err(|_| self.cursor.path.push(index))?;
+            progress.inspect_err(|_| self.cursor.path.push(Level::Index(index)))?;
             // The item may have become shallower than the path.
             self.cursor.path.clear();
             self.visits_left = self.visits_left.saturating_sub(1);
@@ -167,9 +179,23 @@ impl Defragmenter {
 
     /// The same for an `Arc`. One that is shared stays, since a copy would free nothing.
     pub fn should_move_arc<T: ?Sized>(&mut self, arc: &mut Arc<T>) -> bool {
+        Arc::get_mut(arc).is_some() && self.should_move_shared(arc)
+    }
+
+    /// The same for an `Arc` of which the caller replaces all clones.
+    pub fn should_move_shared<T: ?Sized>(&mut self, arc: &Arc<T>) -> bool {
         // SAFETY: a value that has a size is in the allocation of its `Arc`.
-        Arc::get_mut(arc).is_some()
-            && unsafe { self.should_move(Arc::as_ptr(arc).cast(), size_of_val::<T>(arc)) }
+        unsafe { self.should_move(Arc::as_ptr(arc).cast(), size_of_val::<T>(arc)) }
+    }
+
+    /// The same for a box.
+    #[allow(
+        clippy::borrowed_box,
+        reason = "a plain reference may point outside the heap"
+    )]
+    pub fn should_move_box<T: ?Sized>(&mut self, boxed: &Box<T>) -> bool {
+        // SAFETY: a box of any bytes has an allocation.
+        unsafe { self.should_move((&raw const **boxed).cast(), size_of_val::<T>(boxed)) }
     }
 }
 
@@ -196,6 +222,8 @@ macro_rules! defragment_fields {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
     use super::*;
 
     struct AllSparse;
@@ -203,6 +231,22 @@ mod tests {
     impl Slabs for AllSparse {
         unsafe fn prepare_move(&mut self, _: *const u8) -> Option<usize> {
             Some(0)
+        }
+    }
+
+    #[test]
+    fn nested_trees_are_walked_to_their_ends_and_keep_their_contents() {
+        let value = |key| (BTreeSet::from_iter(0..key), Box::new(key));
+        let build = || BTreeMap::from_iter((0..200_u32).map(|key| (key, value(key))));
+        for visits in [1, 300] {
+            let (mut tree, mut cursor) = (build(), Cursor::default());
+            let mut defragmenter = Defragmenter::new(Box::new(AllSparse));
+            let steps = (0..1000)
+                .take_while(|_| defragmenter.step(&mut tree, &mut cursor, visits).is_err());
+            assert!((40..1000).contains(&steps.count()));
+            // The runs of the map, the boxes, and the first and second runs of the sets.
+            assert_eq!(defragmenter.counts.hits, 2 + 200 + 199 + 71);
+            assert_eq!(tree, build());
         }
     }
 

@@ -3,12 +3,22 @@
 use std::sync::Arc;
 use std::{mem, ptr};
 
+use smallvec::{Array, SmallVec};
+
 use super::{Defragment, Defragmenter, Progress};
 
 crate::defragment_fields!(u8);
 crate::defragment_fields!(u32);
 crate::defragment_fields!(u64);
+crate::defragment_fields!(usize);
+crate::defragment_fields!(f64);
 crate::defragment_fields!([A: Defragment, B: Defragment] (A, B): 0, 1);
+
+impl<T: Defragment> Defragment for &mut T {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        T::defragment(self, defragmenter)
+    }
+}
 
 impl<T: Defragment> Defragment for [T] {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
@@ -44,6 +54,18 @@ impl<T: Defragment> Defragment for Vec<T> {
             *self = moved;
         }
         self.as_mut_slice().defragment(defragmenter)
+    }
+}
+
+impl<A: Array<Item: Defragment>> Defragment for SmallVec<A> {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        if !self.spilled() {
+            return self.as_mut_slice().defragment(defragmenter);
+        }
+        let mut items = mem::take(self).into_vec();
+        let progress = items.defragment(defragmenter);
+        *self = SmallVec::from_vec(items);
+        progress
     }
 }
 
@@ -96,8 +118,7 @@ impl<T: Defragment + Clone> Defragment for Arc<[T]> {
 impl Defragmenter {
     /// Moves a box if it should, but nothing that its value owns.
     pub fn move_box<T>(&mut self, boxed: &mut Box<T>) {
-        // SAFETY: a box of any bytes has an allocation.
-        if unsafe { self.should_move((&raw const **boxed).cast(), size_of::<T>()) } {
+        if self.should_move_box::<T>(boxed) {
             let moved = Box::<T>::new_uninit();
             // SAFETY: the box that is read is overwritten without a drop, and nothing in between can panic.
             unsafe {

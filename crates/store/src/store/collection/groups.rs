@@ -259,3 +259,8 @@ impl Groups {
         self.bytes + self.producers.allocated_bytes()
     }
 }
+
+coterie_base::defragment_fields!(Groups: groups, producers);
+coterie_base::defragment_fields!(Group: pending, by_delivery, consumers);
+coterie_base::defragment_fields!(Pending: consumer);
+coterie_base::defragment_fields!(Consumer: pending);

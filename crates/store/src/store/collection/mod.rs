@@ -418,4 +418,4 @@ impl Collection {
     }
 }
 
-coterie_base::defragment_fields!(Collection: elements, order, attributes, history);
+coterie_base::defragment_fields!(Collection: elements, expiries, order, groups, attributes, history);

@@ -157,3 +157,5 @@ impl Producers {
         self.bytes
     }
 }
+
+coterie_base::defragment_fields!(Producers: ids, all, by_producer);

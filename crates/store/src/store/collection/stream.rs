@@ -508,6 +508,8 @@ impl<'a> StreamView<'a> {
     }
 }
 
+coterie_base::defragment_fields!(StreamId);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,50 @@
+//! Moves the documents and vectors of an index out of sparse slabs.
+
+use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+
+use super::{Index, Record};
+use crate::value::Value;
+
+impl Defragment for Index {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        let parts = [move_tables, move_vectors, move_vector_documents];
+        defragmenter.each(parts, |part, it| part(self, it))
+    }
+}
+
+fn move_tables(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    defragmenter.parts(&mut [
+        &mut index.records,
+        &mut index.dictionary,
+        &mut index.points,
+        &mut index.expiries,
+    ])
+}
+
+fn move_vectors(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    defragmenter.each(index.vectors.values_mut(), |field, it| {
+        it.each(field.node_range(), |node, it| {
+            // Plain bytes have no level in the path.
+            field.vector_allocation_mut(node).defragment(it)?;
+            field.link_allocations_mut(node).defragment(it)
+        })
+    })
+}
+
+fn move_vector_documents(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    defragmenter.each(index.vectors.values_mut(), |field, it| {
+        field.document_allocations_mut().defragment(it)
+    })
+}
+
+coterie_base::defragment_fields!(Record: key, terms, sort_keys);
+
+impl Defragment for Value {
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        match self {
+            Value::Null | Value::Number(_) => Ok(()),
+            Value::Text(text) => text.defragment(defragmenter),
+            Value::List(values) | Value::Map(values) => values.defragment(defragmenter),
+        }
+    }
+}
