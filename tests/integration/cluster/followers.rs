@@ -345,3 +345,35 @@ fn blocked_clients_cause_no_traffic() {
         assert_eq!(worker.read().items()[1].text(), "job");
     }
 }
+
+#[test]
+fn watching_and_reading_transactions_keep_their_place_in_a_pipeline() {
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    let steps = [
+        ("DEL n w,WATCH w,MULTI,INCR n,EXEC", Some(1)),
+        // Each `EXEC` ends the watch, whether it succeeds or not.
+        ("INCR w,MULTI,INCR n,EXEC", Some(2)),
+        ("WATCH w,INCR w,MULTI,INCR n,EXEC", None),
+        ("MULTI,INCR n,EXEC", Some(3)),
+        ("WATCH w,INCR w,MULTI,EXISTS n,EXEC", None),
+        ("DEL w,MULTI,EXISTS n w,EXEC", Some(1)),
+        ("SELECT 1,WATCH w,INCR w,SELECT 0,MULTI,INCR n,EXEC", None),
+    ];
+    for node in [leader, followers[0]] {
+        let requests = steps
+            .iter()
+            .flat_map(|it| it.0.split(','))
+            .map(String::from);
+        let mut replies = cluster.client(node).pipeline(&lines(requests)).into_iter();
+        for (step, expected) in steps {
+            let reply = replies.nth(step.matches(',').count()).unwrap();
+            assert!(!reply.is_error(""), "{step}: {reply}");
+            assert_eq!(
+                reply.items().first().and_then(|it| it.integer()),
+                expected,
+                "{step}"
+            );
+        }
+    }
+}

@@ -173,6 +173,7 @@ impl<'c> Context<'c> {
             self.session.queue = queue;
             return outcome;
         }
+        self.session.end_transaction();
         if self.session.outstanding.forwarded() > forwarded {
             for queued in queue.iter().flat_map(|it| &it.commands) {
                 self.finish_forwarded((queued.command, queued.request()));

@@ -227,30 +227,43 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
             && !it.spec().locks.covers_everything(it.request())
             && is_allowed(session, it.command, it.request())
     };
-    let is_plain = routes.is_one_keyspace(session.origin.database)
+    let (database, leaders) = (
+        session.origin.database,
+        &node.replication()?.ordered.leaders,
+    );
+    let is_plain = routes.is_one_keyspace(database)
         && !node.engine.store().is_merging()
         && batch.config.redirect != Redirect::Moved
-        && (session.watched.is_empty() && session.tracking.is_none())
+        && session.tracking.is_none()
+&& session.watched.iter().all(|it| it.database == database)
         && session.reply_mode == ReplyMode::On
-        && !queue.failed
-        // In a batch, the leader would log the replies of reads. A large request is not batched anyway.
-        && (queue.flags().is_write() && queue.bytes < batching::BYTES_MAX)
+        && !(queue.failed || queue.commands.is_empty())
+        // In a forwarded batch, the leader would log the replies of reads. A large request is not batched anyway.
+        && (queue.flags().is_write() || leaders.is_ready(PartitionId(0)))
+        && queue.bytes < batching::BYTES_MAX
         && queue.commands.iter().all(is_on_keys);
-    is_plain.then(|| {
-        let requests = queue
-            .commands
+    is_plain.then(|| encode_unit(&session.watched, &queue.commands))
+}
+
+fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
+    // A key without a fingerprint is not watched, since its `WATCH` has failed.
+    let watched = watched
+        .iter()
+        .filter_map(|it| Some((&it.key[..], it.seen.fingerprint()?)));
+    let requests = commands.iter().map(|it| it.request().iter().collect());
+    let unit = Unit {
+        watched: watched.collect(),
+        requests: requests.collect(),
+    };
+    let encoded = unit.encode();
+    let mut words = vec![UNIT.as_bytes(), &encoded];
+    words.extend(unit.watched.iter().map(|it| it.0));
+    words.extend(
+        commands
             .iter()
-            .map(|it| it.request().iter().collect());
-        let unit = Unit {
-            watched: Vec::new(),
-            requests: requests.collect(),
-        };
-        let (unit, commands) = (unit.encode(), queue.commands.iter());
-        let keys = commands.flat_map(|it| it.spec().keys.of(it.request()));
-        OwnedRequest::new(&Vec::from_iter(
-            [UNIT.as_bytes(), &unit].into_iter().chain(keys),
-        ))
-    })
+            .flat_map(|it| it.spec().keys.of(it.request())),
+    );
+    OwnedRequest::new(&words)
 }
 
 /// Begins a request within a unit that stands for a watched key of another database: number, key and fingerprint follow.
