@@ -465,8 +465,7 @@ fn spread(
     }
     if let Some(partitions) = &control.session.request.partitions {
         let whole = WholePartitions::new(control.node, &control.session.origin);
-        let may_answer = whole.is_none_or(|whole| partitions.iter().all(|id| whole.is_here(*id)));
-        if may_answer {
+        if whole.is_none_or(|whole| whole.are_here(partitions)) {
             return Ok(None);
         }
         if !control.session.request.is_relayed {

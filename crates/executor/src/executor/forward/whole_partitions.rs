@@ -76,6 +76,17 @@ impl WholePartitions {
                 || self.other(route).is_none())
     }
 
+    /// Returns whether this node answers for all of these partitions.
+    pub fn are_here(&self, partitions: &[PartitionId]) -> bool {
+        self.leads_group() || partitions.iter().all(|id| self.is_here(*id))
+    }
+
+    fn leads_group(&self) -> bool {
+        let leader = self.node.replication().map(|it| it.leader(PartitionId(0)));
+        matches!(leader, Some(Leader::Own(term)) if term.is_grouped())
+            && self.has_one_leader(PartitionId(0))
+    }
+
     /// Returns whether the leader of this partition answers a read for all, as that of their group.
     pub(super) fn has_one_leader(&self, partition: PartitionId) -> bool {
         let is_grouped = |it: &Arc<Replication>| it.ordered.leaders.term(partition).is_grouped();
@@ -106,10 +117,13 @@ impl WholePartitions {
         for partition in partitions.into_iter().filter(|_| !self.takes_any) {
             if let Some(replication) = self.leaders(partition)
                 && let Leader::Own(term) = replication.leader(partition)
-                && !(replication.ordered.leaders).has_lease(partition, term, called_ns)
-                && !replication.confirm_lease(partition, term, deadline).await
             {
-                return false;
+                let holds = (replication.ordered.leaders).has_lease(partition, term, called_ns)
+                    || replication.confirm_lease(partition, term, deadline).await;
+                // No other node can take over any partition of a group without this one (G2).
+                if !holds || term.is_grouped() {
+                    return holds;
+                }
             }
         }
         true
@@ -118,7 +132,7 @@ impl WholePartitions {
     /// Returns whether this node has lost none of the partitions that it was to answer for as their leader.
     pub fn is_still_here(&self, partitions: &[PartitionId]) -> bool {
         let mut ordered = partitions.iter().filter(|id| self.leaders(**id).is_some());
-        ordered.all(|id| self.is_here(*id))
+        self.leads_group() || ordered.all(|id| self.is_here(*id))
     }
 
     /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.
