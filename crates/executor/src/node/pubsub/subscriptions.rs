@@ -45,7 +45,10 @@ impl Subscriptions {
         if is_new {
             self.node.pubsub.add(topic, name, &self.client);
             self.share([(topic, name)].into_iter(), 1);
-            self.node.refresh_watch();
+            // The watch depends only on whether there are subscriptions of a kind.
+            if self.count(topic) == 1 {
+                self.node.refresh_watch();
+            }
         }
     }
 
@@ -54,7 +57,9 @@ impl Subscriptions {
         if self.names[topic as usize].remove(name) {
             self.node.pubsub.remove(topic, name, self.client.id);
             self.share([(topic, name)].into_iter(), -1);
-            self.node.refresh_watch();
+            if self.count(topic) == 0 {
+                self.node.refresh_watch();
+            }
         }
         self.confirm(topic, topic.unsubscribed(), Some(name), reply);
     }
