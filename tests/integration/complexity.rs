@@ -51,3 +51,22 @@ fn small_jobs_on_large_values_are_not_offloaded() {
     assert!(client.run(claim).to_string().contains("9000-0"));
     assert!(client.run(claim).items().is_empty());
 }
+
+#[test]
+fn a_limited_search_returns_the_first_places_of_the_whole_one() {
+    let server = Server::start(Options::new(Program::Subject).flag("partitions", "1"));
+    let mut client = server.connect();
+    // Five members share each place.
+    for member in 0..60 {
+        client.run(&format!("GEOADD g {} {} {member}", member % 3, member % 4));
+    }
+    for order in ["ASC", "DESC"] {
+        let search = format!("GEOSEARCH g FROMLONLAT 1 1 BYRADIUS 200 km WITHDIST {order}");
+        let all = client.run(&search);
+        assert_eq!(all.items().len(), 45);
+        for count in [1, 5, 7, 44, 45] {
+            let first = client.run(&format!("{search} COUNT {count}"));
+            assert_eq!(first.items(), &all.items()[..count], "{order} {count}");
+        }
+    }
+}

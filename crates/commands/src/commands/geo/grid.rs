@@ -48,7 +48,8 @@ impl Place {
         let half_latitude = ((end - start) / 2.0).sin();
         let chord = half_latitude * half_latitude
             + start.cos() * end.cos() * half_longitude * half_longitude;
-        2.0 * EARTH_RADIUS * chord.sqrt().asin()
+        // Between antipodes, rounding can take it above 1.
+        2.0 * EARTH_RADIUS * chord.sqrt().clamp(0.0, 1.0).asin()
     }
 
     /// Distance between the circles of latitude of two places, in metres.

@@ -74,5 +74,7 @@ fn write_degrees(reply: &mut ReplyWriter<'_>, degrees: f64) {
 
 /// Writes a distance with four decimal places, as a bulk string in both protocol versions.
 fn write_distance(reply: &mut ReplyWriter<'_>, distance: f64) {
-    reply.bulk_display(format_args!("{distance:.4}"));
+    // Redis rounds in this way too. The exact digits of a double cost more than finding the place.
+    let scaled = (distance * 10_000.0).round_ties_even() as u64;
+    reply.bulk_display(format_args!("{}.{:04}", scaled / 10_000, scaled % 10_000));
 }

@@ -88,13 +88,9 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
         _ => Vec::new(),
     };
     let is_limited = selection.count.is_some() && !selection.any;
-    let order = selection.order.or(is_limited.then_some(Order::Ascending));
-    match order {
-        None => {}
-        Some(Order::Ascending) => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
-        Some(Order::Descending) => found.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
+    if let Some(order) = selection.order.or(is_limited.then_some(Order::Ascending)) {
+        keep_first(&mut found, order, selection.count.unwrap_or(usize::MAX));
     }
-    found.truncate(selection.count.unwrap_or(usize::MAX));
     call.haste
         .allow_bytes(found.iter().map(|it| it.member.len()).sum())?;
     let Some(destination) = selection.destination else {
@@ -116,6 +112,21 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
         _ => "georadiusstore",
     };
     replace(call, event, destination, &members)
+}
+
+/// Keeps the first `count` places by distance, without sorting the others. Equally distant ones keep their order.
+fn keep_first(found: &mut Vec<Found<'_>>, order: Order, count: usize) {
+    let compare = |a: &f64, b: &f64| match order {
+        Order::Ascending => a.total_cmp(b),
+        Order::Descending => b.total_cmp(a),
+    };
+    if count < found.len() {
+        let mut distances = Vec::from_iter(found.iter().map(|it| it.distance));
+        let bound = *distances.select_nth_unstable_by(count, compare).1;
+        found.retain(|it| compare(&it.distance, &bound).is_le());
+    }
+    found.sort_by(|a, b| compare(&a.distance, &b.distance));
+    found.truncate(count);
 }
 
 /// Returns the places within a shape, at most `limit`, in the order of the cells.

@@ -28,6 +28,12 @@ impl Shape<'_> {
     /// Returns the distance of a place from the centre, in metres; `None` if the place is outside.
     pub fn distance_within(&self, place: Place) -> Option<f64> {
         match self.extent {
+            // This needs no trigonometry. The metre leaves the edge to the exact test.
+            Extent::Circle { radius }
+                if place.distance_of_latitudes(self.center) > radius + 1.0 =>
+            {
+                None
+            }
             Extent::Circle { radius } => {
                 let distance = self.center.distance(place);
                 (distance <= radius).then_some(distance)
