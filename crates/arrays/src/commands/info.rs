@@ -22,6 +22,7 @@ struct Totals {
 #[derive(Default)]
 struct Layout {
     slice_size: u64,
+    slices: u64,
     dense: Totals,
     sparse: Totals,
     directories: u64,
@@ -29,7 +30,8 @@ struct Layout {
 }
 
 impl Layout {
-    fn of(call: &Call<'_, '_>, array: &Array) -> Outcome<Layout> {
+    /// Only the full layout has the totals, which take a walk over all blocks.
+    fn of(call: &Call<'_, '_>, array: &Array, is_full: bool) -> Outcome<Layout> {
         let setting = |name| {
             call.host
                 .setting(name)
@@ -53,8 +55,16 @@ impl Layout {
                 first / slice_size,
                 first..=INDEX_MAX.min(first | (slice_size - 1)),
             );
-            let count = count_in(call, array, &span)? as u64;
             next = span.end() + 1;
+            layout.slices += 1;
+            let previous = layout.last_slice.replace(slice);
+            layout.directories += u64::from(
+                previous.is_none_or(|it| it / DIRECTORY_SLICES != slice / DIRECTORY_SLICES),
+            );
+            if !is_full {
+                continue;
+            }
+            let count = count_in(call, array, &span)? as u64;
             let (totals, capacity) = if count <= sparse_max {
                 (
                     &mut layout.sparse,
@@ -70,10 +80,6 @@ impl Layout {
             totals.slices += 1;
             totals.capacity += capacity;
             totals.elements += count;
-            let previous = layout.last_slice.replace(slice);
-            layout.directories += u64::from(
-                previous.is_none_or(|it| it / DIRECTORY_SLICES != slice / DIRECTORY_SLICES),
-            );
         }
         Ok(layout)
     }
@@ -97,7 +103,7 @@ pub fn arinfo(call: &mut Call<'_, '_>) -> Outcome {
         _ => return Err(SYNTAX),
     };
     let array = array(call)?.ok_or(Error::line("ERR no such key"))?;
-    let layout = Layout::of(call, array)?;
+    let layout = Layout::of(call, array, is_full)?;
     let (Layout { dense, sparse, .. }, (top, below)) = (&layout, layout.directory());
     let reply = &mut *call.reply;
     reply.map(if is_full { 12 } else { 7 });
@@ -112,7 +118,7 @@ pub fn arinfo(call: &mut Call<'_, '_>) -> Outcome {
             array.cursor
         },
     );
-    number(reply, "slices", dense.slices + sparse.slices);
+    number(reply, "slices", layout.slices);
     number(reply, "directory-size", top);
     number(reply, "super-dir-entries", below);
     number(reply, "slice-size", layout.slice_size);
