@@ -2,9 +2,11 @@
 
 use coterie_harness::{Connection, Options, Program, Server};
 
-/// Writes a stream, a set and a list, each of which is too large to go through on a worker.
+/// Writes a stream, a set, a list and places, each of which is too large to go through on a worker.
 fn fill(client: &mut Connection) {
     let mut lines = Vec::from_iter((1..=17_000).map(|id| format!("XADD s {id} a 1")));
+    let places = String::from_iter((0..17_000).map(|member| format!(" 1 1 {member}")));
+    lines.push(format!("GEOADD places{places}"));
     for number in 1..=100 {
         let long = number.to_string().repeat(9000);
         lines.push(format!("SADD large {number} {long}"));
@@ -31,14 +33,24 @@ fn small_jobs_on_large_values_are_not_offloaded() {
     for line in [
         "SDIFFSTORE rest large few few",
         "ZDIFFSTORE rest 2 large few",
+        "SINTERCARD 2 large large LIMIT 198",
+        "ZINTERCARD 2 rest large",
     ] {
         assert_eq!(client.run(line).integer(), Some(198), "{line}");
     }
     assert_eq!(client.run("LPOS list 100").integer(), Some(199));
+    let all = client.run("GEORADIUS places 1 1 1 km COUNT 16000 ANY");
+    assert_eq!(all.items().len(), 16_000);
     // From here on, an offloaded command gets no reply.
     debugger.expect_ok("DEBUG BREAKPOINT");
     for (line, count) in [
         ("SINTERCARD 2 large few", 2),
+        ("SINTERCARD 2 large large LIMIT 3", 3),
+        ("ZINTERCARD 2 rest large LIMIT 3", 3),
+        (
+            "GEOSEARCHSTORE out places FROMLONLAT 1 1 BYRADIUS 1 km COUNT 3 ANY",
+            3,
+        ),
         ("ZINTERSTORE out 2 large few", 2),
         ("SDIFFSTORE out few large", 1),
         ("LPOS list 2", 3),

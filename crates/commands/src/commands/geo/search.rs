@@ -145,9 +145,8 @@ fn find<'a>(
         })
         .collect();
     let candidates: usize = ranks.iter().map(|ranks| ranks.len()).sum();
-    haste.allow_elements(candidates.saturating_mul(shape.effort()))?;
     let members = ranks.into_iter().flat_map(|ranks| set.members_at(ranks));
-    let within = members.filter_map(|(member, score)| {
+    let within = |(member, score)| {
         let place = Place::from_score(score);
         let distance = shape.distance_within(place)?;
         Some(Found {
@@ -156,13 +155,16 @@ fn find<'a>(
             place,
             distance,
         })
-    });
+    };
     // The vector may have just doubled, and sorting it takes a buffer.
     let reserved = |found| memory.grow(2 * size_of_val(&found)).map(|()| found);
-    within
-        .take(limit.unwrap_or(usize::MAX))
-        .map(reserved)
-        .collect()
+    let (mut found, limit) = (Vec::new(), limit.unwrap_or(usize::MAX));
+    haste.search(candidates.saturating_mul(shape.effort()), 0, |effort| {
+        let places = members.take(effort / shape.effort()).filter_map(within);
+        found = places.take(limit).map(reserved).collect::<Result<_, _>>()?;
+        Ok(found.len() == limit)
+    })?;
+    Ok(found)
 }
 
 fn write(

@@ -3,7 +3,7 @@
 use super::End;
 use crate::executor::cold::shelves::Loader;
 use crate::executor::{CommandResult, Haste};
-use crate::store::{ListView, Position};
+use crate::store::{ListView, Position, Weighed};
 
 /// Compares the `count` elements from an end inward. Calls `found` with the distance from that end and the position of
 /// each match, as long as it returns `true`.
@@ -14,18 +14,10 @@ pub fn for_each_match(
     (end, count): (End, usize),
     found: &mut dyn FnMut(usize, Position) -> bool,
 ) -> CommandResult {
-    let count = count.min(list.len());
-    // Most searches end near their start, so a long one is offloaded only after trying a part.
-    let mut tried = count;
-    while haste.allow_part(list, tried).is_err() {
-        tried /= 8;
-    }
-    let (mut compared, mut wants_more) = (0, true);
-    loader.search(
-        list,
-        end.indices(tried, list.len()),
-        end.inward(),
-        |part, indices| {
+    haste.search(count.min(list.len()), list.element_bytes(), |tried| {
+        let (mut compared, mut wants_more) = (0, true);
+        let indices = end.indices(tried, list.len());
+        loader.search(list, indices, end.inward(), |part, indices| {
             let before = compared;
             compared += indices.len();
             let goes_on = |(at, (position, is_equal)): (usize, (Position, bool))| {
@@ -45,10 +37,7 @@ pub fn for_each_match(
                     .all(goes_on),
             };
             Ok(wants_more)
-        },
-    )?;
-    match wants_more {
-        true => haste.allow_part(list, count),
-        false => Ok(()),
-    }
+        })?;
+        Ok(!wants_more)
+    })
 }

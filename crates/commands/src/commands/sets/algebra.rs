@@ -6,12 +6,12 @@ use hashbrown::HashSet;
 
 use crate::commands::value::set_of;
 use crate::commands::whole_values;
-use crate::executor::offload::BULK_BYTES;
+use crate::executor::offload::{BULK_BYTES, Haste};
 use crate::executor::spec::Positions;
 use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
-use crate::store::{Kind, SetView, Text};
+use crate::store::{Kind, SetView, Text, Weighed};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq)]
@@ -189,7 +189,7 @@ fn combine(
     let transaction = &*call.transaction;
     let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
     match operation {
-        Operation::Intersection => intersection(sets.collect(), limit, memory),
+        Operation::Intersection => intersection(sets.collect(), limit, call.haste, memory),
         Operation::Union => union(sets.flatten().collect(), memory),
         Operation::Difference => {
             let Some(first) = sets.next().flatten() else {
@@ -236,6 +236,7 @@ fn union(mut sets: Vec<SetView<'_>>, memory: &mut WorkingSet<'_>) -> Result<Memb
 fn intersection(
     sets: Option<Vec<SetView<'_>>>,
     limit: usize,
+    haste: &Haste,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Members, CommandError> {
     let Some(mut sets) = sets else {
@@ -245,8 +246,15 @@ fn intersection(
     let Some((smallest, others)) = sets.split_first() else {
         return Ok(Members::default());
     };
-    let common = smallest
-        .members()
-        .filter(|member| others.iter().all(|set| set.contains(member)));
-    Members::copy(common.take(limit), memory)
+    let mut found = Members::default();
+    let bytes = smallest.element_bytes() * sets.len();
+    haste.search(smallest.len(), bytes, |tried| {
+        let common = smallest
+            .members()
+            .take(tried)
+            .filter(|member| others.iter().all(|set| set.contains(member)));
+        found = Members::copy(common.take(limit), memory)?;
+        Ok(found.len() == limit)
+    })?;
+    Ok(found)
 }

@@ -138,7 +138,6 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Data(algebra::sintercard),
         flags: Flags::READONLY
             .union(Flags::MOVABLEKEYS)
-            .union(Flags::WHOLE_VALUES)
             .union(Flags::INTERSECTION),
         keys: Keys::Found(algebra::keys_of_sintercard),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],

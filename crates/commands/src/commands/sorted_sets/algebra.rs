@@ -10,8 +10,8 @@ use super::{Form, Scored, borrowed, copies, replace};
 use crate::commands::sets::{HASHED_BYTES, take_small};
 use crate::executor::spec::Positions;
 use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{Entry, Kind, SetView, SortedSetView, Text};
+use crate::executor::{Call, CommandError, CommandResult, Haste};
+use crate::store::{Entry, Kind, SetView, SortedSetView, Text, Weighed};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -257,9 +257,14 @@ impl Query {
         };
         let mut members = match self.operation {
             Operation::Union => union(&sources, self.aggregate, memory)?,
-            Operation::Intersection => {
-                intersection(first, others, self.aggregate, self.limit, memory)?
-            }
+            Operation::Intersection => intersection(
+                first,
+                others,
+                self.aggregate,
+                self.limit,
+                call.haste,
+                memory,
+            )?,
             Operation::Difference => difference(first, others, memory)?,
         };
         // Adding 0.0 turns -0.0 into 0.0, so that both are equal in the order.
@@ -309,6 +314,10 @@ impl<'a> Source<'a> {
         self.set.map_or(0, SetView::len) + self.sorted.map_or(0, SortedSetView::len)
     }
 
+    fn element_bytes(&self) -> usize {
+        self.set.map_or(0, Weighed::element_bytes) + self.sorted.map_or(0, Weighed::element_bytes)
+    }
+
     /// Returns the unweighted score of a member; 1 for members of plain sets.
     fn score(&self, member: &[u8]) -> Option<f64> {
         let in_set = self.set.filter(|set| set.contains(member)).map(|_| 1.0);
@@ -347,16 +356,24 @@ fn intersection<'a>(
     others: &[Source<'a>],
     aggregate: Aggregate,
     limit: usize,
+    haste: &Haste,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Scored>, CommandError> {
-    let common = first.iter().filter_map(|(member, score)| {
+    let in_all = |(member, score): (Text<'a>, f64)| {
         let weighed = or_zero(aggregate.weigh(score, first.weight));
         let score = others.iter().try_fold(weighed, |sum, other| {
             Some(aggregate.apply(sum, aggregate.weigh(other.score(&member)?, other.weight)))
         })?;
         Some((member, score))
-    });
-    copies(common.take(limit), memory)
+    };
+    let mut found = Vec::new();
+    let bytes = first.element_bytes() * (1 + others.len());
+    haste.search(first.len(), bytes, |tried| {
+        let common = first.iter().take(tried).filter_map(in_all);
+        found = copies(common.take(limit), memory)?;
+        Ok(found.len() == limit)
+    })?;
+    Ok(found)
 }
 
 fn difference<'a>(

@@ -76,6 +76,26 @@ impl Haste {
         self.allow_bytes(count.saturating_mul(of.element_bytes()))
     }
 
+    /// Runs a search through `count` elements. Most end near their start, so a long one is offloaded only after trying a part.
+    /// `search` gets the number of elements to try, and returns whether it has found enough.
+    #[doc(hidden)]
+    pub fn search(
+        &self,
+        count: usize,
+        element_bytes: usize,
+        search: impl FnOnce(usize) -> Result<bool, CommandError>,
+    ) -> CommandResult {
+        let mut tried = count;
+        while self.allow_elements(tried).is_err()
+            || self
+                .allow_bytes(tried.saturating_mul(element_bytes))
+                .is_err()
+        {
+            tried /= 8;
+        }
+        self.allow(search(tried)? || tried == count)
+    }
+
     /// Asks to read files, before anything is changed.
     pub fn allow_files(&self) -> CommandResult {
         self.allow(false)

@@ -104,7 +104,6 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         handler: Handler::Data(algebra::zintercard),
         flags: Flags::READONLY
             .union(Flags::MOVABLEKEYS)
-            .union(Flags::WHOLE_VALUES)
             .union(Flags::INTERSECTION),
         keys: Keys::Found(algebra::keys_to_read),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
