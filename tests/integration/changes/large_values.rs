@@ -35,6 +35,16 @@ fn a_snapshot_reserves_what_changes_and_outlives_its_key() {
 }
 
 #[test]
+fn a_snapshot_follows_a_value_that_is_renamed() {
+    let server = server(&[]);
+    let client = &mut server.connect();
+    let mut watcher = within(client, "hash");
+    client.expect_ok("RENAME hash a");
+    client.run("HSET a 7 changed");
+    assert!(!has_reset(&watcher.assert_mirrors(client, "*")));
+}
+
+#[test]
 fn a_snapshot_without_room_begins_again_and_then_ends_under_any_load() {
     let server = server(&[]);
     let client = &mut server.connect();

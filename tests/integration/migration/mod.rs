@@ -2,6 +2,7 @@
 
 mod definitions;
 mod formats;
+mod large_values;
 mod outbound;
 mod source;
 mod valkey_json;

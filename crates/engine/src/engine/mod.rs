@@ -54,7 +54,8 @@ pub mod sections;
 mod siblings_tests;
 mod space;
 mod spilled_replies;
-mod spool;
+#[doc(hidden)]
+pub mod spool;
 pub mod tiering;
 mod time;
 mod transaction;

@@ -1,8 +1,9 @@
-//! The last resort for a large value that can't have a snapshot: its parts go to a temporary file, while its key is locked.
+//! The last resort for parts of a copy that have no room in memory: they wait in a temporary file.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -41,9 +42,10 @@ pub(super) fn can_spool(entry: &Entry) -> bool {
     entry.module_tag().is_none() && !entry.has_cold_shelves()
 }
 
-/// The encoded parts of a value, in a file without a name.
-pub(super) struct Spool {
+/// A queue of parts, in a file without a name.
+pub struct Spool {
     file: File,
+    written: u64,
     lengths: VecDeque<usize>,
 }
 
@@ -56,19 +58,37 @@ impl Engine {
 }
 
 impl Spool {
+    /// Creates an empty one. Blocks.
+    pub fn new(engine: &Engine) -> io::Result<Spool> {
+        Ok(Spool {
+            file: create(engine, 0)?,
+            written: 0,
+            lengths: VecDeque::new(),
+        })
+    }
+
+    /// Adds a part, unless the file would take over half of the space that the WAL can spare. Blocks.
+    pub fn push(&mut self, engine: &Engine, part: &[u8]) -> io::Result<()> {
+        if engine.log.headroom()? < self.written + 2 * part.len() as u64 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.file.write_all_at(part, self.written)?;
+        self.written += part.len() as u64;
+        self.lengths.push_back(part.len());
+        Ok(())
+    }
+
     /// Writes all parts of a locked entry. Blocks.
-    pub fn of(engine: &Engine, entry: &Entry, in_bulk: bool) -> Result<Spool, ReadError> {
-        let mut file = create(engine, entry.allocated_bytes()).map_err(unavailable)?;
+    pub(super) fn of(engine: &Engine, entry: &Entry, in_bulk: bool) -> Result<Spool, ReadError> {
+        let mut spool = Spool::new(engine).map_err(unavailable)?;
         let mut reader = ValueReader::of_unchanging(entry, Derived::Omitted);
-        let (mut lengths, mut part, mut has_more) = (VecDeque::new(), Vec::new(), true);
+        let (mut part, mut has_more) = (Vec::new(), true);
         while has_more {
             part.clear();
             has_more = reader.encode_next(Origin::Entry(entry), entry.key(), in_bulk, &mut part)?;
-            file.write_all(&part).map_err(unavailable)?;
-            lengths.push_back(part.len());
+            spool.push(engine, &part).map_err(unavailable)?;
         }
-        file.rewind().map_err(unavailable)?;
-        Ok(Spool { file, lengths })
+        Ok(spool)
     }
 
     /// Appends the next part. Returns whether there are more. Blocks.

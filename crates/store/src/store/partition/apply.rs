@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
 
-use super::{Cause, Garbage, Partition, Removal, discard};
+use super::{Cause, Partition, Removal, discard};
 use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
@@ -153,8 +153,9 @@ impl Partition {
                 });
             }
             Effect::Clear => {
-                let keyspace = self.take_keyspace(database);
-                self.garbage.extend(keyspace.map(Garbage::Keyspace));
+                if let Some(keyspace) = self.take_keyspace(database) {
+                    self.discard_keyspace(keyspace);
+                }
             }
             Effect::Swap { with } => self.swap(database, with),
         }

@@ -285,7 +285,21 @@ impl Partition {
     }
 
     /// Discards what [`Partition::take_keyspace`] has removed.
-    pub fn discard_keyspace(&mut self, keyspace: Box<Keyspace>) {
+    pub fn discard_keyspace(&mut self, mut keyspace: Box<Keyspace>) {
+        // An RDB snapshot outlives a flush that was told key by key.
+        if self
+            .observers
+            .tap
+            .as_ref()
+            .is_some_and(|it| !it.commands.is_flushed)
+        {
+            let read = keyspace.iter().filter(|it| it.is_being_read());
+            for key in Vec::from_iter(read.map(|it| it.key().to_vec())) {
+                if let Some(entry) = keyspace.remove(&key, self.hash(&key)) {
+                    discard(&mut self.garbage, entry);
+                }
+            }
+        }
         self.garbage.push(Garbage::Keyspace(keyspace));
     }
 

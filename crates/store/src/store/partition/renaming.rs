@@ -102,14 +102,7 @@ impl Partition {
     /// Takes out an entry whose deletion is being logged.
     pub fn take_to_move(&mut self, database: DatabaseId, key: &[u8]) -> Option<Entry> {
         self.tell(database, &Effect::Delete { key });
-        let entry = self.detach(database, key)?;
-        // Other readers can begin again, but the snapshot for a Redis replica or an export would fail.
-        if self.is_tapped() && entry.fits_a_reader() {
-            let copy = entry.duplicate();
-            discard(&mut self.garbage, entry);
-            return Some(copy);
-        }
-        Some(entry)
+        self.detach(database, key)
     }
 
     /// Gives a key the value and expiry of an entry that was taken out here or elsewhere.
@@ -129,6 +122,7 @@ impl Partition {
     pub fn put_as(&mut self, (database, key): (DatabaseId, &[u8]), entry: Entry, version: Version) {
         let (mut entry, hash) = (entry.renamed(key), self.hash(key));
         entry.set_version(version);
+        entry.redirect_readers(self.id, database);
         if let Some(blocks) = entry.collection_mut().and_then(|it| it.blocks_mut()) {
             blocks.set_key(key);
         }

@@ -19,6 +19,8 @@ use coterie_protocol::{DatabaseId, Version};
 
 pub(super) use self::elements::UnreadElements;
 pub use self::item::Item;
+use self::snapshot::Location;
+pub use self::snapshot::snapshots_exceed_share;
 pub(super) use self::snapshot::{Readers, Snapshot, Unread};
 use self::text::UnreadText;
 use super::cold::ColdError;
@@ -42,7 +44,7 @@ pub enum ReadError {
     Cold(#[from] ColdError),
     /// The snapshot is lost, but a new one may succeed.
     #[error(
-        "while it was read, it was moved, or changed by more than 'max-working-memory' has room for"
+        "while it was read, its database was flushed or swapped, or it changed by more than 'max-working-memory' has room for"
     )]
     Interrupted,
 }
@@ -52,17 +54,25 @@ pub enum ReadError {
 pub enum Origin<'a> {
     Entry(&'a Entry),
     Partition(&'a Partition, DatabaseId),
-    /// The partition is locked for one part, if that needs it.
+    /// The partition is locked for one part, if that needs it. The reader follows a value that is renamed.
     Store(&'a Store, DatabaseId),
 }
 
 impl Origin<'_> {
-    fn with_entry<R>(self, key: &[u8], read: impl FnOnce(Option<&Entry>) -> R) -> R {
-        match self {
-            Origin::Entry(entry) => read(Some(entry)),
-            Origin::Partition(partition, database) => read(partition.entry(database, key)),
-            Origin::Store(store, database) => {
+    fn with_entry<R>(
+        self,
+        key: &[u8],
+        moved_to: Option<&Location>,
+        read: impl FnOnce(Option<&Entry>) -> R,
+    ) -> R {
+        match (self, moved_to) {
+            (Origin::Entry(entry), _) => read(Some(entry)),
+            (Origin::Partition(partition, database), _) => read(partition.entry(database, key)),
+            (Origin::Store(store, database), None) => {
                 read(store.lock(store.partition_of(key)).entry(database, key))
+            }
+            (Origin::Store(store, _), Some(to)) => {
+                read(store.lock(to.partition).entry(to.database, &to.key))
             }
         }
     }
@@ -160,9 +170,17 @@ fn part_limits() -> Slice {
 impl ValueReader {
     /// Takes a snapshot of a locked entry. A stub must be loaded, and a key that replicas merge must stay locked to the end.
     pub fn new(entry: &Entry, derived: Derived, pool: &Arc<MemoryPool>) -> Self {
+        // No other way could read a value that is larger than memory.
+        Self::begin(entry, derived, pool, !entry.has_cold_shelves())
+    }
+
+    /// The same for a job that can't begin again. It has to read on at once while [`snapshots_exceed_share`].
+    pub(super) fn overdrawing(entry: &Entry, pool: &Arc<MemoryPool>) -> Self {
+        Self::begin(entry, Derived::Omitted, pool, false)
+    }
+
+    fn begin(entry: &Entry, derived: Derived, pool: &Arc<MemoryPool>, may_fail: bool) -> Self {
         let cursor = if let Some(collection) = entry.own_collection() {
-            // No other way could read a value that is larger than memory.
-            let may_fail = !entry.has_cold_shelves();
             let attributes = collection.attributes();
             Cursor::Shared(
                 collection.snapshot(pool, may_fail),
@@ -170,7 +188,7 @@ impl ValueReader {
             )
         } else if let Some(readers) = entry.text_readers().filter(|_| entry.is_large_string()) {
             let unread = Unread::Text(UnreadText::new(entry.value().len()));
-            Cursor::Shared(readers.add(unread, pool, true), None)
+            Cursor::Shared(readers.add(unread, pool, may_fail), None)
         } else if let Some(transfer) = entry.transfer(derived) {
             Cursor::Module(Box::new(transfer), entry.duplicate())
         } else {

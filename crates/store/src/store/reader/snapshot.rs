@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use coterie_base::lock::{Mutex, MutexGuard, place};
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use coterie_protocol::{DatabaseId, PartitionId};
 use once_cell::race::OnceBox;
 
 use super::text::UnreadText;
@@ -16,6 +17,19 @@ use crate::store::{Entry, Shelves};
 
 /// Snapshots may fill one part in this many of the pool, so that a slow reader leaves room for commands.
 const POOL_SHARE: usize = 2;
+
+/// Returns whether snapshots that can't be given up have taken more than their share of a pool.
+pub fn snapshots_exceed_share(pool: &MemoryPool) -> bool {
+    pool.used_by(Consumer::Transfer) > pool.limit() / POOL_SHARE
+}
+
+/// The key to which a value has moved. A step of a distributed transaction keeps it in a foreign partition.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Location {
+    pub partition: PartitionId,
+    pub database: DatabaseId,
+    pub key: Arc<[u8]>,
+}
 
 /// The rest of a snapshot.
 pub enum Unread {
@@ -30,6 +44,7 @@ struct State {
     unread: Unread,
     /// The value, once it is no longer in its partition.
     removed: Option<Arc<Entry>>,
+    moved_to: Option<Location>,
     reservation: Reservation,
     may_fail: bool,
 }
@@ -138,14 +153,23 @@ impl Snapshot {
         &self,
         origin: Origin<'_>,
         key: &[u8],
-        read: impl FnOnce(&Entry) -> Option<()>,
+        mut read: impl FnMut(&Entry) -> Option<()>,
     ) -> Result<(), ReadError> {
-        let outcome = origin.with_entry(key, |found| {
-            let removed = self.lock().removed.clone();
-            let entry = removed.as_deref().or(found)?;
-            entry.readers()?.contains(self).then(|| read(entry))?
-        });
-        outcome.ok_or(ReadError::Interrupted)
+        loop {
+            let moved_to = self.lock().moved_to.clone();
+            let outcome = origin.with_entry(key, moved_to.as_ref(), |found| {
+                // It may have moved again while this thread waited for the partition.
+                let state = Some(self.lock()).filter(|it| it.moved_to == moved_to)?;
+                let removed = state.removed.clone();
+                drop(state);
+                let is_it = |entry: &&Entry| entry.readers().is_some_and(|it| it.contains(self));
+                let entry = removed.as_deref().or(found).filter(is_it);
+                Some(entry.and_then(&mut read).ok_or(ReadError::Interrupted))
+            });
+            if let Some(outcome) = outcome {
+                return outcome;
+            }
+        }
     }
 
     fn read_value(
@@ -198,6 +222,7 @@ impl Readers {
         let shared = Arc::new(Mutex::new(State {
             unread,
             removed: None,
+            moved_to: None,
             reservation: pool.reservation(Consumer::Transfer),
             may_fail,
         }));
@@ -254,7 +279,7 @@ impl Entry {
         (self.own_collection().map(Collection::readers)).or_else(|| self.text_readers())
     }
 
-    /// Whether a reader depends on the value staying under its key and in memory.
+    /// Whether a reader depends on the value staying in memory.
     #[inline]
     #[doc(hidden)]
     pub fn is_being_read(&self) -> bool {
@@ -269,15 +294,20 @@ impl Entry {
         }
     }
 
-    /// Whether [`Entry::leave_to_readers`] would find a reader with room.
-    pub(in crate::store) fn fits_a_reader(&self) -> bool {
-        let mut fits = false;
-        let check = |snapshot: Snapshot| {
-            let state = snapshot.lock();
-            fits |= state.saved_bytes() + self.allocated_bytes() <= state.bytes_max();
+    /// Tells its readers that the value is under this entry's key now. Its former partition must still be locked.
+    pub(in crate::store) fn redirect_readers(&self, partition: PartitionId, database: DatabaseId) {
+        let redirect = |snapshot: Snapshot| {
+            let key = self.key().into();
+            snapshot.lock().moved_to = Some(Location {
+                partition,
+                database,
+                key,
+            });
             true
         };
-        self.readers().is_some_and(|it| it.retain(check)) && fits
+        if let Some(readers) = self.readers() {
+            readers.retain(redirect);
+        }
     }
 
     #[cold]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::DatabaseId;
 
-use crate::store::module::Derived;
 use crate::store::reader::ValueReader;
 use crate::store::{Attribute, Entry, Kind, Parts};
 
@@ -40,9 +39,7 @@ impl LargeKey {
         };
         let mut reserved = pool.reservation(Consumer::Transfer);
         reserved.resize(outline.allocated_bytes());
-        let (kind, read) = (entry.kind(), || {
-            ValueReader::new(entry, Derived::Omitted, pool)
-        });
+        let (kind, read) = (entry.kind(), || ValueReader::overdrawing(entry, pool));
         LargeKey {
             database,
             kind,

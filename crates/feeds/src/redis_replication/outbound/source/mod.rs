@@ -1,6 +1,7 @@
 //! A node's part in a feed, its own or another node's: the committed changes and the keys of the partitions that it leads.
 
 mod arrays;
+mod read_ahead;
 mod walk;
 
 use std::collections::HashMap;
@@ -254,8 +255,12 @@ impl Source {
         };
         let cut = match vouched {
             Some((copy, unheard)) => {
-                let (source, node) = (self.clone(), node.clone());
-                try_aside(move || source.begin_copy(&node, copy, unheard)).await??
+                let (source, shared) = (self.clone(), node.clone());
+                let cut = try_aside(move || source.begin_copy(&shared, copy, unheard)).await??;
+                if let Ok(walk) = self.walk(copy.number) {
+                    tokio::spawn(read_ahead::run(Arc::downgrade(node), Arc::downgrade(&walk)));
+                }
+                cut
             }
             None => self.outlet.cut()?,
         };

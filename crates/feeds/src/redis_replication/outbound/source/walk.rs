@@ -8,8 +8,9 @@ use bytes::Bytes;
 use coterie_protocol::PartitionId;
 
 use super::arrays::{Encoder, HeldArrays};
+use super::read_ahead::ReadAhead;
 use super::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
-use crate::lock::Mutex;
+use crate::lock::{Mutex, place};
 use crate::node::{Node, usable_memory};
 use crate::rdb::cold::{ColdKeys, Output};
 use crate::rdb::export::Tally;
@@ -26,6 +27,8 @@ pub(super) struct Walk {
     unheard: u64,
     /// Taken while a piece is made, and gone if that fails.
     rest: Mutex<Option<Rest>>,
+    /// Locked while a piece is made.
+    ahead: Mutex<ReadAhead, { place::TURN }>,
 }
 
 #[derive(Default)]
@@ -67,6 +70,7 @@ impl Walk {
             encoder,
             unheard,
             rest,
+            ahead: Mutex::default(),
         }
     }
 
@@ -84,6 +88,36 @@ impl Walk {
 
     /// Returns the next piece. If it `may_split` keys, it fits into a message however large they are. Blocks.
     pub fn next_piece(&self, node: &Node, may_split: bool) -> Result<Answer, SourceError> {
+        let mut ahead = self.ahead.lock();
+        match ahead.pop().transpose()? {
+            Some(piece) if piece.is_split && !may_split => Err(Broken::Overflow.into()),
+            Some(piece) => Ok(piece),
+            None => self.make_piece(node, may_split),
+        }
+    }
+
+    /// Makes a piece before it is asked for. Returns whether it did. Blocks.
+    pub fn read_ahead(&self, node: &Node) -> bool {
+        let mut ahead = self.ahead.lock();
+        if !self
+            .rest
+            .lock()
+            .as_ref()
+            .is_some_and(|it| it.has_keys() && it.arrays.fit())
+        {
+            return false;
+        }
+        let is_intact = ahead.push(&node.engine, self.make_piece(node, true));
+        if !is_intact {
+            // The receiver may not ask for a long time.
+            self.snapshot.end(Broken::Closed);
+            let rest = self.rest.lock().take();
+            drop((rest, self.snapshot.take_large()));
+        }
+        is_intact
+    }
+
+    fn make_piece(&self, node: &Node, may_split: bool) -> Result<Answer, SourceError> {
         let mut rest = self.rest.lock().take().ok_or(Broken::Closed)?;
         if !rest.arrays.fit() {
             // The feed has not heeded their requirement, and must not get a copy without them.
