@@ -1,9 +1,11 @@
 //! Commands that give a key a whole value log little, and every reader of their records gets that value.
 
+use coterie_harness::large_values::write;
 use coterie_harness::{Cluster, Connection, Link, Reply, Server, Setup, wait_until};
 
 use crate::backup::data::{digest, run};
 use crate::backup::tool::{Backup, number, small_server};
+use crate::cluster::two_phase::pause;
 
 const ELEMENTS: usize = 1500;
 /// With two partitions, `{a}` and `{b}` are in different ones.
@@ -267,4 +269,59 @@ fn followers_move_a_value_instead_of_building_a_second_one() {
 #[test]
 fn values_move_between_the_leaders_of_a_sharded_cluster() {
     replicas_follow_moves(Setup::new(3, Link::Loopback).sharded());
+}
+
+#[test]
+fn a_distributed_rename_holds_its_second_copy_in_working_memory_and_evicts_nothing() {
+    let setup = Setup::new(3, Link::Loopback)
+        .sharded()
+        .flag("partitions", "2");
+    let cluster = Cluster::start(setup.flag("maxmemory-policy", "volatile-lru"));
+    cluster.wait_until_settled(3);
+    let client = &mut cluster.client(0);
+    write(client, "hash", 0..300, 0);
+    run(
+        client,
+        &[
+            "RENAME hash a",
+            "SETRANGE ballast 5000000 x",
+            "SET {a}session x EX 9000",
+            "SET {b}session x EX 9000",
+        ],
+    );
+    let mut nodes = [0, 1, 2].map(|it| cluster.client(it));
+    cluster.wait_until_replicas_agree(3);
+    let data = client.info("used_memory_dataset");
+    let limit = data + client.info("maxmemory_reserve") + 600_000;
+    for node in &mut nodes {
+        node.expect_ok(&format!("CONFIG SET maxmemory {limit}"));
+    }
+    for line in ["RENAME a b", "RENAME b a"] {
+        let (mut renamer, debugger) = pause(&cluster, "DECIDED", &[line]);
+        cluster.wait_until_replicas_agree(3);
+        for node in &mut nodes {
+            assert_eq!(node.run("EXISTS {a}session {b}session").integer(), Some(2));
+            assert!(node.info("used_memory_dataset").abs_diff(data) < 100_000);
+            assert!(node.info("working_memory_command") > 1_000_000);
+        }
+        drop(debugger);
+        assert!(renamer.read().items()[0].is_ok());
+        for node in &mut nodes {
+            wait_until("the intent has ended", || {
+                node.info("working_memory_command") == 0
+            });
+        }
+    }
+    for node in &mut nodes {
+        assert_eq!(node.info("evicted_keys"), 0);
+        node.expect_ok("CONFIG SET max-working-memory 1mb");
+    }
+    let script = "for i = 1, 40 do redis.call('RPUSH', KEYS[2], string.rep('x', 50000)) end";
+    assert!(
+        client
+            .call(&["EVAL", script, "2", "a", "b"])
+            .is_error("OOM")
+    );
+    assert!(client.run("RENAME a b").is_error("OOM"));
+    assert_eq!(client.run("EXISTS b").integer(), Some(0));
 }

@@ -32,6 +32,7 @@ impl<'r> Moved<'r> {
                     && takes(&guards[target])
                     && let Some(entry) = take_from(&mut guards[source], from)
                 {
+                    PartitionGuard::account_move(guards, (source, target), entry.allocated_bytes());
                     moved.0.insert((from.database, from.key), entry);
                 }
             }

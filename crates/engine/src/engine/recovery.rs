@@ -17,7 +17,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
@@ -165,7 +164,7 @@ pub(super) fn open(
         last_id,
         expected,
     );
-    let working_memory = MemoryPool::unlimited();
+    let working_memory = store.working_memory().clone();
     store.large_replies().count_in(&working_memory);
     let engine = Engine {
         store,

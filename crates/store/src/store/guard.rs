@@ -35,6 +35,14 @@ impl PartitionGuard<'_> {
         measure(&self.halves).0 as i64 - self.before.0 as i64
     }
 
+    /// Notes that memory has moved to another locked partition. If that were unlocked first, the account would have it twice for
+    /// a moment, and keys would be evicted.
+    #[doc(hidden)]
+    pub fn account_move(guards: &mut [Self], (from, to): (usize, usize), bytes: usize) {
+        guards[from].before.0 = guards[from].before.0.wrapping_sub(bytes);
+        guards[to].before.0 = guards[to].before.0.wrapping_add(bytes);
+    }
+
     /// Returns the half that is shown.
     pub fn half(&self) -> Half {
         self.half

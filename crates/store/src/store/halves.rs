@@ -118,6 +118,7 @@ impl Halves {
     pub fn empty(&mut self) {
         self.ordered.clear_all();
         self.ordered.set_progress(None);
+        self.ordered.release_intents();
         self.ordered.region = Default::default();
         if let Some(merging) = &mut self.merging {
             merging.clear_all();

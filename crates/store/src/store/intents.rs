@@ -4,13 +4,17 @@
 //! so they reach followers, checkpoints and new replicas together with the table of requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::{Actor, DatabaseId};
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
-use super::effect::{Effect, Effects, OperationId, OperationKind, encode_database};
+use super::effect::{
+    Effect, Effects, MalformedEffect, OperationId, OperationKind, encode_database,
+};
 pub use super::staged_events::Event;
+use super::{Entry, Half};
 
 /// Origin and kind that no request has.
 const ORIGIN: Actor = Actor(u16::MAX);
@@ -48,6 +52,7 @@ pub enum Phase {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct Staged {
     /// Effects, none of which sets an expiry: the key must not vanish while they are applied later.
+    #[serde(with = "super::byte_string")]
     pub effects: Vec<u8>,
     /// Whether they replace the whole value.
     pub replaces: bool,
@@ -70,6 +75,21 @@ impl Staged {
             .flatten()
             .map(|it| it.1.steps())
             .sum()
+    }
+
+    /// Returns its effects, all of which must concern a key.
+    #[doc(hidden)]
+    pub fn decode(
+        &self,
+        database: DatabaseId,
+        key: &[u8],
+    ) -> Result<Vec<Effect<'_>>, MalformedEffect> {
+        let effects = Effects::new(database, &self.effects).of(Half::Ordered);
+        let checked = effects.map(|read| match read? {
+            (_, effect) if effect.key() == Some(key) => Ok(effect),
+            _ => Err(MalformedEffect { at: 0 }),
+        });
+        checked.collect()
     }
 
     /// Returns what the next step starts from: the working copy, or else the effects.
@@ -172,22 +192,25 @@ impl Intent {
     /// If an effect is about an intent, returns the id of its owner, and its new state unless it has ended.
     #[inline]
     pub fn decode(effect: &Effect<'_>) -> Option<(u64, Option<Intent>)> {
+        let Effect::Operation { reply, .. } = effect else {
+            return None;
+        };
+        Some((Self::owner_in(effect)?, postcard::from_bytes(reply).ok()))
+    }
+
+    /// Returns only that id.
+    #[inline]
+    pub(super) fn owner_in(effect: &Effect<'_>) -> Option<u64> {
         match *effect {
-            Effect::Operation {
-                id,
-                kind: KIND,
-                reply,
-                ..
-            } if id.origin == ORIGIN => Some((id.number, postcard::from_bytes(reply).ok())),
+            Effect::Operation { id, kind: KIND, .. } if id.origin == ORIGIN => Some(id.number),
             _ => None,
         }
     }
 
     /// Returns whether a change logs a phase of any intent. Replicas sync such a change before they acknowledge it (X10).
     pub fn is_among(effects: &[u8]) -> bool {
-        let is_phase = |effect| matches!(effect, Effect::Operation { id, kind: KIND, .. } if id.origin == ORIGIN);
         let mut effects = Effects::new(DatabaseId::DEFAULT, effects).map_while(Result::ok);
-        effects.any(|(_, effect)| is_phase(effect))
+        effects.any(|(_, effect)| Self::owner_in(&effect).is_some())
     }
 
     /// Returns the effect that stores its encoded state, or removes it if that is empty.
@@ -240,9 +263,56 @@ pub struct Intents {
     /// In their order of arrival.
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
     fencing_token: Option<u64>,
+    memory: BTreeMap<u64, Memory>,
+}
+
+/// The working memory of an intent.
+struct Memory {
+    reservation: Reservation,
+    /// The part for the values that it replaces.
+    replaced_bytes: usize,
 }
 
 impl Intents {
+    /// Returns the working memory of an intent.
+    #[doc(hidden)]
+    pub fn reserved_bytes(&self, id: u64) -> usize {
+        self.memory.get(&id).map_or(0, |it| it.reservation.bytes())
+    }
+
+    /// Sets that to the size of its staged changes, until it ends.
+    #[doc(hidden)]
+    pub fn reserve(&mut self, id: u64, pool: &Arc<MemoryPool>, bytes: usize) {
+        if bytes == 0 {
+            self.memory.remove(&id);
+            return;
+        }
+        let memory = self.memory.entry(id).or_insert_with(|| Memory {
+            reservation: pool.reservation(Consumer::Command),
+            replaced_bytes: 0,
+        });
+        memory.reservation.resize(bytes);
+        memory.replaced_bytes = 0;
+    }
+
+    /// Adds the memory of values that those changes replace.
+    pub(super) fn reserve_replaced(&mut self, id: u64, bytes: usize) {
+        if let Some(memory) = self.memory.get_mut(&id) {
+            memory
+                .reservation
+                .resize(memory.reservation.bytes() + bytes);
+            memory.replaced_bytes += bytes;
+        }
+    }
+
+    pub(super) fn release_all(&mut self) {
+        self.memory.clear();
+    }
+
+    pub(super) fn replaced_bytes(&self) -> usize {
+        self.memory.values().map(|it| it.replaced_bytes).sum()
+    }
+
     /// Applies an effect if it is about an intent. Returns whether it is.
     pub(super) fn note(&mut self, effect: &Effect<'_>) -> bool {
         match Intent::decode(effect) {
@@ -261,6 +331,7 @@ impl Intents {
     /// Removes an intent, and wakes the requests that wait for it.
     pub fn remove(&mut self, id: u64) -> Option<Intent> {
         self.waiters.remove(&id);
+        self.memory.remove(&id);
         self.all.remove(&id)
     }
 
@@ -291,6 +362,7 @@ impl Intents {
         if !self.all.is_empty() {
             crate::seams::plant!(ForgetsPrepared, self.all.clear());
             self.all.retain(|_, intent| !intent.is_active());
+            self.memory.retain(|id, _| self.all.contains_key(id));
             self.waiters.clear();
         }
     }

@@ -3,6 +3,8 @@
 pub mod access;
 mod blocks;
 mod buckets;
+#[doc(hidden)]
+pub mod byte_string;
 pub(crate) mod checksum;
 pub mod cold;
 mod collection;
@@ -56,6 +58,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use crate::lock::{Mutex, MutexGuard, place};
+use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
 
 use crate::order::Term;
@@ -122,6 +125,7 @@ pub struct Store {
     logs_expiry: Arc<AtomicBool>,
     cold: Arc<cold::Shared>,
     large_replies: Arc<replies::LargeReplies>,
+    working_memory: Arc<MemoryPool>,
 }
 
 /// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
@@ -217,6 +221,7 @@ impl Store {
     pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
         let cold = Arc::<cold::Shared>::default();
         let large_replies = Arc::<replies::LargeReplies>::default();
+        let working_memory = MemoryPool::unlimited();
         let logs_expiry = Arc::<AtomicBool>::default();
         let partitions = layout
             .iter()
@@ -225,6 +230,7 @@ impl Store {
                 halves.get_mut(Half::Ordered).cold.shared = cold.clone();
                 halves.get_mut(Half::Ordered).observers.unlogged.is_wanted = logs_expiry.clone();
                 halves.get_mut(Half::Ordered).large_replies = large_replies.clone();
+                halves.get_mut(Half::Ordered).working_memory = working_memory.clone();
                 Padded(Mutex::new(halves))
             })
             .collect();
@@ -242,8 +248,15 @@ impl Store {
             departed: Departed::new(layout.count()),
             logs_expiry,
             large_replies,
+            working_memory,
             cold,
         }
+    }
+
+    /// Returns the node's pool.
+    #[doc(hidden)]
+    pub fn working_memory(&self) -> &Arc<MemoryPool> {
+        &self.working_memory
     }
 
     /// How slots map to partitions.
@@ -442,11 +455,17 @@ impl Store {
     }
 }
 
-/// Returns the memory of a partition in bytes, and its next expiry.
+/// Returns the bytes of a partition that count as data, and its next expiry. Only differences are used, so the bytes may wrap.
 #[inline(always)]
 fn measure(halves: &Halves) -> (usize, u64) {
-    let halves = halves.all();
-    halves.fold((0, u64::MAX), |(bytes, due_at), half| {
-        (bytes + half.allocated_bytes(), due_at.min(half.due_at()))
+    let first = (
+        halves.get(Half::Ordered).replaced_bytes.wrapping_neg(),
+        u64::MAX,
+    );
+    halves.all().fold(first, |(bytes, due_at), half| {
+        (
+            bytes.wrapping_add(half.allocated_bytes()),
+            due_at.min(half.due_at()),
+        )
     })
 }

@@ -1,6 +1,7 @@
 //! Chooses how a value gets to another key, for `RENAME`, `MOVE` and `COPY`.
 
 use coterie_base::seams::Limit;
+use coterie_base::working_memory::Reservation;
 use coterie_executor::executor::admission::resources::check_allocation;
 use coterie_executor::executor::working_memory::reserve;
 use coterie_executor::executor::{Call, CommandError, CommandResult};
@@ -35,10 +36,6 @@ pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> Command
         return Ok(());
     }
     call.haste.allow_bytes(entry.allocated_bytes())?;
-    if !call.transaction.covers(to.1) {
-        // In a distributed transaction, the other partition may build the value before this one deletes it.
-        check_allocation(call.node, call.transaction, entry.allocated_bytes())?;
-    }
     // Only a move may do this, since two keys must not go on sharing their derived state.
     let is_huge = entry
         .module()
@@ -48,17 +45,33 @@ pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> Command
     {
         copy_by_name(call, from, to)?;
     } else if is_large && entry.is_in_memory() && call.transaction.can_move_by_value(to.1) {
+        let _second_copy = match call.transaction.moves_everywhere(source) {
+            true => None,
+            false => reserve_second_copy(call, entry)?,
+        };
         let value = encode(call, entry, to.1, None)?;
         make_room(call, &value, name_bytes(from, to))?;
         call.transaction.move_by_value(source, to, &value);
         return Ok(());
     } else {
-        let _second_copy = reserve(call.node, entry.allocated_bytes())?;
+        let _second_copy = reserve_second_copy(call, entry)?;
         copy_by_value(call, from, to)?;
     }
     call.transaction
         .apply(call.database, &Effect::Delete { key: from });
     Ok(())
+}
+
+/// Reserves a value that a replica builds before it deletes the source, unless both fit within `maxmemory`.
+fn reserve_second_copy(
+    call: &Call<'_, '_>,
+    entry: &Entry,
+) -> Result<Option<Reservation>, CommandError> {
+    let (node, config, bytes) = (call.node, call.node.config.load(), entry.allocated_bytes());
+    match node.eviction(&config).is_some() && node.has_memory_for(&config, bytes) {
+        true => Ok(None),
+        false => reserve(node, bytes),
+    }
 }
 
 /// Gives another key the value and expiry of a key in the session's database.

@@ -148,7 +148,7 @@ impl<'a> Walk<'a, '_> {
         }
         let latest = partition.version();
         partition.show(Half::Ordered);
-        partition.keep_renamed(self.walker, self.engine.working_memory());
+        partition.keep_renamed(self.walker);
         self.swaps = partition.swaps();
         let (start, databases) = (partition.version(), partition.databases());
         let (mut copy, mut modes) = (Vec::new(), Vec::new());

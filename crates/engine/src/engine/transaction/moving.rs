@@ -3,6 +3,7 @@
 use coterie_base::working_memory::Consumer;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::PartitionGuard;
 use coterie_store::store::effect::{BlockKinds, Effect, EncodedValue, MovedFrom, ValueEncoder};
 
 use super::Transaction;
@@ -61,14 +62,19 @@ impl Transaction<'_> {
 
     /// Moves an existing key, and logs its value, which was encoded under the new name.
     pub fn move_by_value(&mut self, from: Name<'_>, to: Name<'_>, value: &EncodedValue) {
-        let has_followers = self.is_limited() && !self.is_tentative;
         let marker = MovedFrom {
             database: from.0,
             key: from.1,
             effects: value.count(),
         };
-        let is_marked = has_followers && self.writes_compactly() && self.is_unchanged(from);
+        let is_marked = self.is_limited() && self.moves_everywhere(from);
         self.move_entry(from, to, is_marked.then_some(marker), value.effects());
+    }
+
+    /// Returns whether no in-sync replica has to build the value of such a move beside its source.
+    pub fn moves_everywhere(&self, from: Name<'_>) -> bool {
+        !self.is_limited()
+            || !self.is_tentative && self.writes_compactly() && self.is_unchanged(from)
     }
 
     /// Returns whether a key is as the transaction has found it.
@@ -108,6 +114,7 @@ impl Transaction<'_> {
         }
         let entry = self.guards[source].take_to_move(from.0, from.1);
         let entry = entry.expect("the source exists");
+        PartitionGuard::account_move(&mut self.guards, (source, target), entry.allocated_bytes());
         self.undo
             .get_or_insert_default()
             .push(Undo::Move(Box::new(Move {
@@ -125,6 +132,11 @@ impl Transaction<'_> {
     pub(super) fn move_back(&mut self, Move { from, to, version }: Move) {
         let (source, target) = (self.guard(&from.1), self.guard(&to.1));
         if let Some(entry) = self.guards[target].detach(to.0, &to.1) {
+            PartitionGuard::account_move(
+                &mut self.guards,
+                (target, source),
+                entry.allocated_bytes(),
+            );
             self.guards[source].put_as((from.0, &from.1), entry, version);
         }
     }

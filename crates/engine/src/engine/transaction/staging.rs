@@ -11,7 +11,7 @@ use crate::lock::Mutex;
 use crate::store::effect::{Effect, Effects, MalformedEffect};
 use crate::store::events::EventClasses;
 use crate::store::intents::{Changes, Event, Intent, Phase, Staged};
-use crate::store::{Departure, Entry, Half};
+use crate::store::{Departure, Entry};
 
 /// A point in a transaction's effects and notices.
 pub struct Mark {
@@ -156,13 +156,7 @@ impl Transaction<'_> {
         key: &[u8],
         staged: &Staged,
     ) -> Result<(), MalformedEffect> {
-        let effects = Effects::new(database, &staged.effects)
-            .of(Half::Ordered)
-            .map(|read| match read? {
-                (_, effect) if effect.key() == Some(key) => Ok(effect),
-                _ => Err(MalformedEffect { at: 0 }),
-            });
-        let effects = effects.collect::<Result<Vec<_>, _>>()?;
+        let effects = staged.decode(database, key)?;
         if !effects.is_empty() {
             self.apply_all(database, &effects);
         }

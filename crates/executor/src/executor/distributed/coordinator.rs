@@ -1,8 +1,10 @@
 //! One attempt at a distributed transaction, on the client's node: its steps, and two-phase commit.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
@@ -61,6 +63,7 @@ struct Participant {
     anchor: Vec<u8>,
     token: u64,
     has_changes: bool,
+    staged_bytes: usize,
 }
 
 /// The home of an attempt whose other participants prepare with its only step (X11).
@@ -162,6 +165,7 @@ impl Attempt {
                     anchor: key.to_vec(),
                     token: NO_TOKEN,
                     has_changes: false,
+                    staged_bytes: 0,
                 });
             shares
                 .entry(partition)
@@ -230,8 +234,10 @@ impl Attempt {
         if self.staged_bytes > CHANGED_BYTES_MAX {
             return Err(TOO_MUCH.into());
         }
-        (self.participants.entry(partition))
-            .and_modify(|it| (it.token, it.has_changes) = (token, has_changes));
+        (self.participants.entry(partition)).and_modify(|it| {
+            (it.token, it.has_changes) = (token, has_changes);
+            it.staged_bytes += added_bytes;
+        });
         match self.early {
             // A prepare without a request id may be executed again after the commit.
             Some(_) if !self.records_requests(&self.participants[&partition]) => Err(Abort::Lost),
@@ -259,10 +265,12 @@ impl Attempt {
         reply: &[u8],
         recorded: Option<(&Operation, &[u8])>,
     ) -> Result<Option<Vec<u8>>, Abort> {
+        // The home logs its changes only once, and after the others have prepared to delete what moves there.
         let mut home = self
             .participants
             .iter()
-            .find(|(_, it)| it.has_changes)
+            .filter(|(_, it)| it.has_changes)
+            .min_by_key(|(_, it)| Reverse(it.staged_bytes / SMALL_BYTES))
             .map(|(id, _)| self.early.map_or(*id, |early| early.home));
         if let Some((_, key)) = recorded
             && !self

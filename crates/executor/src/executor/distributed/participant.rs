@@ -11,6 +11,7 @@ use super::message::{
     ABORTED, Handle, Invocation, MALFORMED, Message, NO_TOKEN, Snapshot, Step, Stepped,
 };
 use super::tentative::{Tentative, invoke, keys_of, load_for_replay};
+use crate::executor::working_memory::reserve;
 use crate::executor::{Call, CommandError, CommandResult, reply_limit, table};
 use crate::store::effect::Effect;
 use crate::store::intents::{Changes, Intent, Intents, KeySet, Phase};
@@ -172,6 +173,8 @@ fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, Co
         return Ok(Stepped::Paused);
     }
 
+    let reserved = intents(call)?.reserved_bytes(id);
+    check_staging(call, reserved, &done.changes)?;
     let (database, anchor) = (call.database, call.request.arg(2));
     let partition = call.node.engine.store().partition_of(anchor);
     call.node.distributed.has_intents[partition.index()].store(true, Relaxed);
@@ -199,12 +202,24 @@ fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, Co
         added_bytes = append(intent, done.changes);
         intent.events.extend(done.events);
     }
+    let (has_changes, node) = (!intent.changes.is_empty(), call.node);
+    intents(call)?.reserve(id, node.engine.working_memory(), reserved + added_bytes);
     Ok(Stepped::Done {
         token: next,
-        has_changes: !intent.changes.is_empty(),
+        has_changes,
         added_bytes,
         outputs: done.outputs,
     })
+}
+
+/// Refuses changes with which an intent would exceed the whole pool. A step has found room for its own, and waiting would not help.
+fn check_staging(call: &Call<'_, '_>, reserved: usize, changes: &Changes) -> CommandResult {
+    let staged = changes.values().flat_map(|it| it.values());
+    let bytes = reserved + staged.map(|it| it.effects.len()).sum::<usize>();
+    if bytes > call.node.engine.working_memory().limit() {
+        reserve(call.node, bytes).map_err(|error| CommandError::Bytes(error.to_line().to_vec()))?;
+    }
+    Ok(())
 }
 
 /// Adds the changes of a step to an intent. Returns by how many bytes that has grown.

@@ -1,8 +1,9 @@
 //! Executes the actions of a step with the ordinary handlers in a scratch partition, keeps their effects, and rolls back.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
@@ -13,6 +14,7 @@ use crate::executor::local::handler::prepare_data;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
 use crate::executor::reply::write_failure;
 use crate::executor::reply_limit::{self, Budget};
+use crate::executor::working_memory::reserve;
 use crate::executor::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
 use crate::node::reply_memory::ReplyMemory;
 use crate::store::effect::Effects;
@@ -23,6 +25,8 @@ use crate::store::{Entry, Kind};
 const REPLAYED_BYTES_MIN: usize = 4096;
 /// Size of the largest value that is duplicated for that.
 const DUPLICATED_BYTES_MAX: usize = 64 << 20;
+/// Memory of an element of a copy besides its encoding, in bytes.
+const ELEMENT_BYTES: usize = 64;
 
 /// Returns the keys of the transaction's partition that actions use.
 pub(super) fn keys_of(
@@ -170,9 +174,7 @@ impl Tentative {
                 output.changes = export(call, &key, &extent, &mut self.memory)?
             }
             Action::Adopt(changes, events) => {
-                let mark = call.transaction.mark();
-                replay(call, &changes)?;
-                call.transaction.stage_since(&mark, &mut self.changes);
+                self.adopt(call, changes)?;
                 self.events.extend(events);
             }
         }
@@ -182,6 +184,28 @@ impl Tentative {
         self.memory
             .try_overdraw(self.memory.bytes() + output.reply.len())?;
         self.outputs.push(output);
+        Ok(())
+    }
+
+    fn adopt(&mut self, call: &mut Call<'_, '_>, mut changes: Changes) -> CommandResult {
+        for (key, databases) in &mut changes {
+            let has_working_copy = self.attached.iter().any(|it| it.1 == *key);
+            // A large new value is built only by the commit, or by a later step that uses it.
+            let is_deferred =
+                |it: &Staged| it.replaces && it.effects.len() > SMALL_BYTES && !has_working_copy;
+            let deferred: BTreeMap<_, _>;
+            (deferred, *databases) = std::mem::take(databases)
+                .into_iter()
+                .partition(|it| is_deferred(&it.1));
+            for (database, staged) in deferred {
+                check_database(call.transaction, database)?;
+                staged.decode(database, key).map_err(|_| MALFORMED)?;
+                self.staged(database, key).append(staged);
+            }
+        }
+        let mark = call.transaction.mark();
+        replay(call, &changes)?;
+        call.transaction.stage_since(&mark, &mut self.changes);
         Ok(())
     }
 
@@ -203,6 +227,9 @@ impl Tentative {
         {
             return Err(CommandError::line(ABORTED));
         }
+        let copied = copies.values().flat_map(|it| it.values());
+        let bytes = copied.map(|it| it.effects.len() + it.steps() * ELEMENT_BYTES);
+        let _copies = reserve(call.node, bytes.sum())?;
         replay(call, &copies)?;
         let (request, mark) = (
             OwnedRequest::new(&invocation.words),
@@ -374,9 +401,11 @@ fn export(
             Extent::Whole(source) if *source == database => {
                 call.haste.allow_bytes(entry.allocated_bytes())?;
                 call.loader().load_whole(entry)?;
+                let mut encoder = call.transaction.value_encoder(key);
+                encoder.push_entry(entry)?;
+                copy.effects = encoder.finish()?.parts().concat();
                 // The copy, and its encoding for the coordinator.
-                memory.try_grow(2 * entry.allocated_bytes())?;
-                entry.encode_as(key, true, &mut copy.effects);
+                memory.try_grow(2 * copy.effects.len())?;
             }
             Extent::Subset {
                 database: source,

@@ -9,6 +9,7 @@ mod lapse;
 mod observers;
 mod ordered;
 mod parts;
+mod prepared;
 mod renaming;
 mod tapped;
 mod time;
@@ -20,6 +21,7 @@ mod weight;
 
 use std::sync::Arc;
 
+use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, Epoch, HybridClock, PartitionId, Stamp, Version};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -80,6 +82,9 @@ pub struct Partition {
     pub(super) observers: Observers,
     /// Memory of all databases, in bytes.
     pub(super) allocated_bytes: usize,
+    /// The part of that which prepared transactions replace. It counts as working memory instead of data.
+    pub(super) replaced_bytes: usize,
+    pub(super) working_memory: Arc<MemoryPool>,
     pub(super) garbage: Vec<Garbage>,
     /// Additional state of a replicated partition.
     pub(super) replica: Option<Box<Replica>>,
@@ -110,6 +115,8 @@ impl Partition {
             due_at: u64::MAX,
             observers: Observers::default(),
             allocated_bytes: 0,
+            replaced_bytes: 0,
+            working_memory: MemoryPool::unlimited(),
             garbage: Vec::new(),
             replica: None,
             cold: Cold::default(),
@@ -135,6 +142,7 @@ impl Partition {
             clock,
             time: self.time,
             joined: self.joined,
+            working_memory: self.working_memory.clone(),
             cold: std::mem::take(&mut self.cold),
             observers: self.observers.split_off(&[]),
             large_replies: self.large_replies.clone(),

@@ -11,7 +11,7 @@ use crate::store::cold::Wait;
 use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
-use crate::store::intents::Intents;
+use crate::store::intents::{Intent, Intents};
 use crate::store::last_writes::LastWrites;
 use crate::store::log_index::{Anchor, LogIndex};
 use crate::store::operations::{Known, Operations};
@@ -83,6 +83,7 @@ impl Partition {
         if after != before && matches!(after, State::Filling(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
             ordered.operations = Operations::default();
+            self.replaced_bytes = 0;
             self.region = Default::default();
             // The same goes for their time.
             self.time = Time::ZERO;
@@ -224,6 +225,7 @@ impl Partition {
     /// Makes it the partition of a node that is alone.
     pub(in crate::store) fn end_copy(&mut self) {
         self.ordered = None;
+        self.replaced_bytes = 0;
         self.follows = false;
     }
 
@@ -291,6 +293,9 @@ impl Partition {
             ordered
                 .operations
                 .note(database, effect, version, &self.large_replies);
+            if let Some(id) = Intent::owner_in(effect) {
+                self.account_intent(id);
+            }
         }
     }
 
@@ -336,6 +341,10 @@ impl Partition {
     /// Returns what distributed transactions have here; `None` if the partition is not ordered.
     pub fn intents_mut(&mut self) -> Option<&mut Intents> {
         Some(&mut self.ordered.as_mut()?.operations.intents)
+    }
+
+    pub(super) fn intent(&self, id: u64) -> Option<&Intent> {
+        self.ordered.as_ref()?.operations.intents.all.get(&id)
     }
 
     /// Returns what is known of a request.

@@ -14,6 +14,7 @@ impl Partition {
         let mut part = Partition {
             clock: self.clock,
             time: self.time,
+            working_memory: self.working_memory.clone(),
             births: self.births.split_off(hashed.iter().map(|it| it.1)),
             cold: self.cold.split_off(),
             observers: self.observers.split_off(keys),

@@ -27,8 +27,8 @@ pub struct Renamed {
 }
 
 /// The keys that were renamed during a walk.
+#[derive(Default)]
 pub(super) struct RenamedKeys {
-    pool: Arc<MemoryPool>,
     names: BTreeSet<(DatabaseId, Vec<u8>)>,
     unwritten: Vec<Renamed>,
 }
@@ -39,7 +39,7 @@ impl RenamedKeys {
     }
 
     /// Returns `None` if the value is not in memory, or too large.
-    fn add(&mut self, database: DatabaseId, entry: &Entry) -> Option<()> {
+    fn add(&mut self, database: DatabaseId, entry: &Entry, pool: &Arc<MemoryPool>) -> Option<()> {
         let key = entry.key();
         if !self.names.insert((database, key.to_vec())) {
             return Some(());
@@ -51,11 +51,8 @@ impl RenamedKeys {
         {
             return None;
         }
-        let mut encoder = ValueEncoder::new(
-            key,
-            BlockKinds::All,
-            self.pool.reservation(Consumer::Transfer),
-        );
+        let mut encoder =
+            ValueEncoder::new(key, BlockKinds::All, pool.reservation(Consumer::Transfer));
         encoder.push(&Effect::Delete { key }).ok()?;
         encoder.push_entry(entry).ok()?;
         self.unwritten.push(Renamed {
@@ -92,7 +89,7 @@ impl Partition {
             return;
         };
         for walk in self.observers.walks.renamed.iter_mut().flatten() {
-            if walk.add(within, &entry).is_none() {
+            if walk.add(within, &entry, &self.working_memory).is_none() {
                 self.swaps += 1;
             }
         }
@@ -138,12 +135,8 @@ impl Partition {
     }
 
     /// Keeps the keys that are renamed from now on until the end of a walk.
-    pub fn keep_renamed(&mut self, walker: Walker, pool: &Arc<MemoryPool>) {
-        self.observers.walks.renamed[walker as usize] = Some(RenamedKeys {
-            pool: pool.clone(),
-            names: BTreeSet::new(),
-            unwritten: Vec::new(),
-        });
+    pub fn keep_renamed(&mut self, walker: Walker) {
+        self.observers.walks.renamed[walker as usize] = Some(RenamedKeys::default());
     }
 
     /// Returns whether a walk has to leave a key out, since it gets an earlier state.

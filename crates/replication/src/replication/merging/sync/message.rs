@@ -1,24 +1,8 @@
 //! What replicas ask each other when they compare (bodies of `Service::Sync`, in postcard's encoding).
 
 use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId, Version};
+use coterie_store::store::byte_string;
 use serde::{Deserialize, Serialize};
-
-/// Bytes as one piece. Serde takes them for a sequence of numbers, which makes the same of them, but takes seconds where
-/// values are large.
-mod whole {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(
-        bytes: &impl AsRef<[u8]>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes.as_ref())
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(bytes: D) -> Result<Vec<u8>, D::Error> {
-        <&[u8]>::deserialize(bytes).map(<[u8]>::to_vec)
-    }
-}
 
 /// A key and the digest of its state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,7 +51,7 @@ pub enum Request<'a> {
         /// Of which partition.
         partition: PartitionId,
         /// Stamped effects.
-        #[serde(serialize_with = "whole::serialize", borrow)]
+        #[serde(serialize_with = "byte_string::serialize", borrow)]
         states: &'a [u8],
         /// Which.
         wanted: Vec<(DatabaseId, Vec<u8>)>,
@@ -126,7 +110,7 @@ pub enum Answer {
     /// Keys, and since when the partition is there: see `Leaves::joined`.
     Keys(Epoch, Vec<KeyDigest>),
     /// Stamped effects, and since when the partition is there.
-    States(Epoch, #[serde(with = "whole")] Vec<u8>),
+    States(Epoch, #[serde(with = "byte_string")] Vec<u8>),
     /// Whether it is as asked.
     Fence(bool),
     /// To [`Request::Abandon`]: always `false`.
