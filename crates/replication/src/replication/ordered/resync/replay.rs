@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::PartitionId;
 use coterie_protocol::internal::Capability;
 
@@ -66,6 +67,8 @@ pub struct Replay {
     pieces: VecDeque<(PartitionId, Piece, Deferred)>,
     /// The steps so far, for as long as they may still become one batch (G6).
     withheld: Option<Vec<u8>>,
+    /// For those, or for the latest batch.
+    reservation: Reservation,
 }
 
 impl Replay {
@@ -111,6 +114,7 @@ impl Replay {
             budget: DIVERGED_BYTES_MAX,
             pieces: VecDeque::new(),
             withheld: is_whole.then(Vec::new),
+            reservation: engine.working_memory().reservation(Consumer::Replication),
             replication,
         })
     }
@@ -138,16 +142,23 @@ impl Replay {
     /// Appends the next steps, unless they have to wait for the rest. Returns the partitions that they finish. Blocks.
     pub fn advance(&mut self, stream: LogOffset, out: &mut Vec<u8>) -> Vec<PartitionId> {
         let Some(mut steps) = self.withheld.take() else {
-            return self.put_steps(stream, out);
+            let finished = self.put_steps(stream, out);
+            self.reservation.resize(out.len());
+            return finished;
         };
         let (count, mut finished) = (self.replicas.len(), Vec::new());
         while !self.replicas.is_empty() && steps.len() < WHOLE_BYTES_MAX && self.is_ready(stream) {
             finished.append(&mut self.put_steps(stream, &mut steps));
+            self.reservation.resize(steps.len());
         }
         // The stream has the next changes of a partition that is finished or given up, and must not overtake its steps.
         match self.replicas.len() == count && steps.len() < WHOLE_BYTES_MAX {
             true => self.withheld = Some(steps),
-            false => out.append(&mut steps),
+            false => {
+                // Appending them to the head would take their memory twice.
+                steps.splice(..0, out.drain(..));
+                *out = steps;
+            }
         }
         finished
     }
