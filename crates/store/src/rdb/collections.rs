@@ -1,9 +1,9 @@
 //! Decodes values of every type.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 
 use coterie_protocol::text::parse_f64;
+use hashbrown::HashSet;
 
 use super::listpack::{Item, Listpack};
 use super::older::{intset, ziplist, zipmap};

@@ -111,7 +111,7 @@ pub(super) struct ElementBlockWriter {
     count: u16,
     bytes: Vec<u8>,
     /// The beginnings of the previous name and value.
-    previous: [Vec<u8>; 2],
+    previous: [Prefix; 2],
 }
 
 impl ElementBlockWriter {
@@ -152,16 +152,46 @@ impl ElementBlockWriter {
     }
 }
 
-fn put_text(text: &[u8], previous: &mut Vec<u8>, out: &mut Vec<u8>) {
-    let shared = text
-        .iter()
-        .zip(&*previous)
-        .take_while(|it| it.0 == it.1)
-        .count();
+/// The first bytes of a text as a little-endian number, which is compared and copied without a loop or a call.
+#[derive(Clone, Copy, Default)]
+struct Prefix {
+    bytes: u128,
+    len: usize,
+}
+
+impl Prefix {
+    #[inline]
+    fn of(text: &[u8]) -> Self {
+        let text = &text[..text.len().min(SHARED_MAX)];
+        let word = |bytes: &[u8; 8]| u128::from(u64::from_le_bytes(*bytes));
+        let bytes = match text.first_chunk().zip(text.last_chunk()) {
+            // The two overlap.
+            Some((first, last)) => word(first) | word(last) << (8 * (text.len() - 8)),
+            None => text
+                .iter()
+                .rfold(0u64, |later, byte| later << 8 | u64::from(*byte))
+                .into(),
+        };
+        Prefix {
+            bytes,
+            len: text.len(),
+        }
+    }
+}
+
+#[inline]
+fn put_text(text: &[u8], previous: &mut Prefix, out: &mut Vec<u8>) {
+    let prefix = Prefix::of(text);
+    let equal = (prefix.bytes ^ previous.bytes).trailing_zeros() as usize / 8;
+    let shared = equal.min(prefix.len).min(previous.len);
+    *previous = prefix;
     put_varint(out, ((text.len() - shared) << SHARED_BITS | shared) as u64);
-    out.extend_from_slice(&text[shared..]);
-    previous.truncate(shared);
-    previous.extend_from_slice(&text[shared..text.len().min(SHARED_MAX)]);
+    if text.len() > prefix.len {
+        return out.extend_from_slice(&text[shared..]);
+    }
+    let end = out.len() + text.len() - shared;
+    out.extend_from_slice(&(prefix.bytes >> (8 * shared)).to_le_bytes());
+    out.truncate(end);
 }
 
 #[cfg(test)]

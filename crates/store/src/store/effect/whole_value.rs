@@ -6,8 +6,6 @@ use coterie_protocol::DatabaseId;
 use super::element_block::ElementBlockWriter;
 use super::{Effect, Effects, Kind};
 use crate::store::blocks::{Block, name_of};
-use crate::store::module::Derived;
-use crate::store::reader::{Item, Origin, ValueReader};
 use crate::store::{Entry, Score, element_effect};
 
 /// Size from which a part takes no further effect.
@@ -110,56 +108,29 @@ impl<'k> ValueEncoder<'k> {
             self.reserve(module.unwrap_or_else(|| entry.value().len()))?;
             return self.append(|out| entry.encode_as(key, false, out));
         }
-        // The reader would return a sorted set in the order of hashes, and might read loaded shelves again.
-        if !entry.is_large() || entry.kind() == Kind::SortedSet || entry.has_cold_shelves() {
-            return self.push_collection(entry);
+        self.push_elements(entry)?;
+        for (name, value) in entry.attributes() {
+            self.push(&Effect::AttributeSet { key, name, value })?;
         }
-        let mut reader = ValueReader::of_unchanging(entry, Derived::Omitted);
-        let (kind, mut pushed, mut has_more) = (entry.kind(), Ok(()), true);
-        while has_more && pushed.is_ok() {
-            let push =
-                &mut |item: Item<'_>| pushed = pushed.and_then(|()| self.push_item(kind, item));
-            has_more =
-                (reader.read_next(Origin::Entry(entry), push)).expect("it is locked and in memory");
+        match entry.expire_at() {
+            None => Ok(()),
+            at => self.push(&Effect::ExpireAt { key, at }),
         }
-        pushed
     }
 
-    fn push_collection(&mut self, entry: &Entry) -> Result<(), PoolExhausted> {
-        let kind = entry.kind();
-        if let Some(mut blocks) = entry.blocks() {
-            blocks.try_for_each(|it| self.push_item(kind, Item::Block(it)))?;
-        } else if let Some(set) = entry.sorted_set() {
+    /// The entry is locked, so this needs no reader, which would hash and sort the elements to keep its place.
+    fn push_elements(&mut self, entry: &Entry) -> Result<(), PoolExhausted> {
+        let (key, kind, mut pushed) = (self.key, entry.kind(), Ok(()));
+        if let Some(mut blocks) = entry.blocks().filter(|_| self.kinds != BlockKinds::None) {
+            return blocks.try_for_each(|block| self.append(|out| block.encode_effect(key, out)));
+        }
+        if let Some(set) = entry.sorted_set() {
             // In their order, scores share prefixes, and are inserted faster.
-            for (member, score) in set.members() {
-                self.push_element(kind, (&member, &Score::encode(score), None))?;
-            }
-        } else {
-            self.push_elements(kind, Item::Whole(entry, Derived::Omitted))?;
+            return set.members().try_for_each(|(member, score)| {
+                self.push_element(kind, (&member, &Score::encode(score), None))
+            });
         }
-        let attributes = entry
-            .attributes()
-            .map(|(name, value)| Item::Attribute(name, value));
-        attributes
-            .chain(entry.expire_at().map(Item::Expiry))
-            .try_for_each(|it| self.push_item(kind, it))
-    }
-
-    fn push_item(&mut self, kind: Kind, item: Item<'_>) -> Result<(), PoolExhausted> {
-        let key = self.key;
-        match item {
-            Item::Block(block) if self.kinds != BlockKinds::None => {
-                self.append(|out| block.encode_effect(key, out))
-            }
-            Item::Attribute(name, value) => self.push(&Effect::AttributeSet { key, name, value }),
-            Item::Expiry(at) => self.push(&Effect::ExpireAt { key, at: Some(at) }),
-            _ => self.push_elements(kind, item),
-        }
-    }
-
-    fn push_elements(&mut self, kind: Kind, item: Item<'_>) -> Result<(), PoolExhausted> {
-        let mut pushed = Ok(());
-        item.for_each_element(|name, value, at| {
+        entry.for_each_element(|name, value, at| {
             pushed = pushed.and_then(|()| self.push_element(kind, (name, value, at)));
         });
         pushed
