@@ -218,16 +218,7 @@ impl ValueReader {
         self.version
     }
 
-    /// Visits the next part. Returns whether there are more; the last one is not empty. Blocks for a part that is on disk.
-    pub fn read_next(
-        &mut self,
-        origin: Origin<'_>,
-        visit: &mut dyn FnMut(Item<'_>),
-    ) -> Result<bool, ReadError> {
-        self.advance(origin, None, visit)
-    }
-
-    /// The same, but appends effects, which together give a missing `key` the value and expiry. With `in_bulk`, blocks stay whole.
+    /// Like [`ValueReader::read_next`], but appends effects, which together give a missing `key` the value and expiry. With `in_bulk`, blocks stay whole.
     pub fn encode_next(
         &mut self,
         origin: Origin<'_>,
@@ -235,16 +226,18 @@ impl ValueReader {
         in_bulk: bool,
         out: &mut Vec<u8>,
     ) -> Result<bool, ReadError> {
+        if let Cursor::Module(transfer, _) = &mut self.cursor {
+            // A document is one part, which an item would copy once more.
+            return Ok(transfer.encode_next(key, out)?);
+        }
         let kind = self.kind;
-        self.advance(origin, Some(key), &mut |item| {
-            item.encode((kind, key), in_bulk, out)
-        })
+        self.read_next(origin, &mut |item| item.encode((kind, key), in_bulk, out))
     }
 
-    fn advance(
+    /// Visits the next part. Returns whether there are more; the last one is not empty. Blocks for a part that is on disk.
+    pub fn read_next(
         &mut self,
         origin: Origin<'_>,
-        new_key: Option<&[u8]>,
         visit: &mut dyn FnMut(Item<'_>),
     ) -> Result<bool, ReadError> {
         let (key, limits) = (&*self.key, self.limits);
@@ -258,7 +251,7 @@ impl ValueReader {
             }
             Cursor::Module(transfer, _) => {
                 let mut effects = Vec::new();
-                let has_more = transfer.encode_next(new_key.unwrap_or(key), &mut effects)?;
+                let has_more = transfer.encode_next(key, &mut effects)?;
                 visit(Item::Effects(&effects));
                 has_more
             }
