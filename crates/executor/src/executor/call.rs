@@ -5,11 +5,10 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use coterie_base::working_memory::Overdraft;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 use futures_util::{FutureExt, TryFutureExt};
 
-use super::admission::resources::{check_allocation, record_bytes};
+use super::admission::resources::{UNCHECKED_BYTES, check_growth, record_bytes};
 use super::blocking::Patience;
 use super::offload::Haste;
 use super::reply::{encoded, error};
@@ -227,14 +226,12 @@ impl Call<'_, '_> {
             return Err(long);
         }
         if let Effect::Splice { key, offset, .. } | Effect::PutPadded { key, offset, .. } = *effect
-            && let limit = self.node.engine.working_memory().limit()
-            && offset as usize > limit
+            && offset as usize > UNCHECKED_BYTES
         {
-            // Zeros may exceed `maxmemory` only as far as the bytes of a request could.
             let found = self.transaction.find(self.database, key);
             let zeros = (offset as usize).saturating_sub(found.map_or(0, |it| it.value().len()));
-            if zeros > limit && !Overdraft::is_allowed() {
-                check_allocation(self.node, self.transaction, zeros)?;
+            if zeros > UNCHECKED_BYTES {
+                check_growth(self.node, self.transaction, zeros)?;
             }
         }
         Ok(())

@@ -144,12 +144,14 @@ impl Transaction<'_> {
         if self.sources.is_some() {
             self.note_affected(database, key, effects);
         }
-        let mut added = 0;
+        let (mut added, bytes_before) = (0, self.guards[index].allocated_bytes());
         if let Some(actor) = self.actor {
             self.merge_all(index, database, effects, actor);
         } else {
             added = self.change_all(index, database, effects);
         }
+        let bytes = self.guards[index].allocated_bytes();
+        self.claim.added_bytes += bytes.saturating_sub(bytes_before);
         if is_new {
             self.note_new(database, key);
         }

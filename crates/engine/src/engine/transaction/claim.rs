@@ -13,12 +13,15 @@ use crate::lock::Mutex;
 pub(super) struct Claim<'a> {
     total: &'a Mutex<u64>,
     own: OnceLock<Box<Own>>,
+    /// The bytes that its changes have added to the data. Those that they remove stay allocated for a rollback.
+    pub added_bytes: usize,
 }
 
 #[derive(Default)]
 struct Own {
     data_bytes: AtomicU64,
     changes: Mutex<Option<Reservation>>,
+    growth: Mutex<Option<Reservation>>,
 }
 
 impl<'a> Claim<'a> {
@@ -27,6 +30,7 @@ impl<'a> Claim<'a> {
         Claim {
             total,
             own: OnceLock::new(),
+            added_bytes: 0,
         }
     }
 
@@ -85,13 +89,39 @@ impl Transaction<'_> {
         }
     }
 
+    /// Returns the added bytes, such as zeros, that are out of proportion to the record, and so not bounded by its reservation.
+    #[doc(hidden)]
+    #[inline]
+    pub fn unlogged_bytes(&self) -> usize {
+        (self.claim.added_bytes).saturating_sub(4 * self.payload.len())
+    }
+
+    /// Returns the bytes that have left the data, and are kept for a rollback.
+    #[doc(hidden)]
+    pub fn removed_bytes(&self) -> usize {
+        (self.claim.added_bytes).saturating_add_signed(-self.gained_bytes() as isize)
+    }
+
+    fn gained_bytes(&self) -> i64 {
+        self.guards.iter().map(|it| it.unaccounted_bytes()).sum()
+    }
+
+    /// Reserves working memory for data beyond `maxmemory`, until the transaction ends.
+    #[doc(hidden)]
+    pub fn reserve_growth(&self, bytes: usize) -> Result<(), PoolExhausted> {
+        let pool = self.engine.working_memory();
+        let mut growth = self.claim.own.get_or_init(Box::default).growth.lock();
+        let reservation = growth.get_or_insert_with(|| pool.reservation(Consumer::Command));
+        reservation.try_resize(bytes)
+    }
+
     /// Claims memory until the transaction ends. `room` gets the bytes in use, and returns how many may be added.
     ///
     /// # Errors
     /// The room that other transactions leave, if that is too little.
     #[doc(hidden)]
     pub fn claim_memory(&self, bytes: u64, room: impl FnOnce(u64) -> u64) -> Result<(), u64> {
-        let gained: i64 = self.guards.iter().map(|it| it.unaccounted_bytes()).sum();
+        let gained = self.gained_bytes();
         self.claim.raise(gained.max(0) as u64, bytes, || {
             room((self.engine.store.allocated_bytes() as u64).saturating_add_signed(gained))
         })

@@ -20,7 +20,7 @@ pub const OUT_OF_MEMORY: CommandError =
     CommandError::line("OOM command not allowed when used memory > 'maxmemory'.");
 
 /// Any command may exceed a limit of memory by this much.
-const UNCHECKED_BYTES: usize = 256 << 10;
+pub(crate) const UNCHECKED_BYTES: usize = 256 << 10;
 
 /// Checks that memory and the log have room for a command, and evicts keys if necessary.
 #[inline(always)]
@@ -64,6 +64,27 @@ pub fn check_allocation(node: &Node, transaction: &Transaction<'_>, bytes: usize
     if bytes <= UNCHECKED_BYTES {
         return Ok(());
     }
+    claim_data(node, transaction, bytes)
+}
+
+/// Checks that a transaction's data may grow by `more` bytes that are not in its record. As in Redis, a write that has begun
+/// may exceed `maxmemory`, but here only as far as the pool has room.
+#[cold]
+pub(crate) fn check_growth(
+    node: &Node,
+    transaction: &Transaction<'_>,
+    more: usize,
+) -> CommandResult {
+    let unlogged = transaction.unlogged_bytes() + more;
+    // Asking for a margin makes a claim fail once the room is used up.
+    let wanted = transaction.removed_bytes() + more.max(UNCHECKED_BYTES);
+    if unlogged > UNCHECKED_BYTES && claim_data(node, transaction, wanted).is_err() {
+        transaction.reserve_growth(unlogged)?;
+    }
+    Ok(())
+}
+
+fn claim_data(node: &Node, transaction: &Transaction<'_>, bytes: usize) -> CommandResult {
     let config = node.config.load();
     let limit = match node.eviction(&config) {
         Some(settings) => node.eviction_limit(&settings),

@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
 use crate::engine::Transaction;
 use crate::engine::links::{Linking, Links, StagedLinks};
+use crate::executor::admission::resources::check_growth;
 use crate::executor::cold::ahead::pin_actions;
 use crate::executor::local::handler::prepare_data;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
@@ -181,6 +182,7 @@ impl Tentative {
         if call.transaction.changed_bytes() > CHANGED_BYTES_MAX {
             return Err(TOO_MUCH);
         }
+        check_growth(call.node, call.transaction, 0)?;
         self.memory
             .try_overdraw(self.memory.bytes() + output.reply.len())?;
         self.outputs.push(output);

@@ -9,6 +9,7 @@ use coterie_protocol::{ReplyWriter, Request};
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
 use crate::config::Redirect;
+use crate::executor::admission::resources::{UNCHECKED_BYTES, check_growth};
 use crate::executor::batch::Batch;
 use crate::executor::blocking::Patience;
 use crate::executor::local::Data;
@@ -304,7 +305,7 @@ impl Unit<'_> {
     fn handle_data(&mut self, data: &Data<'_>, limit: usize, out: &mut Vec<u8>) -> CommandResult {
         let mut discarded = self.is_repeated().then(Box::<Tally>::default);
         let (origin, transaction) = (&self.session.origin, &mut self.transaction);
-        let before = transaction.changed_bytes();
+        let (before, unlogged) = (transaction.changed_bytes(), transaction.unlogged_bytes());
         if data.spec.flags.contains(Flags::WRITE) && before > CHANGED_BYTES_MAX {
             return Err(CommandError::NoRoom(NoRoom::TooLarge { bytes: before }, 0));
         }
@@ -331,6 +332,9 @@ impl Unit<'_> {
             Err(error) => return Err(error),
         }
         tally.changes += u64::from(transaction.changed_bytes() > before);
+        if transaction.unlogged_bytes() / UNCHECKED_BYTES > unlogged / UNCHECKED_BYTES {
+            check_growth(self.node, transaction, 0)?;
+        }
         Ok(transaction.reserve_changes(0, || self.requested_bytes)?)
     }
 
