@@ -130,8 +130,15 @@ impl Transaction<'_> {
         self.published_bytes += notice.memory();
         self.notices.push(notice);
         if self.has_many_notices() && !self.may_lock_more() {
+            self.has_sent_messages = true;
             self.tell_now();
         }
+    }
+
+    /// Returns whether it has published too much to hold back, which a rollback can't undo.
+    #[doc(hidden)]
+    pub fn has_sent_messages(&self) -> bool {
+        self.has_sent_messages
     }
 
     fn has_many_notices(&self) -> bool {

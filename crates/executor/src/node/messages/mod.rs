@@ -88,6 +88,10 @@ impl Messages {
         self.bytes.load(SeqCst) > BACKLOG_BYTES
     }
 
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        self.bytes.load(SeqCst)
+    }
+
     /// Lets the queue catch up.
     pub async fn room(&self) {
         let _ = tokio::time::timeout(BACKLOG_WAIT, self.flushed()).await;

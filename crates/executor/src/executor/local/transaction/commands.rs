@@ -21,6 +21,7 @@ use crate::executor::session::{Session, track_read};
 use crate::executor::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::executor::statistics::{Pending, finish, finish_in_script, show_script};
 use crate::executor::table::{self, Command};
+use crate::executor::working_memory::reserve;
 use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_limit};
 use crate::node::Node;
 use crate::node::statistics::Tally;
@@ -264,6 +265,10 @@ impl Unit<'_> {
                 patience: Patience::Allowed,
             };
             return self.handle_data(&data, limit, out).map(|()| None);
+        }
+        if self.transaction.has_sent_messages() {
+            // Its messages may wait for its own end, so it can't wait for their queue.
+            drop(reserve(self.node, self.node.messages.allocated_bytes())?);
         }
         self.is_repeatable &= spec.may_be_repeated();
         if self.moves_at.is_none() {
