@@ -203,6 +203,16 @@ impl MemoryPool {
         }
     }
 
+    /// Returns the refusal of work that was given up since it would need this many bytes.
+    pub fn refuse_bytes(&self, needed: usize) -> PoolExhausted {
+        UNMET_DEMAND.set(needed);
+        self.refuse(PoolExhausted {
+            needed,
+            available: self.available(),
+            limit: self.limit(),
+        })
+    }
+
     #[cold]
     fn refuse(&self, error: PoolExhausted) -> PoolExhausted {
         self.refusals.fetch_add(1, Relaxed);

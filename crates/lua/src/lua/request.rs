@@ -4,7 +4,7 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{DoubleFormat, format_double};
 use mlua::{Lua, MultiValue, Value};
 
-use super::watch::{Budget, MEMORY_BYTES_MAX};
+use super::watch::Budget;
 use crate::redis_version::RedisVersion;
 
 /// Error for arguments that are neither strings nor numbers.
@@ -25,7 +25,7 @@ pub(super) fn of_words(
     if words.is_empty() {
         return Ok(Err(NO_ARGUMENTS));
     }
-    let mut budget = Budget::of_bytes(lua, MEMORY_BYTES_MAX);
+    let mut budget = Budget::of_string(lua);
     let mut request = OwnedRequest::default();
     let mut bytes = 0;
     for word in words {

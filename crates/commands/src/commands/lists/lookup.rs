@@ -8,6 +8,7 @@ use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
 use crate::executor::cold::shelves::{Direction, Loader};
 use crate::executor::offload::{BULK_BYTES, Haste};
+use crate::executor::working_memory::WorkingSet;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{ListView, Weighed};
 
@@ -125,13 +126,14 @@ impl Search {
         context: (Loader<'_>, &Haste),
         list: ListView<'_>,
         wanted: &[u8],
+        memory: &mut WorkingSet<'_>,
     ) -> Result<Vec<usize>, CommandError> {
         let end = if self.backwards {
             End::Right
         } else {
             End::Left
         };
-        let (mut matches, mut indices) = (0, Vec::new());
+        let (mut matches, mut indices, mut room) = (0, Vec::new(), Ok(()));
         for_each_match(
             context,
             list,
@@ -140,12 +142,13 @@ impl Search {
             &mut |distance, _| {
                 matches += 1;
                 if matches > self.skipped {
+                    room = memory.grow(size_of::<usize>());
                     indices.push(end.index(list.len()).abs_diff(distance));
                 }
-                indices.len() < self.count.unwrap_or(1)
+                room.is_ok() && indices.len() < self.count.unwrap_or(1)
             },
         )?;
-        Ok(indices)
+        room.map(|()| indices)
     }
 }
 
@@ -154,8 +157,9 @@ pub fn lpos(call: &mut Call<'_, '_>) -> CommandResult {
     let wanted = call.request.arg(2);
     let search = Search::parse(call.request.skip(3))?;
     let (loader, haste) = (call.loader(), call.haste);
+    let mut memory = WorkingSet::new(call.node);
     let found = match list(call)? {
-        Some(list) => search.run((loader, haste), list, wanted)?,
+        Some(list) => search.run((loader, haste), list, wanted, &mut memory)?,
         None => Vec::new(),
     };
     match (search.count, found.first()) {

@@ -41,7 +41,7 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
         && let Some(id) = receipt.find(stream, now_ms)
     {
         write_id(call.reply, id);
-        return count_duplicate(stream).make(call, key);
+        return count_duplicate(call.node, stream).make(call, key);
     }
     let last_id = stream.map_or(StreamId::MIN, StreamView::last_id);
     let id = id_of(options.id, last_id, now_ms, actor)?;
@@ -57,7 +57,7 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let removal = options.trim.map(choose).transpose()?;
     let removal = removal.filter(|removal| removal.count() > 0);
     if removal.is_some() || receipt.is_some() {
-        let mut change = Change::default();
+        let mut change = Change::new(call.node);
         if removal.is_some() {
             change.mark(&whole.mark());
         }

@@ -1,6 +1,9 @@
 //! Changes to a stream, which are applied together.
 
+use coterie_base::working_memory::{Overdraft, SMALL_BYTES};
+
 use crate::executor::{Call, CommandResult};
+use crate::node::Node;
 use crate::store::effect::Effect;
 use crate::store::{
     Attribute, ConsumerState, GroupState, Idempotence, Kind, PendingState, StreamId, StreamMark,
@@ -16,12 +19,36 @@ enum Part {
 
 /// Changes to one stream that are collected and then applied together. [`Change::mark`] must precede deletions and
 /// trimming, because the mark keeps facts that the removed entries told, such as the last id.
-#[derive(Default)]
-pub struct Change(Vec<Part>);
+pub struct Change {
+    parts: Vec<Part>,
+    /// The size of the attributes, which repeat the names of a group and a consumer for each pending entry.
+    bytes: usize,
+    /// The size beyond which the change will be refused, and is only counted.
+    bytes_max: usize,
+}
 
 impl Change {
+    pub fn new(node: &Node) -> Self {
+        Change {
+            parts: Vec::new(),
+            bytes: 0,
+            bytes_max: match Overdraft::is_allowed() {
+                true => usize::MAX,
+                false => node.engine.working_memory().limit().max(SMALL_BYTES),
+            },
+        }
+    }
+
+    fn push_attribute(&mut self, bytes: usize, part: Part) {
+        self.bytes += size_of::<Part>() + bytes;
+        if self.bytes <= self.bytes_max {
+            self.parts.push(part);
+        }
+    }
+
     fn set(&mut self, attribute: Attribute<'_>, value: Vec<u8>) {
-        self.0.push(Part::Set(attribute.encode(), value));
+        let name = attribute.encode();
+        self.push_attribute(name.len() + value.len(), Part::Set(name, value));
     }
 
     /// Sets the stream's mark: facts that outlast deleted entries.
@@ -51,45 +78,53 @@ impl Change {
 
     /// Sets how long the stream remembers what producers have added.
     pub fn idempotence(&mut self, state: &Idempotence) {
-        self.0
+        self.parts
             .push(Part::Set(Idempotence::NAME.to_vec(), state.encode()));
     }
 
     /// Sets the receipt with this encoded name to an entry.
     pub fn receipt(&mut self, name: Vec<u8>, id: StreamId) {
-        self.0.push(Part::Set(name, id.to_bytes().to_vec()));
+        self.parts.push(Part::Set(name, id.to_bytes().to_vec()));
     }
 
     /// Removes the attribute with this encoded name.
     pub fn unset(&mut self, name: Vec<u8>) {
-        self.0.push(Part::Unset(name));
+        self.push_attribute(name.len(), Part::Unset(name));
     }
 
     /// Adds an entry with its encoded fields.
     pub fn add(&mut self, id: StreamId, fields: Vec<u8>) {
-        self.0.push(Part::Add(id.to_bytes(), fields));
+        self.parts.push(Part::Add(id.to_bytes(), fields));
     }
 
     /// Deletes an entry.
     pub fn delete(&mut self, id: StreamId) {
-        self.0.push(Part::Delete(id.to_bytes()));
+        self.parts.push(Part::Delete(id.to_bytes()));
     }
 
     /// Deletes all entries with ids lower than `below`.
     pub fn trim(&mut self, below: StreamId) {
-        self.0.push(Part::Trim(below.to_bytes()));
+        self.parts.push(Part::Trim(below.to_bytes()));
     }
 
     /// Applies the changes to the stream at a key. Without changes it does nothing.
     ///
     /// # Errors
-    /// The log has no room for the changes, or they need a shelf that is not loaded.
+    /// The log or the pool has no room for the changes, or they need a shelf that is not loaded.
     pub fn make(self, call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
-        if self.0.is_empty() {
+        if self.bytes > self.bytes_max {
+            return Err(call
+                .node
+                .engine
+                .working_memory()
+                .refuse_bytes(self.bytes)
+                .into());
+        }
+        if self.parts.is_empty() {
             return Ok(());
         }
         let kind = Kind::Stream;
-        let effects = self.0.iter().map(|part| match part {
+        let effects = self.parts.iter().map(|part| match part {
             Part::Set(name, value) => Effect::AttributeSet { key, name, value },
             Part::Unset(name) => Effect::AttributeDelete { key, name },
             Part::Add(id, fields) => Effect::ElementSet {
@@ -107,7 +142,7 @@ impl Change {
         });
         let effects: Vec<Effect<'_>> = effects.collect();
         if self
-            .0
+            .parts
             .iter()
             .any(|part| matches!(part, Part::Delete(_) | Part::Trim(_)))
         {

@@ -97,7 +97,7 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     loader.load_ids(stream, claim.ids.iter().copied())?;
     // The clocks of clients may differ a little: a time in the future means now.
     claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     let mut state = group.state();
     if last_id > state.last_delivered {
         state.last_delivered = last_id;
@@ -273,7 +273,7 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         terms,
         haste: call.haste,
         loader,
-        change: Change::default(),
+        change: Change::new(call.node),
     };
     let has_claimed = walk.run(group, stream, first, count, call.reply)?;
     attempt.finish(call, key, walk.change, received(has_claimed))

@@ -181,7 +181,7 @@ impl Delivery<'_> {
         if wanted == Wanted::New && !is_behind && idle.is_empty() {
             // An entry wakes all consumers that wait, and must not cost a write for each.
             if let Patience::Allowed = call.patience {
-                attempt.finish(call, key, Change::default(), Received::Nothing)?;
+                attempt.finish(call, key, Change::new(call.node), Received::Nothing)?;
             }
             return Ok(false);
         }
@@ -207,7 +207,7 @@ impl Delivery<'_> {
         }
         reply.bulk(key);
         let mut received = Received::Reply;
-        let mut change = Change::default();
+        let mut change = Change::new(call.node);
         let mark = reply.begin_array();
         let count = if let Wanted::History(after) = wanted {
             self.give_history(group, stream, after, now_ms, reply, &mut change)

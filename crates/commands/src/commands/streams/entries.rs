@@ -82,7 +82,7 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     loader.load_ids(stream, named.iter().copied())?;
     let is_here = |id: &StreamId| stream.fields(*id).is_some();
     let here: BTreeSet<StreamId> = named.iter().copied().filter(is_here).collect();
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     if let Some(last) = here.last() {
         let mut mark = loader.mark(stream)?;
         mark.max_deleted_id = mark.max_deleted_id.max(*last);
@@ -155,7 +155,7 @@ pub fn xsetid(call: &mut Call<'_, '_>) -> CommandResult {
     if deleted != StreamId::MIN {
         mark.max_deleted_id = deleted;
     }
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     change.mark(&mark);
     change.make(call, key)?;
     call.notify(EventClasses::STREAM, "xsetid", key);

@@ -110,7 +110,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
         last_delivered,
         entries_read: options.entries_read(stream, call.node),
     };
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     if stream.is_none() {
         change.mark(&StreamMark::default());
     }
@@ -143,7 +143,7 @@ pub fn setid(call: &mut Call<'_, '_>) -> CommandResult {
         last_delivered,
         entries_read: options.entries_read(Some(stream), node),
     };
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     change.group(name, &state);
     change.make(call, key)?;
     call.notify(EventClasses::STREAM, "xgroup-setid", key);
@@ -164,7 +164,7 @@ pub fn destroy(call: &mut Call<'_, '_>) -> CommandResult {
     haste.allow_elements(group.map_or(0, |it| it.pending().len()))?;
     let attributes = group.map(|it| it.attributes(name));
     let was_there = attributes.is_some();
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     for attribute in attributes.into_iter().flatten() {
         change.unset(attribute);
     }
@@ -186,7 +186,7 @@ pub fn createconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let is_new = seen_consumer(group, consumer).is_none();
     if is_new {
-        let mut change = Change::default();
+        let mut change = Change::new(call.node);
         let state = ConsumerState {
             seen_ms,
             active_ms: 0,
@@ -204,6 +204,7 @@ pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name, consumer) = (request.arg(2), request.arg(3), request.arg(4));
     let haste = call.haste;
+    let mut change = Change::new(call.node);
     let Some(group) = existing(call)?.group(name) else {
         return Err(no_group_of_key(key, name));
     };
@@ -212,7 +213,6 @@ pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     };
     haste.allow_elements(found.pending().len())?;
-    let mut change = Change::default();
     let mut pending = 0;
     for id in found.pending().iter().filter(|id| is_held(group, **id)) {
         change.settle(name, *id);

@@ -11,6 +11,7 @@ use super::change::Change;
 use super::id::id;
 use super::{integer, stream};
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::node::Node;
 use crate::store::{Idempotence, Producers, Receipts, StreamId, StreamView};
 
 const SECONDS_MAX: u64 = 86_400;
@@ -124,8 +125,8 @@ impl Receipt<'_> {
 }
 
 /// Returns the change that counts a repeated add. Being a write, this also holds the reply back until the first add is durable.
-pub fn count_duplicate(stream: StreamView<'_>) -> Change {
-    let mut change = Change::default();
+pub fn count_duplicate(node: &Node, stream: StreamView<'_>) -> Change {
+    let mut change = Change::new(node);
     let mut state = stream.idempotence().unwrap_or_default();
     state.duplicates = state.duplicates.saturating_add(1);
     change.idempotence(&state);
@@ -144,7 +145,7 @@ pub fn xcfgset(call: &mut Call<'_, '_>) -> CommandResult {
         receipts_max: receipts_max.unwrap_or(before.receipts_max),
         ..before
     };
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     if state != before {
         let receipts = stream.producers().all();
         call.haste.allow_elements(receipts.len())?;
@@ -215,7 +216,7 @@ pub fn xidmprecord(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let name = Producers::name(producer, message);
     let receipt = Receipt { producer, name };
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     match receipt.find(stream, now_ms) {
         None => receipt.store(Some(stream), id, now_ms, &mut change),
         Some(known) if known == id => {}

@@ -24,7 +24,7 @@ pub fn xack(call: &mut Call<'_, '_>) -> CommandResult {
     let ids = request.iter().skip(3).map(id);
     let mut ids: BTreeSet<StreamId> = ids.collect::<Result<_, _>>()?;
     ids.retain(|id| group.pending().contains_key(id));
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     ids.iter().for_each(|id| change.settle(name, *id));
     change.make(call, key)?;
     call.reply.integer(ids.len() as i64);

@@ -114,7 +114,7 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
         references,
         group,
         named: BTreeSet::new(),
-        settled: Change::default(),
+        settled: Change::new(call.node),
         gone: BTreeSet::new(),
     };
     for at in ids {

@@ -152,7 +152,7 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
             count += 1;
         }
     }
-    let mut change = Change::default();
+    let mut change = Change::new(call.node);
     if count > 0 && group.consumer(NOBODY).is_none() {
         change.consumer(name, NOBODY, &ConsumerState::default());
     }

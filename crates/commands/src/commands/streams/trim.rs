@@ -300,7 +300,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let removal = Removal::choose(&whole, &trim, &config, merges, call.haste)?;
     let count = removal.count();
     if count > 0 {
-        let mut change = Change::default();
+        let mut change = Change::new(call.node);
         change.mark(&whole.mark());
         removal.make(&whole, &mut change);
         change.make(call, key)?;

@@ -173,26 +173,36 @@ pub(super) fn call_control(
         // Statistics that the command reports or resets must include the commands before it.
         batch.tally.flush(&node.statistics);
     }
+    let (resp, session) = (opening.session.origin.resp, opening.session);
+    // The handler borrows the whole session.
+    let mut memory = std::mem::take(&mut session.outstanding.memory);
+    // Other commands have large replies only if they change nothing. Operators need theirs during a shortage.
+    let is_final = (spec.flags).intersects(Flags::ADMIN | Flags::PUBSUB | Flags::INTERNAL);
+    let may_overdraw = std::mem::replace(&mut memory.may_overdraw, is_final);
     let mut control = Control {
         request,
-        reply: &mut ReplyWriter::with_limit(out, opening.session.origin.resp, limit),
-        session: opening.session,
+        reply: &mut ReplyWriter::with_limit(out, resp, limit).within(&mut memory),
+        session: &mut *session,
         node,
         transaction,
         unsent_bytes: opening.unsent_bytes,
         now_ms: batch.moment.now_ms,
     };
-    control.check_place(spec)?;
-    let deferred = match spec.handler {
+    let deferred = control.check_place(spec).and_then(|()| match spec.handler {
         Handler::Control(handler) => handler(&mut control).map(|()| None),
         Handler::Deferred(handler) => handler(&mut control).map(Some),
         Handler::Agreed(handler) => handler(&mut control),
         Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
             Err(CommandError::Arity(spec.name.into()))
         }
-    }?;
-    let has_overflowed = control.reply.has_overflowed();
-    Ok((deferred, bound(has_overflowed, out, start)))
+    });
+    let (has_overflowed, refusal) = (control.reply.has_overflowed(), memory.take_refusal());
+    memory.may_overdraw = may_overdraw;
+    session.outstanding.memory = memory;
+    match refusal {
+        Some(refusal) if has_overflowed && !is_final => Err(refusal.into()),
+        _ => Ok((deferred?, bound(has_overflowed, out, start))),
+    }
 }
 
 #[inline(always)]

@@ -24,6 +24,7 @@ use crate::engine::{Moment, Scope, Transaction};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
 use crate::replication::{Quorum, ReadKey};
+use crate::store::effect::Effect;
 use handler::call_control;
 use step::{Step, is_reply};
 use transaction::{Opening, Reach, Unit};
@@ -295,7 +296,7 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
     Ok(Ran::Replied)
 }
 
-/// Reserves the copy of a long write's arguments in its record, unless its value keeps the request's buffer.
+/// Reserves the effects of a long write's arguments, and their copy in its record, unless its value keeps the request's buffer.
 #[cold]
 fn reserve_arguments(
     transaction: &Transaction<'_>,
@@ -305,7 +306,9 @@ fn reserve_arguments(
     let flags = data.spec.flags;
     if flags.contains(Flags::DENYOOM) && !flags.intersects(Flags::INTERNAL | Flags::TWO_PHASE) {
         let copied = data.request.iter().filter(|it| haste.shared(it).is_none());
-        let bytes = copied.map(<[u8]>::len).sum();
+        let bytes = copied
+            .map(|it| Effect::encoded_bytes_max(0, it.len()))
+            .sum();
         transaction.reserve_changes(bytes, || bytes)?;
     }
     Ok(())

@@ -26,8 +26,11 @@ use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_
 use crate::node::Node;
 use crate::node::statistics::Tally;
 use crate::node::tracking::Writer;
+use crate::store::effect::Effect;
 use crate::wal::NoRoom;
 
+/// Number of arguments up to which a write may build its effects before they are reserved.
+const UNRESERVED_ARGUMENTS: usize = 1024;
 /// Limits of the commands without keys in a unit that may start over. Together, they keep its messages from being published early.
 const REPEATABLE_BYTES_MAX: usize = 4096;
 const REPEATABLE_COMMANDS_MAX: u32 = 1024;
@@ -327,6 +330,10 @@ impl Unit<'_> {
             (origin, &self.haste),
             discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),
         );
+        if data.request.len() > UNRESERVED_ARGUMENTS && data.spec.flags.contains(Flags::DENYOOM) {
+            let effects = data.request.len() * Effect::encoded_bytes_max(0, 0);
+            transaction.reserve_changes(effects, || self.requested_bytes)?;
+        }
         let (output, memory) = ((&mut *out, limit), &mut self.session.outstanding.memory);
         match call_data(self.node, caller, data, transaction, output, memory, tally) {
             Ok(_) => {}
