@@ -43,18 +43,32 @@ pub(super) struct Collected {
 }
 
 impl Collected {
-    /// Counts a reply. Waiting would not free it, so it overdraws the pool. That of a read is dropped once the
-    /// pipeline alone exceeds the pool.
+    /// Counts a reply. Waiting would not free it, so it overdraws the pool. It is dropped once its pipeline alone
+    /// exceeds the pool, and that of a read also while all replies do.
     pub fn admit(&mut self, node: &Node, origin: &Origin, reply: Vec<u8>, writes: bool) -> Vec<u8> {
         let (pool, bytes) = (node.engine.working_memory(), self.bytes + reply.len());
         if bytes > SMALL_BYTES {
             let memory = self
                 .memory
                 .get_or_insert_with(|| pool.reservation(Consumer::Reply));
-            if writes || origin.internal || reply.len() <= TINY_BYTES {
+            if origin.internal || reply.len() <= TINY_BYTES {
                 memory.resize(bytes);
-            } else if let Err(refusal) = memory.try_overdraw(bytes) {
-                return error(origin.resp, refusal.to_string().as_bytes());
+            } else if writes {
+                // Only the earlier replies count, so that a client without a pipeline never loses a popped element.
+                if self.bytes > pool.limit() {
+                    return reply_limit::TOO_LARGE.to_vec();
+                }
+                memory.resize(bytes);
+            } else {
+                let is_crowded =
+                    reply.len() > SMALL_BYTES && pool.used_by(Consumer::Reply) > pool.limit();
+                let reserved = match is_crowded {
+                    true => memory.try_resize(bytes),
+                    false => memory.try_overdraw(bytes),
+                };
+                if let Err(refusal) = reserved {
+                    return error(origin.resp, refusal.to_string().as_bytes());
+                }
             }
         }
         self.bytes = bytes;
