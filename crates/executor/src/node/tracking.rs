@@ -391,7 +391,7 @@ fn tell(
         }
         None => message.null(),
     }
-    receiver.deliver(&bytes.into(), limit);
+    receiver.deliver(&receiver.outbox.share(bytes), limit);
 }
 
 /// Hashes of keys.

@@ -180,7 +180,7 @@ impl<S: Stream> Connection<S> {
             Err(End::Finished) if self.session.origin.client.is_native.load(Relaxed) => {
                 Box::pin(self.serve_native()).await
             }
-            Err(End::Finished) if !self.output.bytes.is_empty() => Box::pin(self.send_rest()).await,
+            Err(End::Finished) if !self.output.is_empty() => Box::pin(self.send_rest()).await,
             ended => ended,
         }
     }
@@ -362,7 +362,7 @@ impl<S: Stream> Connection<S> {
         &mut self,
         mut wait: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, End> {
-        if !self.output.bytes.is_empty() {
+        if !self.output.is_empty() {
             tokio::select! {
                 biased;
                 done = &mut wait => return Ok(done),
@@ -415,7 +415,7 @@ impl<S: Stream> Connection<S> {
                 filled = self.fill() => filled?,
             }
             if self.output.unsent() == 0 {
-                self.take_messages(FLUSH_BYTES);
+                self.take_next_messages();
             }
             self.show_buffers();
             tokio::task::yield_now().await;
@@ -430,7 +430,7 @@ impl<S: Stream> Connection<S> {
             return Ok(());
         }
         self.settle().await;
-        self.take_messages(FLUSH_BYTES);
+        self.take_next_messages();
         self.send().await
     }
 
@@ -481,13 +481,28 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Appends messages from the outbox to the replies so far, until about this many bytes are taken.
+    /// Appends all messages from the outbox to the replies so far.
     #[inline]
-    fn take_messages(&mut self, enough: usize) {
-        let outbox = &self.session.origin.client.outbox;
-        if outbox.is_busy() && !self.segment.as_ref().is_some_and(|it| it.holds_messages()) {
-            outbox.take(&mut self.output.bytes, enough);
+    fn take_messages(&mut self) {
+        if self.has_messages() {
+            let outbox = &self.session.origin.client.outbox;
+            outbox.take(&mut self.output.bytes, usize::MAX);
         }
+    }
+
+    /// The same for as many as are sent at once. The replies must be settled.
+    #[inline]
+    fn take_next_messages(&mut self) {
+        if self.has_messages() {
+            let outbox = &self.session.origin.client.outbox;
+            self.output.take_messages(outbox, FLUSH_BYTES);
+        }
+    }
+
+    #[inline]
+    fn has_messages(&self) -> bool {
+        self.session.origin.client.outbox.is_busy()
+            && !self.segment.as_ref().is_some_and(|it| it.holds_messages())
     }
 
     /// Sends what the socket accepts of the replies that a flush has left. Becomes ready when all are sent.

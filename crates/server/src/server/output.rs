@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -14,6 +15,7 @@ use super::buffers::{self, TURN_BYTES};
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::node::pubsub::Outbox;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
 ///
@@ -22,6 +24,8 @@ use crate::node::clients::Client;
 /// unsent replies exceed a limit.
 #[derive(Default)]
 pub struct Output {
+    /// A large message that precedes the replies, and is shared with its other receivers.
+    message: Option<Box<Bytes>>,
     /// Replies are appended here.
     pub bytes: Vec<u8>,
     sent: usize,
@@ -31,12 +35,36 @@ pub struct Output {
 impl Output {
     /// Returns the number of bytes not yet sent.
     pub fn unsent(&self) -> usize {
-        self.bytes.len() - self.sent
+        self.message().len() + self.bytes.len() - self.sent
     }
 
-    /// Returns those bytes.
+    /// Returns the next of those bytes.
     pub fn rest(&self) -> &[u8] {
-        &self.bytes[self.sent..]
+        match self.sent.checked_sub(self.message().len()) {
+            Some(sent) => &self.bytes[sent..],
+            None => &self.message()[self.sent..],
+        }
+    }
+
+    fn message(&self) -> &[u8] {
+        self.message.as_deref().map_or(&[], |it| &it[..])
+    }
+
+    /// Returns whether everything is sent and flushed.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.message.is_none()
+    }
+
+    pub fn allocated_bytes(&self) -> usize {
+        self.message().len() + self.bytes.capacity()
+    }
+
+    /// Takes about this many bytes of messages. A large one waits until it is next, and so needs no copy.
+    pub fn take_messages(&mut self, outbox: &Outbox, enough: usize) {
+        if self.is_empty() {
+            self.message = outbox.take_large().map(Box::new);
+        }
+        outbox.take_small(&mut self.bytes, enough);
     }
 
     /// Notes that the caller has sent this many of them.
@@ -85,7 +113,8 @@ impl Output {
     /// Sends everything. Other tasks run in the meantime. May be cancelled and called again.
     pub async fn send_all<S: AsyncWrite + Unpin>(&mut self, stream: &mut S) -> io::Result<()> {
         while self.unsent() > 2 * TURN_BYTES {
-            match stream.write(&self.bytes[self.sent..][..TURN_BYTES]).await? {
+            let rest = self.rest();
+            match stream.write(&rest[..rest.len().min(TURN_BYTES)]).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 sent => self.sent += sent,
             }
@@ -105,9 +134,11 @@ impl Output {
             Poll::Ready(result) => result,
             Poll::Pending => {
                 // A client that is always a little behind never empties the buffer.
-                if self.sent > self.unsent() {
-                    self.bytes.drain(..self.sent);
-                    self.sent = 0;
+                if self.sent > self.unsent()
+                    && let Some(sent) = self.sent.checked_sub(self.message().len())
+                {
+                    self.bytes.drain(..sent);
+                    (self.message, self.sent) = (None, 0);
                 }
                 self.check(limit)
             }
@@ -143,7 +174,7 @@ pub fn count_sent(node: &Node, client: &Client, output: &Output, sent: usize) {
     statistics.output_bytes.fetch_add(sent as u64, Relaxed);
     statistics.writes.fetch_add(u64::from(sent > 0), Relaxed);
     client.traffic.output_bytes.add(sent);
-    (client.buffers).set_output(output.unsent(), output.bytes.capacity());
+    (client.buffers).set_output(output.unsent(), output.allocated_bytes());
 }
 
 /// Returns the error for a client that is disconnected because of a limit.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
 use bytes::Bytes;
-use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use coterie_base::working_memory::{Consumer, MemoryPool, Reservation, SMALL_BYTES};
 use coterie_protocol::RespVersion;
 
 use crate::config::OutputBufferLimit;
@@ -38,6 +38,8 @@ pub struct Outbox {
 #[derive(Default)]
 struct Queue {
     messages: VecDeque<Bytes>,
+    /// The size of the large messages, which have their own reservations.
+    large_bytes: usize,
     memory: Option<Reservation>,
     waker: Option<Waker>,
     above_soft_since: Option<Instant>,
@@ -64,9 +66,24 @@ impl Outbox {
     #[inline]
     fn set_bytes(&self, queue: &mut Queue, bytes: usize) {
         self.bytes.store(bytes, Ordering::Relaxed);
+        let small = bytes - queue.large_bytes;
         if let Some(memory) = &mut queue.memory {
-            memory.resize(counted_bytes(bytes, bytes));
+            memory.resize(counted_bytes(small, small));
         }
+    }
+
+    /// Makes a message for this and other outboxes. A large one counts in the pool once, until the last has sent it.
+    pub(crate) fn share(&self, bytes: Vec<u8>) -> Bytes {
+        if is_large(&bytes)
+            && let Some(mut memory) = self.another_reservation()
+        {
+            memory.resize(bytes.len());
+            return Bytes::from_owner(Shared {
+                bytes,
+                _memory: memory,
+            });
+        }
+        bytes.into()
     }
 
     /// Adds a message, encoded for [`Outbox::version`].
@@ -93,7 +110,7 @@ impl Outbox {
                 self.close(&mut queue);
                 return Err(TooSlow);
             }
-            queue.messages.push_back(message.clone());
+            queue.push(message.clone());
             self.set_bytes(&mut queue, bytes);
             queue.waker.take()
         };
@@ -107,8 +124,9 @@ impl Outbox {
     pub fn answer(&self, message: Bytes) {
         let mut queue = self.queue.lock();
         if !queue.closed {
-            self.set_bytes(&mut queue, self.bytes() + message.len());
-            queue.messages.push_back(message);
+            let bytes = self.bytes() + message.len();
+            queue.push(message);
+            self.set_bytes(&mut queue, bytes);
         }
     }
 
@@ -140,7 +158,7 @@ impl Outbox {
 
     fn close(&self, queue: &mut Queue) {
         queue.closed = true;
-        queue.messages = VecDeque::new();
+        (queue.messages, queue.large_bytes) = (VecDeque::new(), 0);
         self.set_bytes(queue, 0);
     }
 
@@ -158,10 +176,32 @@ impl Outbox {
 
     /// Moves messages to the end of `out`, oldest first, until none is left or at least `enough` bytes are moved.
     pub fn take(&self, out: &mut Vec<u8>, enough: usize) {
+        self.take_while(out, enough, |_| true);
+    }
+
+    /// The same, but stops before a large message.
+    #[doc(hidden)]
+    pub fn take_small(&self, out: &mut Vec<u8>, enough: usize) {
+        self.take_while(out, enough, |it| !is_large(it));
+    }
+
+    /// Removes the oldest message if it is large.
+    #[doc(hidden)]
+    pub fn take_large(&self) -> Option<Bytes> {
+        if self.bytes() <= SMALL_BYTES {
+            return None;
+        }
+        let mut queue = self.queue.lock();
+        let message = queue.pop_if(is_large)?;
+        self.set_bytes(&mut queue, self.bytes() - message.len());
+        Some(message)
+    }
+
+    fn take_while(&self, out: &mut Vec<u8>, enough: usize, is_wanted: impl Fn(&[u8]) -> bool) {
         let mut queue = self.queue.lock();
         let mut taken = 0;
         while taken < enough
-            && let Some(message) = queue.messages.pop_front()
+            && let Some(message) = queue.pop_if(&is_wanted)
         {
             taken += message.len();
             out.extend_from_slice(&message);
@@ -175,6 +215,7 @@ impl Outbox {
     /// Removes all messages, oldest first.
     pub fn take_all(&self) -> VecDeque<Bytes> {
         let mut queue = self.queue.lock();
+        queue.large_bytes = 0;
         self.set_bytes(&mut queue, 0);
         std::mem::take(&mut queue.messages)
     }
@@ -223,7 +264,37 @@ impl Outbox {
 /// Capacity, in messages, above which an empty queue is released.
 const RETAINED_MESSAGES: usize = 256;
 
+fn is_large(message: &[u8]) -> bool {
+    message.len() > SMALL_BYTES
+}
+
+struct Shared {
+    bytes: Vec<u8>,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Queue {
+    fn push(&mut self, message: Bytes) {
+        if is_large(&message) {
+            self.large_bytes += message.len();
+        }
+        self.messages.push_back(message);
+    }
+
+    fn pop_if(&mut self, is_wanted: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
+        let message = self.messages.front().filter(|it| is_wanted(it))?;
+        if is_large(message) {
+            self.large_bytes -= message.len();
+        }
+        self.messages.pop_front()
+    }
+
     fn exceeds(&mut self, limit: &OutputBufferLimit, bytes: usize) -> bool {
         let bytes = bytes as u64;
         if limit.hard > 0 && bytes > limit.hard {

@@ -42,7 +42,7 @@ impl<S: Stream> Connection<S> {
             self.output.bytes = buffers::take_output();
         }
         // No reply passes a message: to a subscriber, that of `PING` or `UNSUBSCRIBE` says that it has all earlier ones.
-        self.take_messages(usize::MAX);
+        self.take_messages();
         self.flush_at = self.output.unsent() + FLUSH_BYTES;
         self.show_buffers();
         let progress = self.execute_windows(&mut batch);
@@ -116,7 +116,7 @@ impl<S: Stream> Connection<S> {
         }
         let mut resp = Resp {
             limits: limits_of(&self.session, batch),
-            out_bytes_max: self.output.bytes.len() - self.output.unsent() + self.flush_at,
+            out_bytes_max: self.output.bytes.len() + self.flush_at - self.output.unsent(),
             has_replied: false,
         };
         let (done, outcome) = {
@@ -126,7 +126,7 @@ impl<S: Stream> Connection<S> {
         };
         let next = indices.start + done;
         self.input.advance(window.bytes(indices.start..next));
-        self.take_messages(usize::MAX);
+        self.take_messages();
         let commands = &self.session.origin.client.traffic.commands;
         let bytes = || window.bytes(next..next + 1);
         let is_full = self.output.unsent() > self.flush_at;

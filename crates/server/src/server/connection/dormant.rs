@@ -98,7 +98,7 @@ impl<S: Stream> Connection<S> {
             && !client.is_killed()
             && self.stream.socket().is_some()
             && self.input.len() <= INPUT_BYTES_MAX
-            && self.output.bytes.is_empty()
+            && self.output.is_empty()
             && self.session.can_pack()
     }
 }

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
-use super::{Connection, End, FLUSH_BYTES, Stream};
+use super::{Connection, End, Stream};
 use crate::server::rounds::{Reader, Wait};
 use crate::server::turns::is_alone;
 
@@ -30,7 +30,7 @@ impl<S: Stream> Connection<S> {
     /// Like a flush and then a fill.
     pub(super) async fn idle(&mut self) -> Result<(), End> {
         self.settle().await;
-        self.take_messages(FLUSH_BYTES);
+        self.take_next_messages();
         if self.output.unsent() <= SENT_BYTES_MAX {
             self.wait_in_rounds().await;
         }

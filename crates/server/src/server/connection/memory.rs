@@ -28,7 +28,7 @@ impl<S: Stream> Connection<S> {
             self.input.len(),
             self.input.capacity().max(self.input_memory.bytes()),
         );
-        buffers.set_output(self.output.unsent(), self.output.bytes.capacity());
+        buffers.set_output(self.output.unsent(), self.output.allocated_bytes());
     }
 
     #[inline]

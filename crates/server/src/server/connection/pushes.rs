@@ -160,7 +160,7 @@ impl<S: Stream> Connection<S> {
         if self.session.tracking.is_some() && self.accepts_stale_reads() {
             self.node.tracking.note_follower_reads();
         }
-        self.take_messages(usize::MAX);
+        self.take_messages();
         // The reply may turn out to be deferred, and no message must be taken before it.
         let was_pinned = std::mem::take(&mut self.segment().is_pinned);
         let mode = |it: &Session| (it.origin.resp, it.tracking.is_some(), it.is_subscriber());
