@@ -163,8 +163,9 @@ pub struct Buffers {
     output_capacity: AtomicUsize,
     output_peak: AtomicUsize,
     queued_bytes: AtomicUsize,
-    /// The sum of the client's [`Charge`]s.
+    /// The sums of the client's [`Charge`]s: for what it has yet to read, and for its state.
     charged_bytes: AtomicUsize,
+    state_bytes: AtomicUsize,
 }
 
 /// Memory that is held for a client outside its buffers, and counts with them until this is dropped.
@@ -174,6 +175,7 @@ pub struct Charge {
     client: Weak<Client>,
     memory: Option<Reservation>,
     bytes: usize,
+    is_state: bool,
 }
 
 impl Charge {
@@ -181,6 +183,14 @@ impl Charge {
         let mut charge = Charge::default();
         charge.client = Arc::downgrade(client);
         charge.memory = client.outbox.another_reservation();
+        charge.set(bytes);
+        charge
+    }
+
+    /// The same for subscriptions and blocked requests, which a client may keep while it is silent.
+    pub(crate) fn for_state(client: &Arc<Client>, bytes: usize) -> Charge {
+        let mut charge = Charge::new(client, 0);
+        charge.is_state = true;
         charge.set(bytes);
         charge
     }
@@ -195,7 +205,10 @@ impl Charge {
             memory.resize(counted_bytes(bytes, bytes));
         }
         if let Some(client) = self.client.upgrade() {
-            let sum = &client.buffers.charged_bytes;
+            let sum = match self.is_state {
+                true => &client.buffers.state_bytes,
+                false => &client.buffers.charged_bytes,
+            };
             sum.fetch_add(bytes.wrapping_sub(earlier), Ordering::Relaxed);
         }
     }
@@ -437,6 +450,12 @@ impl Client {
                 + counted(self.outbox.bytes())
                 + counted(charged),
         )
+    }
+
+    /// Returns the working memory of its subscriptions and its blocked request.
+    pub(super) fn state_bytes(&self) -> usize {
+        let bytes = self.buffers.state_bytes.load(Ordering::Relaxed);
+        counted_bytes(bytes, bytes)
     }
 
     /// Returns whether it is logged in as this account.

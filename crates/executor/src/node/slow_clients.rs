@@ -73,15 +73,17 @@ impl SlowClients {
         let (earlier, mut holders) = (std::mem::take(&mut self.seen), Vec::new());
         for client in clients.all() {
             let (requests, replies) = client.working_bytes();
+            let held_bytes = requests + replies + client.state_bytes();
             let details = client.details.lock();
-            if requests + replies == 0 || details.no_evict || details.is_replica {
+            if held_bytes == 0 || details.no_evict || details.is_replica {
                 continue;
             }
-            let waits_for_server = replies == 0 && (details.blocked || details.is_busy);
+            let waits_for_server =
+                replies == 0 && (requests == 0 || details.blocked || details.is_busy);
             drop(details);
             let mut progress = Progress {
                 traffic_bytes: client.traffic.input_bytes.get() + client.traffic.output_bytes.get(),
-                held_bytes: requests + replies,
+                held_bytes,
                 at_ms: now_ms,
             };
             if let Some(last) = earlier.get(&client.id)

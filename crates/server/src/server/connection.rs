@@ -103,6 +103,8 @@ pub struct Connection<S> {
     input_held: usize,
     /// The reservation for the input buffer, and for the rest of an argument that is arriving.
     input_memory: Reservation,
+    /// The reservation for its watched keys.
+    watch_memory: Option<Reservation>,
     last_read_bytes: usize,
     output: Output,
     /// Whether replies in the output are still being completed.
@@ -134,6 +136,7 @@ impl<S: Stream> Connection<S> {
             scanner: Scanner::new(),
             input: BytesMut::new(),
             input_held: 0,
+            watch_memory: None,
             last_read_bytes: 0,
             output: Output::default(),
             incomplete: false,

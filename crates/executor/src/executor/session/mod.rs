@@ -295,10 +295,17 @@ impl Session {
     /// Returns the memory of the queued commands and watched keys, in bytes.
     pub fn queued_bytes(&self) -> usize {
         let queue = self.queue.as_ref();
-        let names: usize = self.watched.iter().map(|watched| watched.key.len()).sum();
-        queue.map_or(0, |queue| queue.allocated_bytes())
-            + self.watched.len() * size_of::<Watched>()
-            + names
+        queue.map_or(0, |queue| queue.allocated_bytes()) + self.watched_bytes()
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn watched_bytes(&self) -> usize {
+        let sizes = self
+            .watched
+            .iter()
+            .map(|it| size_of::<Watched>() + it.key.len());
+        sizes.sum()
     }
 
     /// Publishes whether the connection waits for something other than its client.

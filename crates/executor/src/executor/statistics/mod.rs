@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 use super::batch::Batch;
@@ -17,7 +18,8 @@ use super::spec::{CommandSpec, Flags, Handler};
 use super::table::{self, Command};
 use super::{Deferred, reply_limit};
 use crate::config::Config;
-use crate::node::clients::Client;
+use crate::executor::admission::resources::record_bytes;
+use crate::node::clients::{Charge, Client};
 use crate::node::slowlog::{PackedArguments, shorten};
 use crate::node::{Node, latency, monitor};
 pub use redaction::redacted;
@@ -246,6 +248,8 @@ pub struct Pending {
     is_logged: bool,
     /// The request, if the load of its keys is to be counted.
     counted: Option<Box<OwnedRequest>>,
+    /// The copies of a large request and its keys, while it waits for data.
+    _memory: Option<Box<Charge>>,
 }
 
 impl Pending {
@@ -265,6 +269,7 @@ impl Pending {
         load::note_sizes((node, &node.config.load()), &session.origin, call, None);
         let waits = command.spec.flags.contains(Flags::BLOCKING);
         let worked = waits.then(|| node.ticks.delta_as_nanos(began, node.ticks.raw()));
+        let kept = if waits { record_bytes(request) } else { 0 };
         Pending {
             reply,
             command,
@@ -275,6 +280,8 @@ impl Pending {
             withheld,
             is_logged: load::is_logged(&session.origin, command.spec),
             counted: None,
+            _memory: (kept > SMALL_BYTES)
+                .then(|| Box::new(Charge::for_state(&session.origin.client, kept))),
         }
     }
 

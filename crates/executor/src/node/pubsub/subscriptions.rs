@@ -7,13 +7,19 @@ use coterie_protocol::ReplyWriter;
 
 use super::Topic;
 use crate::node::Node;
-use crate::node::clients::Client;
+use crate::node::clients::{Charge, Client};
 
 /// Subscriptions of one connection, which end when this is dropped.
 pub struct Subscriptions {
     node: Arc<Node>,
     client: Arc<Client>,
     names: [HashSet<Box<[u8]>>; 3],
+    memory: Charge,
+}
+
+/// Returns about the memory of a subscription in the tables of its connection, its node and the cluster.
+fn allocated_bytes(name: &[u8]) -> usize {
+    3 * name.len() + 256
 }
 
 impl Subscriptions {
@@ -21,6 +27,7 @@ impl Subscriptions {
     pub fn new(node: Arc<Node>, client: Arc<Client>) -> Self {
         Subscriptions {
             node,
+            memory: Charge::for_state(&client, 0),
             client,
             names: Default::default(),
         }
@@ -43,6 +50,7 @@ impl Subscriptions {
         // Confirmed before the first message can arrive.
         self.confirm(topic, topic.subscribed(), Some(name), reply);
         if is_new {
+            self.memory.set(self.memory.bytes() + allocated_bytes(name));
             self.node.pubsub.add(topic, name, &self.client);
             self.share([(topic, name)].into_iter(), 1);
             // The watch depends only on whether there are subscriptions of a kind.
@@ -55,6 +63,7 @@ impl Subscriptions {
     /// Unsubscribes and confirms it to the client, even if it was not subscribed.
     pub fn unsubscribe(&mut self, topic: Topic, name: &[u8], reply: Option<&mut Vec<u8>>) {
         if self.names[topic as usize].remove(name) {
+            self.memory.set(self.memory.bytes() - allocated_bytes(name));
             self.node.pubsub.remove(topic, name, self.client.id);
             self.share([(topic, name)].into_iter(), -1);
             if self.count(topic) == 0 {

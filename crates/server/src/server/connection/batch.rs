@@ -49,6 +49,7 @@ impl<S: Stream> Connection<S> {
         batching::send_all(&self.node, &mut self.session.outstanding);
         batch.tally.flush(&self.node.statistics);
         self.session.publish(batch.moment.now_ms);
+        self.track_watches();
         if self.input.is_empty()
             || matches!(
                 progress,

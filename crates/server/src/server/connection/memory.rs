@@ -37,6 +37,15 @@ impl<S: Stream> Connection<S> {
             .track(self.node.engine.working_memory(), &self.output.bytes);
     }
 
+    #[inline]
+    pub(super) fn track_watches(&mut self) {
+        self.watch_memory = None;
+        if !self.session.watched.is_empty() {
+            let bytes = self.session.watched_bytes();
+            self.watch_memory = working_memory::charge(&self.node, Consumer::Client, bytes);
+        }
+    }
+
     pub(super) fn take_input_memory(&mut self) -> Reservation {
         let empty = self.input_memory.pool().reservation(Consumer::Client);
         std::mem::replace(&mut self.input_memory, empty)

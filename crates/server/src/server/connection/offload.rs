@@ -78,6 +78,7 @@ impl<S: Stream> Retry for Long<'_, S> {
         connection.incomplete = false;
         connection.pin_segment();
         connection.session.origin.client.details.lock().is_busy = false;
+        connection.track_watches();
         connection.show_buffers();
         outcome.into_result().map(Ok)
     }
