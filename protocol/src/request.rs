@@ -172,6 +172,13 @@ impl Scanner {
         }
     }
 
+    /// Returns the memory that the arguments after the present one will take, if they are like those before it.
+    #[doc(hidden)]
+    pub fn expected_bytes(&self) -> usize {
+        let each = self.position / self.arguments.len().max(1) + size_of::<Span>();
+        each.saturating_mul(self.remaining.saturating_sub(1))
+    }
+
     /// Forgets the scanned part of an unfinished request of which `arrived` bytes are in the buffer, so that its end can
     /// be found without keeping it. Returns how many bytes the caller has to remove.
     #[doc(hidden)]

@@ -24,9 +24,10 @@ impl<S: Stream> Connection<S> {
         }
         self.track_output();
         let buffers = &self.session.origin.client.buffers;
+        let announced = self.input_memory.bytes().min(self.scanner.announced());
         buffers.set_query(
             self.input.len(),
-            self.input.capacity().max(self.input_memory.bytes()),
+            self.input.capacity().max(input).max(announced),
         );
         buffers.set_output(self.output.unsent(), self.output.allocated_bytes());
     }
@@ -51,18 +52,38 @@ impl<S: Stream> Connection<S> {
         std::mem::replace(&mut self.input_memory, empty)
     }
 
-    /// Returns whether the unfinished request in the input is large, and needs a larger buffer.
+    /// Returns whether the unfinished request in the input is large, and needs a larger buffer or reservation.
     #[inline]
     pub(super) fn needs_admission(&self) -> bool {
-        buffers::is_outgrown(&self.input) && !self.is_over_query_limit()
+        // A request that has to wait should leave its bytes in the socket.
+        let is_announced =
+            || self.scanner.announced() > self.input_memory.bytes().max(buffers::TURN_BYTES);
+        self.input.len() >= buffers::READ_BYTES
+            && (buffers::is_outgrown(&self.input) || is_announced())
+            && !self.is_over_query_limit()
     }
 
-    /// Gives that request its buffer, or drops it with an error. All of an announced argument is reserved at once, or
-    /// halves of requests could fill the pool.
+    /// Returns the reservation for that request. It covers the announced argument and a guess at the later ones, or halves
+    /// of requests could fill the pool and wait for each other.
+    fn admitted_bytes(&self) -> usize {
+        let (scanner, reserved) = (&self.scanner, self.input_memory.bytes());
+        let needed =
+            buffers::final_size(&self.input, scanner.announced()) + scanner.allocated_bytes();
+        // Buffers double. A guess must not get a request refused.
+        let guessed = scanner
+            .expected_bytes()
+            .saturating_mul(2)
+            .saturating_add(needed);
+        match needed <= reserved {
+            true => reserved,
+            false => needed.max(guessed.min(self.input_memory.pool().limit() / 4)),
+        }
+    }
+
+    /// Gives that request its buffer, or drops it with an error.
     pub(super) async fn admit_request(&mut self) -> Result<(), End> {
         self.settle().await;
-        let announced = self.scanner.announced();
-        let bytes = buffers::final_size(&self.input, announced) + self.scanner.allocated_bytes();
+        let (announced, bytes) = (self.scanner.announced(), self.admitted_bytes());
         let mut memory = self.take_input_memory();
         if bytes > memory.bytes() {
             // Many waiting requests would keep each other out with their beginnings.
@@ -76,7 +97,9 @@ impl<S: Stream> Connection<S> {
         self.session.set_blocked(false);
         (self.input_memory, self.input_held) = (memory, self.input.capacity());
         let Err(refusal) = admitted else {
-            buffers::grow(&mut self.input, announced).await;
+            if buffers::is_outgrown(&self.input) {
+                buffers::grow(&mut self.input, announced).await;
+            }
             return Ok(());
         };
         let limits = limits_of(&self.session, &Batch::begin(&self.node));

@@ -28,6 +28,10 @@ impl<S: Stream> Connection<S> {
         } else {
             Bytes::new()
         };
+        // The command may need the room that was reserved on a guess.
+        let held = self.input_held + self.scanner.allocated_bytes();
+        self.input_memory
+            .resize(held.min(self.input_memory.bytes()));
         let memory = self.input.is_empty().then(|| {
             let memory = self.take_input_memory();
             self.give_back();
