@@ -17,7 +17,7 @@ use crate::config::OutputBufferLimit;
 use crate::node::client_totals::{BufferTotals, StateCounts, States};
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
-use crate::node::reply_memory::counted_bytes;
+use crate::node::reply_memory::{SPARE_BYTES, counted_bytes};
 use crate::node::tracking::{KeySet, Mode};
 
 /// The part of a connection's state that other connections can see, and the means to end it.
@@ -440,7 +440,24 @@ impl Client {
         self.buffers.sizes().total() + self.outbox.bytes() + charged
     }
 
-    /// Returns the part of that which counts as working memory: for its requests, and for what it has yet to read.
+    /// Returns that without the free space of buffers that its thread has lent it, whose size is a matter of chance.
+    fn own_bytes(&self) -> usize {
+        let own = |used, capacity| {
+            if capacity <= SPARE_BYTES {
+                used
+            } else {
+                capacity
+            }
+        };
+        let sizes = self.buffers.sizes();
+        own(sizes.query_bytes, sizes.query_capacity)
+            + own(sizes.output_bytes, sizes.output_capacity)
+            + sizes.queued_bytes
+            + self.outbox.bytes()
+            + self.buffers.charged_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the part of its memory which counts as working memory: for its requests, and for what it has yet to read.
     pub(super) fn working_bytes(&self) -> (usize, usize) {
         let (sizes, counted) = (self.buffers.sizes(), |bytes| counted_bytes(bytes, bytes));
         let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
@@ -565,7 +582,7 @@ impl Registry {
             return Vec::new();
         }
         clients.retain(|(_, client)| !client.details.lock().no_evict);
-        clients.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        clients.sort_by_cached_key(|(bytes, client)| Reverse((client.own_bytes(), *bytes)));
         let mut above = Vec::new();
         for (bytes, client) in clients {
             if used <= limit_bytes {
@@ -611,6 +628,15 @@ mod tests {
 
     fn ids(clients: &[Arc<Client>]) -> Vec<u64> {
         clients.iter().map(|client| client.id).collect()
+    }
+
+    #[test]
+    fn a_slow_reader_goes_before_a_writer_with_borrowed_buffers() {
+        let (registry, reader) = (Registry::default(), client(1, 0, 0));
+        let (_unread, writer) = (Charge::new(&reader, 90_000), client(2, 0, SPARE_BYTES));
+        writer.buffers.set_query(30_000, SPARE_BYTES);
+        assert!(registry.add(reader, 2) && registry.add(writer, 2));
+        assert_eq!(ids(&registry.above_memory_limit(600_000)), [1]);
     }
 
     #[test]
