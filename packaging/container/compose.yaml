@@ -8,7 +8,7 @@ x-environment: &environment
   COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}
   COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
   COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
-  # Three quarters of the limit, so that a full node refuses writes and is not killed.
+  # The memory limit is 1.5 times this plus 100 MiB, so that a full node refuses writes and is not killed.
   COTERIE_MAXMEMORY: 1536mb
   # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
   COTERIE_CLUSTER_ENABLED: "no"
@@ -21,7 +21,7 @@ x-environment: &environment
 x-node: &node
   image: coterie:0.1.13
   restart: unless-stopped
-  mem_limit: 2g
+  mem_limit: 2404m
   stop_grace_period: 1m
   healthcheck:
     test: [CMD, curl, --silent, --show-error, --fail-with-body, --max-time, "2", --noproxy, "*", "http://127.0.0.1:9121/health/ready"]

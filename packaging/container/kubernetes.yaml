@@ -52,11 +52,11 @@ spec:
             - {name: COTERIE_FAILURE_TIMEOUT_MS, value: "1000"}
             - {name: COTERIE_HTTP_BIND, value: "*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
-            # Three quarters of the limit, so that a full node refuses writes and is not killed.
+            # The memory limit is 1.5 times this plus 100 MiB, so that a full node refuses writes and is not killed.
             - {name: COTERIE_MAXMEMORY, value: 1536mb}
           resources:
             requests: {cpu: 500m, memory: 2Gi}
-            limits: {memory: 2Gi}
+            limits: {memory: 2404Mi}
           ports:
             - {name: clients, containerPort: 6379}
             - {name: http, containerPort: 9121}

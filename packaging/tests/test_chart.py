@@ -40,6 +40,17 @@ class Chart(unittest.TestCase):
         }.items():
             self.assertIn(f"--maxmemory={expected}", server(values)["args"])
 
+    def test_the_memory_limit_follows_maxmemory(self) -> None:
+        self.assertIn(f"--maxmemory={1536 * 2**20}", server()["args"])
+        for values, expected in {
+            "config=null": "2404Mi",
+            'config.maxmemory="4GB"': "6244Mi",
+            f"config.maxmemory={4 * 2**30}": "6244Mi",
+            'config.maxmemory="256mb"': "2048Mi",
+            'resources.limits.memory="3Gi"': "3Gi",
+        }.items():
+            self.assertEqual(server(values)["resources"]["limits"], {"memory": expected})
+
     def test_a_default_setting_can_be_taken_away(self) -> None:
         self.assertEqual(set(server()["args"]) - set(server("config.cluster-enabled=null")["args"]), {"--cluster-enabled=no"})
 

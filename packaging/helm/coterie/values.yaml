@@ -31,7 +31,8 @@ tls:
   existingSecret: ""
   requireClientCertificates: true
 
-# Settings of the server, as in docs/reference/settings.md. maxmemory defaults to three quarters of the memory limit.
+# Settings of the server, as in docs/reference/settings.md. maxmemory defaults to 1536mb, or to three quarters of a
+# memory limit that you set.
 # Values are strings, integers or booleans. Quote fractions and the word "off", and write a list as one string.
 config:
   # Every library then takes the nodes for one Redis. Set this to null if you have cluster clients.
@@ -42,7 +43,8 @@ config:
 # There is no CPU limit, because throttling pauses a node until the others take it for failed.
 resources:
   requests: {cpu: 500m, memory: 2Gi}
-  limits: {memory: 2Gi}
+  # auto is 1.5 times maxmemory plus 100 MiB, and at least 2Gi.
+  limits: {memory: auto}
 
 # Kubernetes refuses to change these after the installation.
 persistence:

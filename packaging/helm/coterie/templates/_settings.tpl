@@ -1,10 +1,11 @@
 {{/* The server's flags. Unlike a misspelt variable, a misspelt flag stops the server, and with it a rolling update. */}}
 
-{{/* Three quarters of the container's memory, so that a full node refuses writes and is not killed. */}}
+{{/* Three quarters of the container's memory, or of 2Gi. With a smaller share, an upgrade of the chart would evict keys. */}}
 {{- define "coterie.maxmemory" -}}
 {{- $memory := ((.Values.resources).limits).memory | default ((.Values.resources).requests).memory -}}
 {{- $memory = required "Set resources.limits.memory or config.maxmemory." $memory -}}
 {{- $text := kindIs "string" $memory | ternary (toString $memory) (toString (int64 $memory)) -}}
+{{- $text = eq $text "auto" | ternary "2Gi" $text -}}
 {{- $number := regexFind "^[0-9]+(\\.[0-9]+)?" $text -}}
 {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
 {{- $unit := get $units (trimPrefix $number $text) -}}
@@ -12,6 +13,24 @@
 {{- fail (printf "maxmemory can't be derived from the memory %s. Use a unit such as Mi or Gi." $text) -}}
 {{- end -}}
 {{- mulf $number $unit 0.75 | int64 -}}
+{{- end -}}
+
+{{/* The server's resources, with a memory limit of auto replaced by what the sizing guide asks for. */}}
+{{- define "coterie.resources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) -}}
+{{- if eq (toString ($resources.limits).memory) "auto" -}}
+{{- $maxmemory := (.Values.config).maxmemory | default (include "coterie.maxmemory" .) -}}
+{{- $text := kindIs "string" $maxmemory | ternary (toString $maxmemory) (toString (int64 $maxmemory)) | lower -}}
+{{- $number := regexFind "^[0-9]+" $text -}}
+{{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 -}}
+{{- $unit := get $units (trimPrefix $number $text) -}}
+{{- if not (and $number $unit) -}}
+{{- fail (printf "The memory limit can't be derived from maxmemory %s. Use a unit such as mb or gb." $text) -}}
+{{- end -}}
+{{- $mebibytes := divf (mulf $number $unit 1.5) 1048576 | ceil | int64 | add 100 | max 2048 -}}
+{{- $_ := set $resources.limits "memory" (printf "%dMi" $mebibytes) -}}
+{{- end -}}
+{{- toJson $resources -}}
 {{- end -}}
 
 {{- define "coterie.flags" -}}

@@ -88,7 +88,7 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          resources: {{ toJson .Values.resources }}
+          resources: {{ include "coterie.resources" . }}
           ports:
             - {name: redis, containerPort: 6379}
             - {name: monitoring, containerPort: 9121}
