@@ -129,9 +129,14 @@ impl Connection {
 
     /// Returns the highest resident memory that the server has had, according to the kernel.
     pub fn peak_bytes(&mut self) -> usize {
+        self.status_bytes("VmHWM:")
+    }
+
+    /// Returns a size from the kernel's status of the server's process.
+    pub fn status_bytes(&mut self, label: &str) -> usize {
         let path = format!("/proc/{}/status", self.info("process_id"));
         let status = std::fs::read_to_string(path).unwrap();
-        let mut words = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
+        let mut words = status.split_whitespace().skip_while(|it| *it != label);
         words.nth(1).unwrap().parse::<usize>().unwrap() << 10
     }
 

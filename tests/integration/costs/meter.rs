@@ -117,6 +117,15 @@ impl Counters {
     }
 }
 
+/// Returns a finding if a node would have been killed in a container of the size that the manual asks for.
+pub fn excess_memory(node: &mut Connection) -> Option<String> {
+    let limit = node.info("maxmemory") as usize * 3 / 2 + (100 << 20);
+    // The kernel can reclaim the pages of the program and the WAL.
+    let peak =
+        cfg!(target_os = "linux").then(|| node.peak_bytes() - node.status_bytes("RssFile:"))?;
+    (peak > limit).then(|| format!("A node has taken {peak} bytes; the limit is {limit}"))
+}
+
 pub struct Meter {
     cluster: Cluster,
     /// A connection to each node for everything but the measured requests. The first leads in the single layout.
@@ -131,6 +140,11 @@ impl Meter {
             .flag("partitions", "16")
             .flag("durability", "everysec")
             .flag("maxmemory", &maxmemory.to_string())
+            // As in the container of `excess_memory`.
+            .flag(
+                "max-working-memory",
+                &(maxmemory * 3 / 16 + (34 << 20)).to_string(),
+            )
             .flag("maxmemory-policy", "volatile-ttl")
             .flag("log-segment-size", &SEGMENT_BYTES.to_string())
             // Checkpoints are made between fixtures.
@@ -151,6 +165,10 @@ impl Meter {
 
     pub fn counts_allocations(&mut self) -> bool {
         Counters::read(&mut self.nodes[0]).allocated_peak.is_some()
+    }
+
+    pub fn excess_memory(&mut self) -> Option<String> {
+        self.nodes.iter_mut().find_map(excess_memory)
     }
 
     pub fn evicted_keys(&mut self) -> usize {

@@ -5,6 +5,7 @@ mod coverage;
 mod exceptions;
 mod limits;
 mod meter;
+mod multipliers;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -51,6 +52,7 @@ fn costs_follow_the_job() {
         }
     }
     let mut findings = Vec::from_iter(sweep.findings);
+    findings.extend(sweep.meter.excess_memory());
     if variables.iter().all(Option::is_none) {
         findings.extend(sweep.exceptions.unneeded(is_full()));
     }

@@ -102,7 +102,8 @@ fn a_command_that_does_not_fit_changes_nothing() {
         assert!(c.call(&["SET", &name.repeat(800_000), ""]).is_ok());
     }
     c.run("SETRANGE text 8000 x");
-    for line in ["KEYS *", "SCAN 0 COUNT 10000", "LCS text text"] {
+    let documents = format!("COMMAND DOCS{}", " set".repeat(3000));
+    for line in ["KEYS *", "SCAN 0 COUNT 10000", "LCS text text", &documents] {
         assert_refused(&c.run(line), line);
     }
     let garbage = "for i = 1, 500 do local s = string.rep('x', 5e4) .. i end return 1";
@@ -230,4 +231,39 @@ fn stalled_clients_lose_the_memory_that_others_need() {
     c.pipeline(&vec![vec!["PUBLISH", "news", &"x".repeat(50_000)]; 300]);
     wait_until("the eviction", || c.info("evicted_clients") == 2);
     await_empty_pool(&mut c);
+}
+
+#[test]
+fn the_state_of_a_client_counts_until_it_leaves() {
+    let server = server("2mb");
+    let (mut c, name) = (server.connect(), "x".repeat(200_000));
+    for command in ["SUBSCRIBE", "WATCH", "BLPOP"] {
+        let mut holder = server.connect();
+        holder
+            .send(&encode_command(&[command, &name, "0"]))
+            .unwrap();
+        match command {
+            "BLPOP" => wait_until("it blocks", || c.info("blocked_clients") == 1),
+            _ => drop(holder.read()),
+        }
+        wait_until(command, || c.info("working_memory_client") > 150_000);
+        drop(holder);
+        await_empty_pool(&mut c);
+    }
+}
+
+#[test]
+fn requests_with_many_arguments_take_turns() {
+    let (server, key) = (server("16mb"), "x".repeat(1000));
+    let request = encode_command(&[vec!["EXISTS"], vec![&key[..]; 1500]].concat());
+    std::thread::scope(|scope| {
+        for mut c in [(); 48].map(|()| server.connect()) {
+            let request = &request;
+            scope.spawn(move || {
+                c.expect_ok("CLIENT NO-EVICT on");
+                c.send(request).unwrap();
+                assert_eq!(c.read(), Reply::Integer(0));
+            });
+        }
+    });
 }
