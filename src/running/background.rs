@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use coterie_base::allocator::purge_above;
 use coterie_base::aside::aside;
 use coterie_base::clock;
 use coterie_base::working_memory::Consumer;
@@ -261,6 +262,19 @@ pub async fn tell_emptied(node: Arc<Node>) {
     loop {
         node.tracking.emptied().await;
         node.tell_emptied();
+    }
+}
+
+/// Returns freed pages to the system once they exceed half of the pool. The allocator would keep them for ten seconds, in
+/// which large requests can leave several times the pool behind.
+pub async fn purge_freed_memory(node: Arc<Node>) {
+    let pool = node.engine.working_memory();
+    loop {
+        pool.churned().await;
+        let kept_bytes = pool.limit() / 2;
+        if let Err(error) = aside(move || purge_above(kept_bytes)).await {
+            tracing::debug!(%error, "freed memory was not returned to the system");
+        }
     }
 }
 

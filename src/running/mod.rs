@@ -229,6 +229,7 @@ impl Prepared {
             running.keep("messages", coterie_executor::node::messages::deliver);
         }
         running.keep("evict-clients", background::evict_clients);
+        running.keep("purge-memory", background::purge_freed_memory);
         running.keep("checkpoint", background::checkpoint);
         running.keep("metadata-history", metadata_history::keep_recording);
         running.keep("renew-certificates", background::renew_certificates);

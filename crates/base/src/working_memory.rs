@@ -114,6 +114,9 @@ pub struct MemoryPool {
     refusals: AtomicU64,
     awaited: AtomicUsize,
     changed: Notify,
+    /// The bytes that were reserved since [`MemoryPool::churned`] has last returned.
+    churn: AtomicUsize,
+    churned: Notify,
 }
 
 impl MemoryPool {
@@ -127,6 +130,8 @@ impl MemoryPool {
             refusals: AtomicU64::new(0),
             awaited: AtomicUsize::new(0),
             changed: Notify::new(),
+            churn: AtomicUsize::new(0),
+            churned: Notify::new(),
         })
     }
 
@@ -169,6 +174,12 @@ impl MemoryPool {
     /// Returns the bytes that have to be freed to end an overdraft and the waits for room.
     pub fn shortage(&self) -> usize {
         (self.used().saturating_add(self.awaited.load(Relaxed))).saturating_sub(self.limit())
+    }
+
+    /// Waits until another quarter of the limit has been reserved, or a reservation refused. For one task.
+    pub async fn churned(&self) {
+        self.churned.notified().await;
+        self.churn.store(0, Relaxed);
     }
 
     /// Returns an empty reservation.
@@ -216,6 +227,7 @@ impl MemoryPool {
     #[cold]
     fn refuse(&self, error: PoolExhausted) -> PoolExhausted {
         self.refusals.fetch_add(1, Relaxed);
+        self.churned.notify_one();
         error
     }
 
@@ -228,6 +240,9 @@ impl MemoryPool {
         UNMET_DEMAND.set(unmet_demand().saturating_sub(bytes));
         self.used_by[consumer as usize].fetch_add(bytes, Relaxed);
         self.peak.fetch_max(before + bytes, Relaxed);
+        if self.churn.fetch_add(bytes, Relaxed).saturating_add(bytes) > self.limit() / 4 {
+            self.churned.notify_one();
+        }
         Ok(())
     }
 

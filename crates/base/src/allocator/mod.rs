@@ -62,3 +62,12 @@ const CONTROLS: Option<&dyn Controls> = None;
 pub fn controls() -> Option<&'static dyn Controls> {
     CONTROLS.filter(|_| !is_unit_test())
 }
+
+/// Returns unused pages to the operating system if they exceed this many bytes. May take long.
+pub fn purge_above(bytes: usize) -> io::Result<()> {
+    let is_above = |it: Statistics| it.resident.saturating_sub(it.active) > bytes;
+    match controls() {
+        Some(allocator) if allocator.statistics().is_some_and(is_above) => allocator.purge(),
+        _ => Ok(()),
+    }
+}
