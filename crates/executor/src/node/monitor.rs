@@ -10,6 +10,9 @@ use tokio::sync::broadcast;
 
 /// Number of lines that a monitor may lag behind before it loses some.
 const QUEUE_LINES: usize = 4096;
+/// A line is cut if the queue would exceed this size with lines of its length.
+const QUEUE_BYTES: usize = 16 << 20;
+const CUT_BYTES: usize = QUEUE_BYTES / QUEUE_LINES;
 
 /// The monitors of a node.
 pub struct Monitors {
@@ -53,8 +56,15 @@ impl Monitors {
     }
 
     fn show_line(&self, line: &str) {
+        let line = match line.len() > CUT_BYTES && line.len() * self.lines.len() > QUEUE_BYTES {
+            true => {
+                let start = String::from_utf8_lossy(&line.as_bytes()[..CUT_BYTES]);
+                format!("{start}... ({} more bytes)\"", line.len() - CUT_BYTES).into()
+            }
+            false => line.into(),
+        };
         // Fails if no monitor is left, which is fine.
-        let _ = self.lines.send(line.into());
+        let _ = self.lines.send(line);
     }
 }
 
@@ -124,5 +134,19 @@ impl Drop for Monitor {
             .watching
             .fetch_sub(1, Ordering::Relaxed);
         self.monitors.announce_monitors();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lines_are_cut_while_a_monitor_lags() {
+        let (monitors, line) = (Monitors::default(), "x".repeat(QUEUE_BYTES / 2));
+        let mut lines = monitors.lines.subscribe();
+        (0..4).for_each(|_| monitors.show_line(&line));
+        let are_whole = [(); 4].map(|()| lines.try_recv().unwrap().len() == line.len());
+        assert_eq!(are_whole, [true, true, true, false]);
     }
 }
