@@ -148,6 +148,23 @@ fn thread_time() -> Duration {
 }
 
 #[test]
+fn strings_that_differ_in_few_bytes_do_not_collide() {
+    for length in [120, 500] {
+        // Lua's own hash skips the first byte. Keys that collide take adjacent slots, so `pairs` returns them in sequence.
+        let text = format!(
+            "local all, rest, last, adjacent = {{}}, string.rep('x', {length}), 0, 0
+             for i = 1, 250 do all[string.char(i * 37 % 251) .. rest] = i end
+             for _, i in pairs(all) do
+                 if math.abs(i - last) == 1 then adjacent = adjacent + 1 end
+                 last = i
+             end
+             return adjacent < 200"
+        );
+        assert_eq!(reply(&text), ":1\r\n", "{length}");
+    }
+}
+
+#[test]
 fn what_does_not_end_is_stopped() {
     for text in [
         "while true do coroutine.wrap(function() for j=1,5000 do coroutine.wrap(function() for i=1,400 do end end)() end end)() end",
