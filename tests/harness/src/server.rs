@@ -290,6 +290,11 @@ impl Server {
         limit(&self.child, Resource::Fsize, bytes);
     }
 
+    /// Limits the server's memory, as `ulimit -d` does.
+    pub fn limit_memory(&self, bytes: u64) {
+        limit(&self.child, Resource::Data, Some(bytes));
+    }
+
     /// Sends a long request and repeats `work`, with the number of its round, until that is answered. The first ten rounds
     /// take place while the request holds its locks at a breakpoint. Returns the number of rounds.
     pub fn during(&self, long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i64 {

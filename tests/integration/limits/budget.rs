@@ -74,10 +74,7 @@ fn scripts_and_tracked_keys_keep_to_their_shares_of_the_pool() {
 fn the_pool_follows_the_limits_of_the_process() {
     let server = Server::start(Options::new(Program::Subject).flag("maxmemory", "256mb"));
     let client = &mut server.connect();
-    let pid = client.info("process_id");
-    let mut prlimit = std::process::Command::new("prlimit");
-    prlimit.args([format!("--pid={pid}"), format!("--data={}", 900 * MIB)]);
-    assert!(prlimit.status().unwrap().success());
+    server.limit_memory(900 * MIB);
     wait_until("the pool shrinks", || {
         client.info("working_memory_limit") == 226 * MIB
     });
