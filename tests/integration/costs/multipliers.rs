@@ -117,4 +117,12 @@ fn no_request_outgrows_the_container() {
     let replies = client.pipeline(&vec![vec!["GETEX", "k"]; 120]);
     assert_eq!(replies[0].bytes().map(<[u8]>::len), Some(1_000_000));
     assert_contained(&cluster, "GETEX");
+
+    // These exceed the pool too, but free as much as they return.
+    for _ in 0..22 {
+        run(client, "RPUSH jobs $M");
+    }
+    for reply in client.pipeline(&vec![vec!["LPOP", "jobs"]; 22]) {
+        assert_eq!(reply.bytes().map(<[u8]>::len), Some(1_000_000));
+    }
 }

@@ -43,8 +43,8 @@ pub(super) struct Collected {
 }
 
 impl Collected {
-    /// Counts a reply. Waiting would not free it, so it overdraws the pool. It is dropped once its pipeline alone
-    /// exceeds the pool, and that of a read also while all replies do.
+    /// Counts a reply. Waiting would not free it, so it overdraws the pool. That of a read is dropped once replies
+    /// exceed the pool, and that of a write only if its pipeline would exhaust the node's memory.
     pub fn admit(&mut self, node: &Node, origin: &Origin, reply: Vec<u8>, writes: bool) -> Vec<u8> {
         let (pool, bytes) = (node.engine.working_memory(), self.bytes + reply.len());
         if bytes > SMALL_BYTES {
@@ -54,8 +54,10 @@ impl Collected {
             if origin.internal || reply.len() <= TINY_BYTES {
                 memory.resize(bytes);
             } else if writes {
-                // Only the earlier replies count, so that a client without a pipeline never loses a popped element.
-                if self.bytes > pool.limit() {
+                // A dropped reply may hold a popped element. So the first one always fits, and later ones may also take
+                // the room that data has left.
+                let excess = self.bytes.saturating_sub(pool.limit());
+                if excess > 0 && !node.has_memory_for(&node.config.load(), excess) {
                     return reply_limit::TOO_LARGE.to_vec();
                 }
                 memory.resize(bytes);
