@@ -176,8 +176,9 @@ pub(super) fn call_control(
     let (resp, session) = (opening.session.origin.resp, opening.session);
     // The handler borrows the whole session.
     let mut memory = std::mem::take(&mut session.outstanding.memory);
-    // Other commands have large replies only if they change nothing. Operators need theirs during a shortage.
-    let is_final = (spec.flags).intersects(Flags::ADMIN | Flags::PUBSUB | Flags::INTERNAL);
+    // A reply is refused only if its command can run again. Operators need theirs during a shortage.
+    let is_final = (spec.flags).intersects(Flags::ADMIN | Flags::PUBSUB | Flags::INTERNAL)
+        || matches!(spec.name, "ft.cursor|read" | "hello");
     let may_overdraw = std::mem::replace(&mut memory.may_overdraw, is_final);
     let mut control = Control {
         request,
