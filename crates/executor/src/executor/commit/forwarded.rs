@@ -62,8 +62,8 @@ impl Collected {
                 }
                 memory.resize(bytes);
             } else {
-                let is_crowded =
-                    reply.len() > SMALL_BYTES && pool.used_by(Consumer::Reply) > pool.limit();
+                let is_crowded = self.bytes.min(reply.len()) > SMALL_BYTES
+                    && pool.used_by(Consumer::Reply) > pool.limit();
                 let reserved = match is_crowded {
                     true => memory.try_resize(bytes),
                     false => memory.try_overdraw(bytes),

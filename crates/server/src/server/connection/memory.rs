@@ -63,13 +63,11 @@ impl<S: Stream> Connection<S> {
             && !self.is_over_query_limit()
     }
 
-    /// Returns the reservation for that request. It covers the announced argument and a guess at the later ones, or halves
-    /// of requests could fill the pool and wait for each other.
-    fn admitted_bytes(&self) -> usize {
+    /// Adds a guess at the later arguments to what that request needs, or halves of requests could fill the pool and wait
+    /// for each other.
+    fn admitted_bytes(&self, needed: usize) -> usize {
         let (scanner, reserved) = (&self.scanner, self.input_memory.bytes());
-        let needed =
-            buffers::final_size(&self.input, scanner.announced()) + scanner.allocated_bytes();
-        // Buffers double. A guess must not get a request refused.
+        // Buffers double.
         let guessed = scanner
             .expected_bytes()
             .saturating_mul(2)
@@ -83,7 +81,9 @@ impl<S: Stream> Connection<S> {
     /// Gives that request its buffer, or drops it with an error.
     pub(super) async fn admit_request(&mut self) -> Result<(), End> {
         self.settle().await;
-        let (announced, bytes) = (self.scanner.announced(), self.admitted_bytes());
+        let announced = self.scanner.announced();
+        let needed = buffers::final_size(&self.input, announced) + self.scanner.allocated_bytes();
+        let bytes = self.admitted_bytes(needed);
         let mut memory = self.take_input_memory();
         if bytes > memory.bytes() {
             // Many waiting requests would keep each other out with their beginnings.
@@ -94,6 +94,11 @@ impl<S: Stream> Connection<S> {
         let admitted = self
             .send_during(pin!(working_memory::admit(&mut memory, bytes)))
             .await?;
+        let admitted = match admitted {
+            // A guess must not get a request refused.
+            Err(_) if needed < bytes => memory.try_resize(needed),
+            admitted => admitted,
+        };
         self.session.set_blocked(false);
         (self.input_memory, self.input_held) = (memory, self.input.capacity());
         let Err(refusal) = admitted else {
