@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 /// Number of lines that a monitor may lag behind before it loses some.
 const QUEUE_LINES: usize = 4096;
-/// A line is cut if the queue would exceed this size with lines of its length.
+/// Long lines are cut once the queue has taken this much without becoming empty.
 const QUEUE_BYTES: usize = 16 << 20;
 const CUT_BYTES: usize = QUEUE_BYTES / QUEUE_LINES;
 
@@ -18,6 +18,8 @@ const CUT_BYTES: usize = QUEUE_BYTES / QUEUE_LINES;
 pub struct Monitors {
     watching: AtomicUsize,
     lines: broadcast::Sender<Arc<str>>,
+    /// The size of the lines since the queue was last empty.
+    burst_bytes: AtomicUsize,
     pub(crate) remote: remote::RemoteMonitors,
 }
 
@@ -32,6 +34,7 @@ impl Default for Monitors {
         Monitors {
             watching: AtomicUsize::new(0),
             lines: broadcast::Sender::new(QUEUE_LINES),
+            burst_bytes: AtomicUsize::new(0),
             remote: Default::default(),
         }
     }
@@ -56,7 +59,11 @@ impl Monitors {
     }
 
     fn show_line(&self, line: &str) {
-        let line = match line.len() > CUT_BYTES && line.len() * self.lines.len() > QUEUE_BYTES {
+        if self.lines.is_empty() {
+            self.burst_bytes.store(0, Ordering::Relaxed);
+        }
+        let lags = self.burst_bytes.fetch_add(line.len(), Ordering::Relaxed) > QUEUE_BYTES;
+        let line = match lags && line.len() > CUT_BYTES {
             true => {
                 let start = String::from_utf8_lossy(&line.as_bytes()[..CUT_BYTES]);
                 format!("{start}... ({} more bytes)\"", line.len() - CUT_BYTES).into()
@@ -148,5 +155,10 @@ mod tests {
         (0..4).for_each(|_| monitors.show_line(&line));
         let are_whole = [(); 4].map(|()| lines.try_recv().unwrap().len() == line.len());
         assert_eq!(are_whole, [true, true, true, false]);
+
+        (0..9).for_each(|_| monitors.show_line("short"));
+        monitors.show_line(&line);
+        let last = std::iter::from_fn(|| lines.try_recv().ok()).last();
+        assert_eq!(last.unwrap().len(), line.len());
     }
 }
