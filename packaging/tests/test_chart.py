@@ -48,6 +48,7 @@ class Chart(unittest.TestCase):
             f"config.maxmemory={4 * 2**30}": "6244Mi",
             'config.maxmemory="256mb"': "2048Mi",
             'resources.limits.memory="3Gi"': "3Gi",
+            'resources.requests.memory="8Gi"': "8192Mi",
         }.items():
             self.assertEqual(server(values)["resources"]["limits"], {"memory": expected})
 

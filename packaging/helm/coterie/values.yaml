@@ -43,7 +43,7 @@ config:
 # There is no CPU limit, because throttling pauses a node until the others take it for failed.
 resources:
   requests: {cpu: 500m, memory: 2Gi}
-  # auto is 1.5 times maxmemory plus 100 MiB, and at least 2Gi.
+  # auto is 1.5 times maxmemory plus 100 MiB, and at least 2Gi and the request.
   limits: {memory: auto}
 
 # Kubernetes refuses to change these after the installation.

@@ -1,18 +1,23 @@
 {{/* The server's flags. Unlike a misspelt variable, a misspelt flag stops the server, and with it a rolling update. */}}
 
-{{/* Three quarters of the container's memory, or of 2Gi. With a smaller share, an upgrade of the chart would evict keys. */}}
-{{- define "coterie.maxmemory" -}}
-{{- $memory := ((.Values.resources).limits).memory | default ((.Values.resources).requests).memory -}}
-{{- $memory = required "Set resources.limits.memory or config.maxmemory." $memory -}}
-{{- $text := kindIs "string" $memory | ternary (toString $memory) (toString (int64 $memory)) -}}
-{{- $text = eq $text "auto" | ternary "2Gi" $text -}}
+{{/* A quantity of memory, in bytes. */}}
+{{- define "coterie.bytes" -}}
+{{- $text := kindIs "string" . | ternary (toString .) (toString (int64 .)) -}}
 {{- $number := regexFind "^[0-9]+(\\.[0-9]+)?" $text -}}
 {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
 {{- $unit := get $units (trimPrefix $number $text) -}}
 {{- if not (and $number $unit) -}}
 {{- fail (printf "maxmemory can't be derived from the memory %s. Use a unit such as Mi or Gi." $text) -}}
 {{- end -}}
-{{- mulf $number $unit 0.75 | int64 -}}
+{{- mulf $number $unit | int64 -}}
+{{- end -}}
+
+{{/* Three quarters of the container's memory, or of 2Gi. With a smaller share, an upgrade of the chart would evict keys. */}}
+{{- define "coterie.maxmemory" -}}
+{{- $memory := ((.Values.resources).limits).memory | default ((.Values.resources).requests).memory -}}
+{{- $memory = required "Set resources.limits.memory or config.maxmemory." $memory -}}
+{{- $memory = eq (toString $memory) "auto" | ternary "2Gi" $memory -}}
+{{- mulf (include "coterie.bytes" $memory) 0.75 | int64 -}}
 {{- end -}}
 
 {{/* The server's resources, with a memory limit of auto replaced by what the sizing guide asks for. */}}
@@ -28,6 +33,9 @@
 {{- fail (printf "The memory limit can't be derived from maxmemory %s. Use a unit such as mb or gb." $text) -}}
 {{- end -}}
 {{- $mebibytes := divf (mulf $number $unit 1.5) 1048576 | ceil | int64 | add 100 | max 2048 -}}
+{{- with ($resources.requests).memory -}}
+{{- $mebibytes = divf (include "coterie.bytes" .) 1048576 | ceil | int64 | max $mebibytes -}}
+{{- end -}}
 {{- $_ := set $resources.limits "memory" (printf "%dMi" $mebibytes) -}}
 {{- end -}}
 {{- toJson $resources -}}
