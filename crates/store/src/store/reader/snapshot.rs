@@ -60,6 +60,9 @@ impl State {
     }
 
     fn bytes_max(&self) -> usize {
+        if !self.may_fail {
+            return usize::MAX;
+        }
         let pool = self.reservation.pool();
         let room = (pool.limit() / POOL_SHARE).saturating_sub(pool.used_by(Consumer::Transfer));
         self.reservation.bytes() + room.min(pool.available())
@@ -68,7 +71,7 @@ impl State {
     /// Reserves the saved bytes and `more`. Returns `false` if it has given up instead, since they exceed `bytes_max`.
     fn reserve(&mut self, more: usize, bytes_max: usize) -> bool {
         let bytes = self.saved_bytes() + more;
-        let fits = bytes <= bytes_max || !self.may_fail;
+        let fits = bytes <= bytes_max;
         if !fits {
             self.unread = Unread::Lost;
         }
