@@ -316,6 +316,11 @@ fn a_distributed_rename_holds_its_second_copy_in_working_memory_and_evicts_nothi
         assert_eq!(node.info("evicted_keys"), 0);
         node.expect_ok("CONFIG SET max-working-memory 1mb");
     }
+    let script = "for i = 1, 40 do redis.call('APPEND', KEYS[2], string.rep('x', 50000)) redis.call('DEL', KEYS[2]) end return 1";
+    assert_eq!(
+        client.call(&["EVAL", script, "2", "a", "b"]).integer(),
+        Some(1)
+    );
     let script = "for i = 1, 40 do redis.call('RPUSH', KEYS[2], string.rep('x', 50000)) end";
     assert!(
         client

@@ -173,8 +173,10 @@ fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, Co
         return Ok(Stepped::Paused);
     }
 
-    let reserved = intents(call)?.reserved_bytes(id);
-    check_staging(call, reserved, &done.changes)?;
+    let staged_bytes = match step.is_dry_run {
+        true => intents(call)?.reserved_bytes(id),
+        false => check_staging(call, id, &done.changes)?,
+    };
     let (database, anchor) = (call.database, call.request.arg(2));
     let partition = call.node.engine.store().partition_of(anchor);
     call.node.distributed.has_intents[partition.index()].store(true, Relaxed);
@@ -203,7 +205,7 @@ fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, Co
         intent.events.extend(done.events);
     }
     let (has_changes, node) = (!intent.changes.is_empty(), call.node);
-    intents(call)?.reserve(id, node.engine.working_memory(), reserved + added_bytes);
+    intents(call)?.reserve(id, node.engine.working_memory(), staged_bytes);
     Ok(Stepped::Done {
         token: next,
         has_changes,
@@ -212,14 +214,29 @@ fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, Co
     })
 }
 
-/// Refuses changes with which an intent would exceed the whole pool. A step has found room for its own, and waiting would not help.
-fn check_staging(call: &Call<'_, '_>, reserved: usize, changes: &Changes) -> CommandResult {
-    let staged = changes.values().flat_map(|it| it.values());
-    let bytes = reserved + staged.map(|it| it.effects.len()).sum::<usize>();
+/// Returns the size of an intent with further changes, unless that exceeds the whole pool. A step has found room for its
+/// own, and waiting would not help.
+fn check_staging(
+    call: &mut Call<'_, '_>,
+    id: u64,
+    changes: &Changes,
+) -> Result<usize, CommandError> {
+    let table = intents(call)?;
+    let mut bytes = table.reserved_bytes(id);
+    for (key, databases) in changes {
+        let earlier = table.all.get(&id).and_then(|it| it.changes.get(key));
+        for (database, later) in databases {
+            let replaced = earlier
+                .and_then(|it| it.get(database))
+                .filter(|_| later.replaces);
+            bytes = bytes.saturating_sub(replaced.map_or(0, |it| it.effects.len()));
+            bytes += later.effects.len();
+        }
+    }
     if bytes > call.node.engine.working_memory().limit() {
         reserve(call.node, bytes).map_err(|error| CommandError::Bytes(error.to_line().to_vec()))?;
     }
-    Ok(())
+    Ok(bytes)
 }
 
 /// Adds the changes of a step to an intent. Returns by how many bytes that has grown.
