@@ -213,7 +213,7 @@ pub(super) fn open(
         checkpoint: checkpoint.as_ref(),
         log: &recovery,
         unsettled: unsettled::Unsettled::of(&recovery),
-        spilling: Default::default(),
+        spill_failed: Default::default(),
         untimed,
         threads: options.threads.max(1),
         gate: crate::lock::RwLock::new(()),

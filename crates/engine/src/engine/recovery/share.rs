@@ -35,8 +35,8 @@ pub(super) struct Load<'a> {
     pub checkpoint: Option<&'a Checkpoint>,
     pub log: &'a Recovery,
     pub unsettled: Unsettled<'a>,
-    /// Held while recorded replies are spilled.
-    pub spilling: Mutex<(), { place::TABLE }>,
+    /// Whether recorded replies could not be spilled. Held while they are.
+    pub spill_failed: Mutex<bool, { place::TABLE }>,
     pub untimed: Option<Untimed>,
     pub threads: usize,
     /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
@@ -103,9 +103,9 @@ impl Load<'_> {
 
     fn spill_replies(&self) {
         if self.engine.working_memory().used_by(Consumer::Reply) > REPLY_BYTES {
-            let _alone = self.spilling.lock();
+            let mut failed = self.spill_failed.lock();
             // A node must start with a full disk too. It reports the error once it runs.
-            let _ = self.engine.spill_replies(REPLY_BYTES);
+            *failed = *failed || self.engine.spill_replies(REPLY_BYTES).is_err();
         }
     }
 
