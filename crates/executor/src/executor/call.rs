@@ -229,7 +229,7 @@ impl Call<'_, '_> {
             && offset as usize > UNCHECKED_BYTES
         {
             let found = self.transaction.find(self.database, key);
-            let zeros = (offset as usize).saturating_sub(found.map_or(0, |it| it.value().len()));
+            let zeros = (offset as usize).saturating_sub(found.map_or(0, |it| it.value_bytes()));
             if zeros > UNCHECKED_BYTES {
                 check_growth(self.node, self.transaction, zeros)?;
             }
