@@ -9,7 +9,7 @@ use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::seal;
 use crate::executor::offload::Haste;
 use crate::executor::session::Origin;
-use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::executor::{Call, CommandError, Control, Deferred, cold, reply_limit};
 use crate::node::Node;
 use crate::node::reply_memory::ReplyMemory;
@@ -176,9 +176,11 @@ pub(super) fn call_control(
     let (resp, session) = (opening.session.origin.resp, opening.session);
     // The handler borrows the whole session.
     let mut memory = std::mem::take(&mut session.outstanding.memory);
-    // A reply is refused only if its command can run again. Operators need theirs during a shortage.
+    // A reply is refused only if its command can run again, which the read of a search cursor can't. Operators need theirs
+    // during a shortage.
     let is_final = (spec.flags).intersects(Flags::ADMIN | Flags::PUBSUB | Flags::INTERNAL)
-        || matches!(spec.name, "ft.cursor|read" | "hello");
+        || spec.flags.contains(Flags::ABOUT_CONNECTION)
+        || spec.categories.contains(Categories::SEARCH);
     let may_overdraw = std::mem::replace(&mut memory.may_overdraw, is_final);
     let mut control = Control {
         request,

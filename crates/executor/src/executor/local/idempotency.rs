@@ -9,7 +9,7 @@ use crate::engine::Transaction;
 use crate::executor::reply::REPLY_LOST;
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Session;
-use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Handler, KeyFlags, key_access};
 use crate::executor::{CommandError, table};
 use crate::replication::Operation;
 use crate::store::Known;
@@ -160,12 +160,13 @@ impl Once {
 }
 
 fn may_return_values(spec: &CommandSpec, request: Request<'_>) -> bool {
-    match spec.name {
-        // Their key specifications are those of Redis, which lack `ACCESS`.
-        "xclaim" | "xautoclaim" => !request.iter().any(|it| it.eq_ignore_ascii_case(b"justid")),
-        _ => (spec.key_specs.iter())
-            .any(|it| key_access::flags(it, request).contains(KeyFlags::ACCESS)),
+    // The commands that claim entries have Redis' key specifications, which lack `ACCESS`.
+    if spec.categories.contains(Categories::STREAM)
+        && spec.docs.arguments.iter().any(|it| it.token == "JUSTID")
+    {
+        return !request.iter().any(|it| it.eq_ignore_ascii_case(b"justid"));
     }
+    (spec.key_specs.iter()).any(|it| key_access::flags(it, request).contains(KeyFlags::ACCESS))
 }
 
 /// Returns whether the leader that executes a request records the id that a client gives it.
