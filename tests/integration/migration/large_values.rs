@@ -34,11 +34,9 @@ fn a_snapshot_outlives_more_old_values_than_the_pool_has_room_for() {
             "MOVE {a}zset 1",
             "RENAME {a}string {a}text",
             "SETRANGE {a}text 2000000 changed",
-            // In one transaction, the edit finds the snapshot's share used up.
-            "MULTI",
+            // The edit after this finds the snapshot's share used up.
             "DEL {f}1 {f}2 {f}3",
             &format!("SETRANGE {{a}}text 0 {}", "y".repeat(50_000)),
-            "EXEC",
         ],
     );
     wait_until("the old values have left memory", || {
