@@ -286,11 +286,17 @@ pub async fn evict_clients(node: Arc<Node>) {
         ticks.tick().await;
         let config = node.config.load();
         let limit = config.maxmemory_clients.bytes(config.maxmemory);
+        let spare_bytes = node.room_for_replies(&config).unwrap_or(0);
         drop(config);
         let (clients, setting) = match limit.map(|bytes| node.clients.above_memory_limit(bytes)) {
             Some(above) if !above.is_empty() => (above, "maxmemory-clients"),
             _ => (
-                slow.choose(&node.clients, node.engine.working_memory(), node.now_ms()),
+                slow.choose(
+                    &node.clients,
+                    node.engine.working_memory(),
+                    spare_bytes,
+                    node.now_ms(),
+                ),
                 "max-working-memory",
             ),
         };

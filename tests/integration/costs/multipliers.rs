@@ -6,7 +6,7 @@ use coterie_sweep::Variables;
 
 use super::meter::excess_memory;
 
-/// These are in the notation of the sweep, with 300 repetitions. `$M` is a megabyte.
+/// These are in the notation of the sweep, with 250 repetitions. `$M` is a megabyte.
 const DATA: &str = r#"SET k $M ; SADD s $M ; HSET h f $M ; ZADD z 1 $M ; RPUSH l << k >> ; ARSET a 0 $M ;
     VADD v VALUES 2 1 1 $M ; << XADD x $j f v ; >> XGROUP CREATE x g 0 ; TS.ADD t 1 1 ; TS.ADD t 10000000 1 ;
     JSON.SET j $ [<<[],>>"$M"] ; FT.CREATE i SCHEMA t TAG"#;
@@ -33,7 +33,7 @@ const REFUSED: &[&str] = &[
     "JSON.GET j INDENT $M",
     "JSON.GET j $[<<-1,>>0]",
     r#"JSON.ARRAPPEND j $[*] "$M""#,
-    "FT.AGGREGATE i * LOAD 900 << f AS c$j >>",
+    "FT.AGGREGATE i * LOAD 1 f << APPLY upper(@@f) AS c$j >>",
     "EVAL 'return {<<ARGV[1],>>}' 1 k $M",
     "EVAL 'return #cjson.encode({<<ARGV[1],>>})' 1 k $M",
     "EVAL 'return #cmsgpack.pack({<<ARGV[1],>>})' 1 k $M",
@@ -45,7 +45,7 @@ const REFUSED: &[&str] = &[
 fn run(client: &mut Connection, template: &str) -> Vec<Reply> {
     let megabyte = "x".repeat(1_000_000);
     let fill = |word: &Vec<u8>| String::from_utf8_lossy(word).replace("$M", &megabyte);
-    let commands = Variables::new(300, false).commands(template);
+    let commands = Variables::new(250, false).commands(template);
     client.pipeline(&Vec::from_iter(
         commands
             .iter()

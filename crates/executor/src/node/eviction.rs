@@ -170,6 +170,15 @@ impl Node {
         !self.has_memory_for(config, 0)
     }
 
+    /// Returns how far the replies of executed requests may exceed the pool; `None` without a limit for data. That is half
+    /// of the room that data has left, since they are copied once.
+    #[doc(hidden)]
+    pub fn room_for_replies(&self, config: &Config) -> Option<usize> {
+        self.eviction(config)?;
+        let limit = self.own_limit(config, 0)? as usize;
+        Some(limit.saturating_sub(self.engine.store().allocated_bytes()) / 2)
+    }
+
     /// Returns whether this many more bytes of data would keep memory within its limit.
     pub fn has_memory_for(&self, config: &Config, bytes: usize) -> bool {
         let total = || (self.engine.store().allocated_bytes() + bytes) as u64;

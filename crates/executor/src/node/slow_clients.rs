@@ -30,11 +30,12 @@ struct Progress {
 
 impl SlowClients {
     /// Returns the largest of the stalled clients, as many as end the shortage. If clients keep overdrawing the pool by
-    /// half, even those that make progress are chosen. To be called several times a second.
+    /// half plus `spare_bytes`, even those that make progress are chosen. To be called several times a second.
     pub fn choose(
         &mut self,
         clients: &Registry,
         pool: &MemoryPool,
+        spare_bytes: usize,
         now_ms: u64,
     ) -> Vec<Arc<Client>> {
         self.leaving
@@ -42,7 +43,8 @@ impl SlowClients {
         let leaving = self.leaving.iter().map(|(_, bytes, _)| bytes).sum();
         let buffers = (pool.used_by(Consumer::Client) + pool.used_by(Consumer::Reply))
             .saturating_sub(leaving);
-        let mut overrun = buffers.saturating_sub(pool.limit().saturating_add(pool.limit() / 2));
+        let tolerated = pool.limit().saturating_add(pool.limit() / 2 + spare_bytes);
+        let mut overrun = buffers.saturating_sub(tolerated);
         // A message to many subscribers overdraws it for a moment, however fast they read.
         let was_overrun = std::mem::replace(&mut self.was_overrun, overrun > 0);
         let (mut shortage, mut chosen) = (
@@ -118,7 +120,11 @@ mod tests {
         let mut chosen = |limit_mib: usize, now_ms| {
             pool.set_limit(limit_mib << 20);
             clients.get(1).unwrap().traffic.output_bytes.add(1);
-            Vec::from_iter(slow.choose(&clients, &pool, now_ms).iter().map(|it| it.id))
+            Vec::from_iter(
+                slow.choose(&clients, &pool, 0, now_ms)
+                    .iter()
+                    .map(|it| it.id),
+            )
         };
         assert!(chosen(8, 0).is_empty() && chosen(9, 1000).is_empty());
         assert_eq!(chosen(8, 1000), [2]);

@@ -57,7 +57,10 @@ impl Collected {
                 // A dropped reply may hold a popped element. So the first one always fits, and later ones may also take
                 // the room that data has left.
                 let excess = self.bytes.saturating_sub(pool.limit());
-                if excess > 0 && !node.has_memory_for(&node.config.load(), excess) {
+                if node
+                    .room_for_replies(&node.config.load())
+                    .is_some_and(|room| excess > room)
+                {
                     return reply_limit::TOO_LARGE.to_vec();
                 }
                 memory.resize(bytes);
