@@ -165,6 +165,8 @@ fn work_that_begins_again_on_another_thread_has_its_effect_once() {
     let fill = r#"EVAL "for i = 1, 20000 do redis.call('XADD', 'long', i, 'f', i) redis.call('ZADD', 'z', i, i) end" 2 long z"#;
     same_on_both(one_worker, |server| {
         let mut c = server.connect();
+        // On a busy machine, the default would stop the script that fills the keys.
+        c.expect_ok("CONFIG SET lua-time-limit 600000");
         c.add_numbers("RPUSH", "list", 100_000);
         [
             "WATCH n new",
