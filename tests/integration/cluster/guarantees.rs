@@ -126,6 +126,20 @@ fn wait_tells_how_many_replicas_have_it() {
 }
 
 #[test]
+fn wait_at_the_leader_needs_no_answer_from_a_frozen_follower() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "single"));
+    let leader = cluster.only_leader();
+    let mut client = cluster.client(leader);
+    client.expect_ok("SET key value");
+    assert_eq!(client.run("WAIT 2 0"), Reply::Integer(2));
+    let calls = cluster.client((leader + 1) % 3).run("INFO commandstats");
+    assert!(!calls.text().contains("cmdstat_wait:"), "{calls}");
+    cluster.stop((leader + 1) % 3);
+    client.expect_ok("SET key other");
+    assert_eq!(client.run("WAIT 1 2000"), Reply::Integer(1));
+}
+
+#[test]
 fn wait_counts_no_node_that_does_not_hold_the_key() {
     let mut cluster = Cluster::start(Setup::new(5, Link::Loopback));
     cluster.wait_until_settled(5);

@@ -29,6 +29,21 @@ fn a_sync_of_one_small_write_writes_a_few_pages() {
 }
 
 #[test]
+fn waitaof_syncs_a_pop_that_was_blocked() {
+    let mut options = Options::new(Program::Subject).durability("os");
+    options.is_cold = false;
+    let server = Server::start(options);
+    let [mut worker, mut producer] = [(); 2].map(|()| server.connect());
+    worker.send(b"BLPOP jobs 0\r\n").unwrap();
+    wait_until("it is blocked", || producer.info("blocked_clients") == 1);
+    let syncs = producer.info("log_syncs");
+    producer.run("RPUSH jobs first");
+    assert_eq!(worker.read().items()[1].text(), "first");
+    assert_eq!(worker.run("WAITAOF 1 0 0").items()[0].integer(), Some(1));
+    assert!(producer.info("log_syncs") > syncs);
+}
+
+#[test]
 fn info_counts_clients_as_they_change_their_state_and_leave() {
     let server = Server::subject();
     let mut observer = server.connect();

@@ -170,8 +170,8 @@ fn integer(reply: &[u8]) -> Option<usize> {
 
 /// Returns the log offset that other nodes must have reached.
 fn written(call: &Control<'_, '_>) -> LogOffset {
-    if call.session.origin.forwarded {
-        // The node of the client does not know where its writes are in this log.
+    if call.session.origin.forwarded || call.session.writes_elsewhere {
+        // The client's session does not know where its writes are in this log.
         return call.node.engine.log().appended();
     }
     call.session.last_write.unwrap_or(LogOffset::ZERO)

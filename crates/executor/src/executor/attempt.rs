@@ -130,8 +130,6 @@ impl<'c> Context<'c> {
         if multi::is_queued(session, spec) {
             return Break(self.enqueue(call));
         }
-        session.writes_elsewhere |=
-            self.batch.routes.is_some() && multi::flags(session, spec).may_write();
         if matches!(spec.parts, Parts::Cleared { .. })
             && let Some(reply) = catalog::flush(node, session, spec, request)
         {
@@ -151,7 +149,12 @@ impl<'c> Context<'c> {
             self.finish_forwarded(call);
             return Break(Outcome::Replied);
         }
-        Break(match route(node, session, spec, request, self.batch) {
+        let routed = route(node, session, spec, request, self.batch);
+        // A command without a route may send requests of its own.
+        session.writes_elsewhere |= self.batch.routes.is_some()
+            && matches!(routed, Ok(Routed::Elsewhere(..) | Routed::Here(None)))
+            && multi::flags(session, spec).may_write();
+        Break(match routed {
             Ok(Routed::Here(here)) => return Continue(here),
             Ok(Routed::Elsewhere(way, order)) => self.execute_elsewhere(call, way, order),
             Ok(Routed::Later(delay)) => Outcome::Later(delay),
@@ -397,6 +400,7 @@ impl<'c> Context<'c> {
     #[inline(never)]
     fn defer(&mut self, (command, request): Found<'_>, reply: Deferred) -> Pending {
         let (node, withheld) = (self.node, self.session.end_command());
+        self.session.writes_elsewhere |= command.spec.flags.may_write();
         let began = std::mem::replace(&mut self.batch.ticks, node.ticks.raw());
         Pending::new(node, reply, command, request, self.session, began, withheld)
     }

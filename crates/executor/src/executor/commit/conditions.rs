@@ -196,6 +196,8 @@ pub(crate) fn hold_reply(
     if is_final && levels.term.is_some() {
         return hold_write(&mut session.outstanding, *partition, reply);
     }
+    // It may be executed again.
+    session.writes_elsewhere |= !is_final && spec.flags.may_write();
     let subject = subject_of(spec, request, *partition);
     note_outstanding(session, batch, subject, request, reply);
 }

@@ -120,7 +120,6 @@ pub(super) fn reroute(
     if previous.term.is_some() && previous.write.is_empty() {
         let ((routes, _), replication) = (cx.batch.routes.as_ref()?, cx.node.replication()?);
         let (_, term) = as_leader(replication, routes, session, spec, request)?;
-        session.writes_elsewhere |= spec.flags.may_write();
         return Some(Rerouted { term: Some(term) });
     }
     let has_index = |ticket| follower::has_index(cx.batch, ticket, partition);

@@ -72,7 +72,7 @@ pub struct Session {
     pub watched: Vec<Watched>,
     /// End of the last log record that the connection has written (`WAIT`).
     pub last_write: Option<LogOffset>,
-    /// Whether it may have written through other nodes.
+    /// Whether it may have writes that `last_write` does not cover, because another node or session has executed them.
     pub writes_elsewhere: bool,
     /// Whether to close the connection once the replies so far are sent.
     pub close_after_reply: bool,
