@@ -157,13 +157,16 @@ impl<V: View + ?Sized> View for Arc<V> {
     }
 }
 
+/// A look changes nothing, and so needs none of the accounting of a [`PartitionGuard`].
 impl View for Store {
     fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
-        visit(&self.lock_for(id, database));
+        let halves = self.partitions[id.index()].0.lock_nth(id.0);
+        visit(halves.get(halves.half_of(database)));
     }
 
     fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
-        self.lock(id).halves.all().for_each(visit);
+        let halves = self.partitions[id.index()].0.lock_nth(id.0);
+        halves.all().for_each(visit);
     }
 }
 
