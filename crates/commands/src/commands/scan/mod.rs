@@ -8,6 +8,7 @@ mod options;
 mod table;
 mod walk;
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::executor::Walked;
 use crate::executor::call::at_once;
 use crate::executor::forward::scatter::{self, Share, replies_of};
 use crate::executor::forward::whole_partitions::WholePartitions;
-use crate::executor::reply::{encoded, error};
+use crate::executor::reply::{Refusal, Status, encoded, error};
 use crate::executor::reply_limit;
 use crate::executor::routing::router::MOVING;
 use crate::executor::session::Origin;
@@ -72,13 +73,14 @@ impl Filter {
 }
 
 fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let (limit, resp) = (limit_of(control), control.session.origin.resp);
+    answer(control, keys_here, move |shares| {
+        ready(concatenate(replies_of(shares), resp, limit))
+    })
+}
+
+fn keys_here(control: &Control<'_, '_>) -> Deferred {
     let limit = limit_of(control);
-    if let Some(shares) = spread(control)? {
-        let resp = control.session.origin.resp;
-        return Ok(Box::pin(async move {
-            concatenate(replies_of(shares.await), resp, limit)
-        }));
-    }
     let filter = Filter::new(control.request.arg(1));
     let walk = Walk::new(
         control,
@@ -87,12 +89,12 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     );
     let resp = control.session.origin.resp;
     let memory = ReplyMemory::new(control.node.engine.working_memory());
-    Ok(match control.transaction.as_deref() {
+    match control.transaction.as_deref() {
         Some(transaction) => at_once(names(walk.over(transaction), filter, resp, (limit, memory))),
         None => leased(control, asked(control), |data| {
             names(walk.over(data), filter, resp, (limit, memory))
         }),
-    })
+    }
 }
 
 /// Returns the limit of a reply, in bytes. Within a transaction, it may go to a script instead of a client.
@@ -144,7 +146,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         count: options.count,
         limit: limit_of(control),
         filter,
-        whole: WholePartitions::new(control.node, &control.session.origin.clone()),
+        whole: WholePartitions::new(control.node, &control.session.origin),
         resp: control.session.origin.resp,
     };
     let asked = scatter::asked_for(control.node, control.session);
@@ -159,8 +161,9 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     {
         let (node, origin) = (control.node.clone(), control.session.origin.clone());
         let request = OwnedRequest::from(control.request);
+        let own = leads_all(control).then(|| scan_here(control, slice, walk));
         return Ok(Box::pin(over_leaders(
-            node, origin, partition, asked, request,
+            node, origin, partition, asked, request, own,
         )));
     }
     if let Some(partition) = slice.elsewhere(&walk) {
@@ -173,27 +176,44 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             node, origin, partition, asked, request,
         )));
     }
-    Ok(match control.transaction.as_deref() {
+    Ok(scan_here(control, slice, walk))
+}
+
+fn scan_here(control: &Control<'_, '_>, slice: Slice, walk: Walk<()>) -> Deferred {
+    match control.transaction.as_deref() {
         Some(transaction) => at_once(slice.of(walk.over(transaction))),
         None => leased(control, walk.partition().into_iter().collect(), |data| {
             slice.of(walk.over(data))
         }),
-    })
+    }
 }
 
-/// Has the leaders of partitions continue a scan, one after the other, until one finds a key or the scan is over.
+/// Has the leaders of partitions continue a scan, one after the other, until one finds a key or the scan is over. This node's
+/// `own` attempt comes first.
 async fn over_leaders(
     node: Arc<Node>,
     origin: Origin,
     mut partition: PartitionId,
     asked: Option<Arc<[PartitionId]>>,
     mut request: OwnedRequest,
+    mut own: Option<Deferred>,
 ) -> Vec<u8> {
     let mut left = HOPS_MAX;
     loop {
-        let (node, origin) = (node.clone(), origin.clone());
-        let sent = request.clone();
-        let reply = scatter::where_it_is(node, origin, partition, asked.clone(), sent).await;
+        let reply = match own_reply(own.take()).await {
+            Some(reply) => reply,
+            None => {
+                let (node, origin, sent) = (node.clone(), origin.clone(), request.clone());
+                Box::pin(scatter::where_it_is(
+                    node,
+                    origin,
+                    partition,
+                    asked.clone(),
+                    sent,
+                ))
+                .await
+            }
+        };
         left -= 1;
         let Some((next, text)) = cursor_without_keys(&reply).filter(|_| left > 0) else {
             return reply;
@@ -207,6 +227,9 @@ async fn over_leaders(
 
 /// Returns where a scan goes on that has found nothing so far: its partition, and the cursor. `None` if it has, or is over.
 fn cursor_without_keys(reply: &[u8]) -> Option<(PartitionId, &[u8])> {
+    if !reply.ends_with(b"*0\r\n") {
+        return None;
+    }
     let parts = frame::elements(reply)?;
     let [cursor, b"*0\r\n"] = parts[..] else {
         return None;
@@ -273,14 +296,15 @@ impl Slice {
 }
 
 fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    if let Some(shares) = spread(control)? {
-        // The user needs no permission to count keys.
-        let (node, mut origin) = (control.node.clone(), control.session.origin.internal());
-        origin.forwarded = false;
-        return Ok(Box::pin(async move {
-            any_of(&node, &origin, shares.await).await
-        }));
-    }
+    // The user needs no permission to count keys.
+    let (node, mut origin) = (control.node.clone(), control.session.origin.internal());
+    origin.forwarded = false;
+    answer(control, randomkey_here, move |shares| async move {
+        any_of(&node, &origin, shares).await
+    })
+}
+
+fn randomkey_here(control: &Control<'_, '_>) -> Deferred {
     let choice = Choice {
         database: control.session.origin.database,
         now_ms: control.now_ms,
@@ -292,12 +316,12 @@ fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         Cursor::START,
         control.session.request.partitions.clone(),
     );
-    Ok(match control.transaction.as_deref() {
+    match control.transaction.as_deref() {
         Some(transaction) => at_once(choice.of(transaction, walk.over(transaction))),
         None => leased(control, asked(control), |data| {
             choice.of(data.clone(), walk.over(data))
         }),
-    })
+    }
 }
 
 /// Has a reply made from this node's data once it is sure that no other node has taken its partitions over (R8). It can't
@@ -419,20 +443,21 @@ fn keys_in(data: &impl View, id: PartitionId, database: DatabaseId) -> usize {
 /// `DBSIZE`: expired keys count until they are removed, as in Redis.
 fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = control.session.origin.resp;
-    if let Some(shares) = spread(control)? {
-        return Ok(Box::pin(async move {
-            scatter::combine(&replies_of(shares.await), resp, |reply, sum| {
-                reply.integer(sum)
-            })
-        }));
-    }
+    answer(control, dbsize_here, move |shares| {
+        let replies = replies_of(shares);
+        ready(scatter::combine(&replies, resp, |it, sum| it.integer(sum)))
+    })
+}
+
+fn dbsize_here(control: &Control<'_, '_>) -> Deferred {
+    let resp = control.session.origin.resp;
     let (database, partitions) = (control.session.origin.database, asked(control));
-    Ok(match control.transaction.as_deref() {
+    match control.transaction.as_deref() {
         Some(transaction) => at_once(size(transaction, database, partitions, resp)),
         None => leased(control, asked(control), |data| {
             size(data, database, partitions, resp)
         }),
-    })
+    }
 }
 
 async fn size<V: View>(
@@ -444,6 +469,36 @@ async fn size<V: View>(
     let sizes = partitions.iter().map(|id| keys_in(&data, *id, database));
     let total: usize = sizes.sum();
     encoded(resp, |reply| reply.integer(total as i64))
+}
+
+/// Answers a command from the data `here` if that is all it covers, and otherwise by combining the replies of several nodes.
+fn answer<F: Future<Output = Vec<u8>> + Send + 'static>(
+    control: &Control<'_, '_>,
+    here: fn(&Control<'_, '_>) -> Deferred,
+    combine: impl FnOnce(Vec<Share>) -> F + Send + 'static,
+) -> Result<Deferred, CommandError> {
+    let Some(shares) = spread(control)? else {
+        return Ok(here(control));
+    };
+    let own = leads_all(control).then(|| here(control));
+    Ok(Box::pin(async move {
+        match own_reply(own).await {
+            Some(reply) => reply,
+            None => combine(shares.await).await,
+        }
+    }))
+}
+
+/// Returns whether a command covers all partitions, and this node leads their group.
+fn leads_all(control: &Control<'_, '_>) -> bool {
+    let whole = WholePartitions::new(control.node, &control.session.origin);
+    whole.is_some_and(|it| it.leads_group())
+        && scatter::asked_for(control.node, control.session).is_none()
+}
+
+/// Returns the reply of this node's own attempt; `None` if there is none, or if the node may have been deposed meanwhile.
+async fn own_reply(attempt: Option<Deferred>) -> Option<Vec<u8>> {
+    Some(attempt?.await).filter(|reply| Status::of(reply) != Status::Refused(Refusal::WrongNode))
 }
 
 /// Executes the command on nodes that together hold all partitions it covers. `None` if there are no other nodes, or if

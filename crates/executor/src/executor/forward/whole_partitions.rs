@@ -81,7 +81,8 @@ impl WholePartitions {
         self.leads_group() || partitions.iter().all(|id| self.is_here(*id))
     }
 
-    fn leads_group(&self) -> bool {
+    /// Returns whether this node answers for all partitions, as the leader of their group.
+    pub fn leads_group(&self) -> bool {
         let leader = self.node.replication().map(|it| it.leader(PartitionId(0)));
         matches!(leader, Some(Leader::Own(term)) if term.is_grouped())
             && self.has_one_leader(PartitionId(0))
