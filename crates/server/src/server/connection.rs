@@ -44,7 +44,7 @@ pub use dormant::Dormant;
 
 /// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
-/// For so long, the replies of pipelined search queries gather. Sending each alone takes a quarter of a query's time.
+/// For so long, the replies of pipelined queries and scans gather. Sending each alone takes a quarter of a query's time.
 const GATHER_FOR: Duration = Duration::from_micros(500);
 
 /// A byte stream to a client: TCP, TLS or a Unix socket.
@@ -315,10 +315,10 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Returns whether the deferred command is a search query that may run before the earlier replies are sent.
+    /// Returns whether the deferred command is a query or scan that may run before the earlier replies are sent.
     fn may_gather(&self, since: &mut Option<Instant>) -> bool {
         let command = table::by_name(self.session.last_command.as_bytes());
-        let may = command.is_some_and(|it| it.spec.is_query())
+        let may = command.is_some_and(|it| it.spec.is_query() || it.spec.reads_all_partitions())
             && !self.is_listening()
             && self.output.unsent() < FLUSH_BYTES
             && since.get_or_insert_with(Instant::now).elapsed() < GATHER_FOR;

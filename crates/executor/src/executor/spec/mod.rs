@@ -279,6 +279,12 @@ impl CommandSpec {
             || self.flags.intersects(Flags::FAST | Flags::READONLY)
     }
 
+    /// Returns whether it may read any partition, and changes nothing.
+    #[doc(hidden)]
+    pub fn reads_all_partitions(&self) -> bool {
+        self.locks.is_all() && self.flags.contains(Flags::READONLY)
+    }
+
     /// Returns whether it reads an index.
     pub fn is_query(&self) -> bool {
         matches!(self.handler, Handler::Deferred(_))
