@@ -19,9 +19,10 @@ use super::indexes;
 use crate::executor::admission::{Source, admit};
 use crate::executor::distributed::{self, SEEN};
 use crate::executor::forward::scripts;
+use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::local::run;
 use crate::executor::local::transaction::Opening;
-use crate::executor::reply::write_error;
+use crate::executor::reply::{Replies, encoded, write_error};
 use crate::executor::reply_limit::Budget;
 use crate::executor::routing::router::{
     CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
@@ -32,7 +33,9 @@ use crate::executor::spec::CommandSpec;
 use crate::executor::statistics::{
     Pending, count_errors_within, finish, finish_forwarded, show_script,
 };
-use crate::executor::{Call, CommandError, CommandResult, Deferred, execute_one, table};
+use crate::executor::{
+    Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,
+};
 use crate::node::Node;
 
 /// First word of the request that the origin inserts where a forwarded transaction changes its database.
@@ -78,7 +81,8 @@ pub fn watch(
     node: &Arc<Node>,
     session: &mut Session,
     request: Request<'_>,
-) -> Result<Deferred, CommandError> {
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
     let keys: Vec<&[u8]> = request.iter().skip(1).collect();
     let store = node.engine.store();
     let partition = store.partition_of(keys[0]);
@@ -106,24 +110,44 @@ pub fn watch(
         });
     }
     let request = OwnedRequest::new(&words);
+    if answers.is_empty()
+        || seen_at_once(node, session, &request).is_some_and(|it| keep_fingerprints(&answers, &it))
+    {
+        ReplyWriter::new(out, session.origin.resp).ok();
+        return Ok(None);
+    }
     let (node, mut session) = (node.clone(), Session::of(session.origin.internal()));
-    Ok(Box::pin(async move {
-        let mut out = Vec::new();
-        if !answers.is_empty() {
-            let reply = execute_one(&node, &mut session, &request).await.bytes;
-            match fingerprints(&reply) {
-                Some(seen) if seen.len() == answers.len() => {
-                    for (answer, seen) in answers.iter().zip(seen) {
-                        // Only this future sets it.
-                        let _ = answer.set(seen);
-                    }
-                }
-                _ => return reply,
-            }
+    Ok(Some(Box::pin(async move {
+        let reply = execute_one(&node, &mut session, &request).await.bytes;
+        match keep_fingerprints(&answers, &reply) {
+            true => encoded(session.origin.resp, |reply| reply.ok()),
+            false => reply,
         }
-        ReplyWriter::new(&mut out, session.origin.resp).ok();
-        out
-    }))
+    })))
+}
+
+/// Returns the reply to [`SEEN`] if this node leads all keys, and has to wait for no lease, commit or lock. The connection's
+/// earlier commands need not be committed then, since they have taken effect here.
+fn seen_at_once(node: &Arc<Node>, session: &Session, request: &OwnedRequest) -> Option<Vec<u8>> {
+    let whole = WholePartitions::new(node, &session.origin)?;
+    if !whole.leads_group() || session.outstanding.orders_commands() {
+        return None;
+    }
+    let (mut session, mut replies) = (Session::of(session.origin.internal()), Replies::default());
+    let pipeline = Pipeline::new(std::slice::from_ref(request));
+    let is_final = begin(node, &mut session, pipeline, &mut replies).is_none();
+    is_final.then(|| replies.into_bytes())
+}
+
+/// Keeps the fingerprints in a reply to [`SEEN`]. Returns whether it has one for each key.
+fn keep_fingerprints(answers: &[Arc<OnceLock<u64>>], reply: &[u8]) -> bool {
+    let Some(seen) = fingerprints(reply).filter(|it| it.len() == answers.len()) else {
+        return false;
+    };
+    for (answer, seen) in answers.iter().zip(seen) {
+        answer.get_or_init(|| seen);
+    }
+    true
 }
 
 /// Drops keys whose `WATCH` has failed, since they are not watched.

@@ -60,7 +60,7 @@ fn watch(
         return Err(CommandError::line("ERR WATCH inside MULTI is not allowed"));
     }
     if batch.routes.is_some() {
-        return cluster::watch(node, session, request).map(Some);
+        return cluster::watch(node, session, request, out);
     }
     let (database, moment) = (session.origin.database, batch.moment);
     let mut keys = request.iter().skip(1);
