@@ -51,7 +51,10 @@ pub fn sorted<'e>(
     options: &Options<'_>,
     wanted: Range<usize>,
 ) -> Vec<&'e [u8]> {
-    let is_binary = options.store.is_some();
+    // Without any NUL, both orders are the same, and no comparison has to search for one.
+    let has_nul =
+        |it: &Weighed<'_>| matches!(&it.weight, Weight::Text(Some(text)) if text.contains(&0));
+    let is_binary = options.store.is_some() || !weighed.iter().any(has_nul);
     let compare = |one: &Weighed<'_>, other: &Weighed<'_>| {
         let order = compare(one, other, is_binary);
         if options.is_descending {
@@ -69,8 +72,7 @@ pub fn sorted<'e>(
     weighed.iter().map(|weighed| weighed.element).collect()
 }
 
-/// Compares two elements. Unless the result is stored (`is_binary`), texts are compared as C strings, which end with a
-/// NUL.
+/// Compares two elements. Unless `is_binary`, texts are compared as C strings, which end with a NUL.
 fn compare(one: &Weighed<'_>, other: &Weighed<'_>, is_binary: bool) -> Ordering {
     match (&one.weight, &other.weight) {
         (Weight::Score(score), Weight::Score(larger)) => score
