@@ -114,8 +114,9 @@ fn no_request_outgrows_the_container() {
     assert!(run(client, DATA).iter().all(|it| !it.is_error("")));
     check_refusals(&cluster, follower, &apis[follower]);
     check_subscribers(&cluster, follower);
-    let replies = client.pipeline(&vec![vec!["GETEX", "k"]; 120]);
-    assert_eq!(replies[0].bytes().map(<[u8]>::len), Some(1_000_000));
+    for reply in client.pipeline(&vec![vec!["GETEX", "k"]; 120]) {
+        assert_eq!(reply.bytes().map(<[u8]>::len), Some(1_000_000));
+    }
     assert_contained(&cluster, "GETEX");
 
     // These exceed the pool too, but free as much as they return.

@@ -7,6 +7,7 @@ mod connections;
 mod defragmentation;
 mod dormant;
 mod eviction;
+mod forwarded;
 mod keyspace;
 mod listeners;
 mod nesting;

@@ -20,7 +20,7 @@ use crate::node::usable_memory;
 pub const TOO_LARGE: &[u8] =
     b"-ERR The command was executed, but its reply exceeds max-reply-size or client-output-buffer-limit\r\n";
 /// Smallest limit, so that a wrong setting can still be inspected and corrected.
-const LIMIT_MIN: u64 = 1 << 20;
+pub(super) const LIMIT_MIN: u64 = 1 << 20;
 /// Largest default limit, unless strings may be larger than half of it.
 const DEFAULT_MAX: u64 = 1 << 30;
 

@@ -8,6 +8,7 @@ mod input;
 mod memory;
 mod native;
 mod offload;
+mod parts;
 mod pushes;
 mod replica;
 
@@ -262,7 +263,7 @@ impl<S: Stream> Connection<S> {
                     if self.may_gather(&mut gathers_since) =>
                 {
                     // The earlier replies are still sent if the query has to wait.
-                    self.settle().await;
+                    self.settle().await?;
                     self.resume(query).await?;
                 }
                 Progress::Suspended(outcome) => self.suspend(outcome).await?,
@@ -432,23 +433,28 @@ impl<S: Stream> Connection<S> {
         if self.incomplete {
             return Ok(());
         }
-        self.settle().await;
+        self.settle().await?;
         self.take_next_messages();
         self.send().await
     }
 
-    /// Waits until the replies are complete and may be sent.
-    async fn settle(&mut self) {
+    /// Waits until the replies are complete and may be sent. Large ones from other nodes are sent meanwhile, except for
+    /// the last part, and so requests may be read ahead.
+    async fn settle(&mut self) -> Result<(), End> {
         let outstanding = &self.session.outstanding;
         // Incomplete replies are never sent: a connection that is killed in the meantime sends nothing more.
         self.incomplete =
             outstanding.orders_commands() || !outstanding.barrier.conditions().is_empty();
-        commit::settle(&self.node, &mut self.session, &mut self.output.bytes).await;
+        let out = &mut self.output.bytes;
+        if let Some(remainder) = commit::settle(&self.node, &mut self.session, out).await {
+            Box::pin(self.send_parts(remainder)).await?;
+        }
         self.incomplete = false;
         self.track_output();
         if self.segment.is_some() {
             Box::pin(self.end_segment()).await;
         }
+        Ok(())
     }
 
     /// Sends settled replies, or as many as the client's limits ask for.

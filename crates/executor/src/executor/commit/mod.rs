@@ -6,28 +6,34 @@ pub(crate) mod conditions;
 mod forwarded;
 pub mod leader;
 mod read_repair;
+mod remainder;
 pub(super) mod walked;
 
 use std::sync::Arc;
 
-use coterie_base::working_memory::Consumer;
 use tokio::time::{Instant, timeout};
 
 use super::forward::batching;
-use super::forward::time_limit::{request_bytes, time_limit};
+use super::forward::time_limit::time_limit;
 use super::reply::{Edit, Replies, WRITE_UNKNOWN, apply, error};
-use super::reply_limit::{self, Budget};
 use super::session::{Origin, Session};
-use super::working_memory;
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
 use crate::replication::Replication;
+use forwarded::{Collected, Collector, Delivery};
 use read_repair::verify;
 
+pub use remainder::Remainder;
+
 /// Waits until a connection's replies in `out` may be sent, and corrects them. The usual cases reuse its memory.
+/// If other nodes have large replies, `out` gets only the first part, which is to be sent before the remainder is resumed.
 ///
 /// If it is cancelled while it waits for other nodes, the replies must not be sent.
-pub async fn settle(node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>) {
+pub async fn settle(
+    node: &Arc<Node>,
+    session: &mut Session,
+    out: &mut Vec<u8>,
+) -> Option<Box<Remainder>> {
     let (outstanding, origin) = (&mut session.outstanding, &session.origin);
     if let Some(local) = outstanding.only_local() {
         // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
@@ -40,10 +46,26 @@ pub async fn settle(node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>) 
         // There are only local reads, which wait for nothing. Their epoch may end.
         outstanding.release();
     } else if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
-        Box::pin(wait(outstanding.take(), node, origin, out)).await;
+        return Box::pin(wait_for_part(outstanding.take(), node, origin, out)).await;
     } else {
         Box::pin(wait_for_quorum(outstanding, node, origin, out)).await;
     }
+    None
+}
+
+async fn wait_for_part(
+    mut outstanding: Outstanding,
+    node: &Arc<Node>,
+    origin: &Origin,
+    out: &mut Vec<u8>,
+) -> Option<Box<Remainder>> {
+    let (mut edits, mut remainder) =
+        complete(&mut outstanding, node, origin, out.len(), Delivery::InParts).await;
+    if let Some(remainder) = &mut remainder {
+        remainder.split_off(origin, out, &mut edits);
+    }
+    apply(edits, out);
+    remainder
 }
 
 /// Returns whether the replies are final without a wait, and if so forgets their conditions.
@@ -89,22 +111,31 @@ pub(super) async fn corrections(
     origin: &Origin,
     written_bytes: usize,
 ) -> Vec<Edit> {
-    batching::send_all(node, &mut outstanding);
+    let delivery = Delivery::AtOnce;
+    let (edits, _) = complete(&mut outstanding, node, origin, written_bytes, delivery).await;
+    edits
+}
+
+/// Waits for everything except the forwarded requests that it returns as a remainder.
+async fn complete(
+    outstanding: &mut Outstanding,
+    node: &Arc<Node>,
+    origin: &Origin,
+    written_bytes: usize,
+    delivery: Delivery,
+) -> (Vec<Edit>, Option<Box<Remainder>>) {
+    batching::send_all(node, outstanding);
     let local = outstanding.barrier.local();
     local.reached(node.engine.log()).await;
     let Some(replication) = node.replication() else {
         if let Some(mut served) = outstanding.woken.take() {
             let _ = timeout(time_limit(node, 0), served.changed()).await;
         }
-        return Vec::new();
+        return (Vec::new(), None);
     };
-    let forwards = outstanding.forwards.iter();
-    let forwarded = forwards.map(|forward| request_bytes(forward.request.request()));
-    let batched = outstanding.batches.iter().map(|batch| batch.items.len());
-    let sent_bytes = forwarded.chain(batched).sum();
-    // The requests are kept for another attempt.
-    let _requests = working_memory::charge(node, Consumer::Command, sent_bytes);
-    let bytes = outstanding.record_bytes + sent_bytes;
+    let forwarded = outstanding.forwarded();
+    let mut collector = Collector::new(node, outstanding);
+    let bytes = outstanding.record_bytes + collector.request_bytes;
     let deadline = origin.deadline;
     let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
     let mut edits = Vec::new();
@@ -124,32 +155,23 @@ pub(super) async fn corrections(
             .await;
         }
     }
-    edits.reserve(outstanding.forwarded());
-    let mut replies = Budget::new(match origin.proxied {
-        // The caller gets all replies at once.
-        true => reply_limit::of_server(&node.config.load()).saturating_sub(written_bytes),
-        false => reply_limit::of_clients(&node.config.load()),
-    });
-    let mut collected = forwarded::Collected::default();
-    let insert = |at, reply, writes| {
-        let reply = collected.admit(node, origin, replies.admit(reply), writes);
-        edits.push((at..at, reply));
-    };
-    forwarded::collect(&mut outstanding, node, origin, &mut deadline, insert).await;
-    await_replicas(
-        &mut outstanding,
-        (replication, origin),
-        deadline,
-        &mut edits,
-    )
-    .await;
-    outstanding.messages.complete(node).await;
+    edits.reserve(forwarded);
+    let mut collected = Collected::new(node, origin, written_bytes, delivery);
+    let next = collector
+        .collect((node, origin), &mut deadline, &mut collected, &mut edits)
+        .await;
+    // A finished collector frees its ids before the other waits.
+    let (answered, paused) = (collector.answered, next.map(|at| (collector, at)));
+    await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+    outstanding.messages.complete(node, answered).await;
     if let Some(mut served) = outstanding.woken.take() {
         // Their node may be frozen, and this reply must still be in time.
         let _ = timeout(time_limit(node, 0) / 10, served.changed()).await;
     }
-    replies.enforce(node, &origin.client);
-    edits
+    collected.budget.enforce(node, &origin.client);
+    let messages = std::mem::take(&mut outstanding.messages);
+    let remainder = paused.map(|(collector, at)| Remainder::new(collector, messages, at));
+    (edits, remainder)
 }
 
 /// Like [`wait`], for the usual replies of a leader, which wait for nothing but replicas.
@@ -168,7 +190,7 @@ pub async fn wait_for_quorum(
         );
         await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
         apply(edits, out);
-        outstanding.messages.complete(node).await;
+        outstanding.messages.complete(node, 0).await;
     }
     outstanding.clear();
 }

@@ -20,6 +20,7 @@ use crate::replication::ordered::Partitions;
 
 /// Number of times that the rest of a batch is sent again after a retry. Otherwise, its bytes could be sent for each request.
 const RESENDS_MAX: u8 = 4;
+const NO_SCRIPT: &[u8] = b"-NOSCRIPT";
 
 /// The replies to a batch that was sent.
 pub(crate) struct BatchReplies {
@@ -65,6 +66,52 @@ impl BatchReplies {
         first_request(&self.batch.items[offset..]).expect("this node has encoded it")
     }
 
+    /// Returns whether a copy of the next request may have been executed without an answer.
+    pub fn has_lost_copy(&self) -> bool {
+        let operation = self.peek().and_then(|it| it.operation.as_deref());
+        self.is_lost || operation.is_some_and(Operation::is_given_up)
+    }
+
+    /// Passes over the next request if it is certain that no node has executed it. Returns whether it has.
+    pub fn skip_unexecuted(&mut self) -> bool {
+        let is_unexecuted = self.batch.call.is_none()
+            && !self.has_lost_copy()
+            && (self.ends.as_slice().first()).is_none_or(|end| *end == self.start);
+        if is_unexecuted {
+            self.next += 1;
+            self.ends.next();
+        }
+        is_unexecuted
+    }
+
+    /// Prepares for a wait for the client: takes the answer that is under way, and frees the ids unless a retry needs them.
+    pub async fn pause(&mut self, node: &Node, deadline: &mut Instant) {
+        if self.batch.call.is_some() {
+            self.receive(node, deadline).await;
+        }
+        let mut start = self.start;
+        let may_retry = self.ends.as_slice().iter().any(|end| {
+            let reply = &self.answer[std::mem::replace(&mut start, *end)..*end];
+            Status::of(reply).needs_leader()
+                || needs_other_partitions(reply)
+                || reply.starts_with(NO_SCRIPT)
+        });
+        if !self.is_lost && !may_retry {
+            self.batch.ids = None;
+        }
+        if self.ends.as_slice().is_empty() {
+            (self.answer, self.start) = (Bytes::new(), 0);
+        }
+    }
+
+    pub fn holds_ids(&self) -> bool {
+        self.batch.ids.is_some()
+    }
+
+    pub fn answer_bytes(&self) -> usize {
+        self.answer.len()
+    }
+
     /// Returns the next reply. Progress renews the `deadline`.
     pub async fn take(
         &mut self,
@@ -72,7 +119,9 @@ impl BatchReplies {
         origin: &Origin,
         deadline: &mut Instant,
     ) -> Vec<u8> {
-        if self.ends.as_slice().is_empty() && self.retried.is_empty() {
+        let sends_rest =
+            self.next > 0 && self.ends.as_slice().is_empty() && self.retried.is_empty();
+        if sends_rest || self.batch.call.is_some() {
             Box::pin(self.receive(node, deadline)).await;
         }
         let request = &self.batch.requests[self.next];
@@ -128,7 +177,7 @@ impl BatchReplies {
 
     /// Returns whether the leader lacks a script that this node has. A batch carries only digests, and a retry the text.
     fn needs_script_text(&self, node: &Node, reply: &[u8]) -> bool {
-        reply.starts_with(b"-NOSCRIPT")
+        reply.starts_with(NO_SCRIPT)
             && scripts::spelled_out(node, self.last_request().request()).is_some()
     }
 

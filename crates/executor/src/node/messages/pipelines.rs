@@ -19,8 +19,9 @@ pub(crate) struct PendingMessages {
     /// Whether the replies wait until other nodes have received this node's messages. The client's next message may come
     /// from another node, and must not overtake them.
     pub are_awaited: bool,
-    /// Messages that are published once the forwarded writes before them are answered.
-    held: Vec<Notice>,
+    /// Messages that are published once the forwarded writes before them are answered, each with the number of
+    /// forwarded requests before it.
+    held: Vec<(usize, Notice)>,
     ticket: Option<Ticket>,
 }
 
@@ -45,10 +46,13 @@ impl PendingMessages {
         self.ticket = None;
     }
 
-    /// Completes the replies, whose writes are committed or have failed.
-    pub async fn complete(&mut self, node: &Node) {
+    /// Completes the replies up to that of this many forwarded requests. Their writes are committed or have failed.
+    pub async fn complete(&mut self, node: &Node, answered: usize) {
         self.release();
-        for notice in std::mem::take(&mut self.held) {
+        for (_, notice) in self
+            .held
+            .extract_if(.., |(earlier, _)| *earlier <= answered)
+        {
             if let Notice::Published {
                 shard,
                 channel,
@@ -118,7 +122,8 @@ impl Node {
                 channel: channel.into(),
                 message: message.into(),
             };
-            outstanding.messages.held.push(notice);
+            let earlier = outstanding.forwarded();
+            outstanding.messages.held.push((earlier, notice));
             self.pubsub.receivers(shard, channel)
         } else {
             self.publish_after(&outstanding.barrier, shard, channel, message)

@@ -29,9 +29,9 @@ impl<S: Stream> Connection<S> {
 
     /// Like a flush and then a fill.
     pub(super) async fn idle(&mut self) -> Result<(), End> {
-        self.settle().await;
+        self.settle().await?;
         self.take_next_messages();
-        if self.output.unsent() <= SENT_BYTES_MAX {
+        if self.output.unsent() <= SENT_BYTES_MAX && !self.has_read_ahead {
             self.wait_in_rounds().await;
         }
         if self.output.unsent() > 0 {

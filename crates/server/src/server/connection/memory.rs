@@ -80,7 +80,12 @@ impl<S: Stream> Connection<S> {
 
     /// Gives that request its buffer, or drops it with an error.
     pub(super) async fn admit_request(&mut self) -> Result<(), End> {
-        self.settle().await;
+        let scanned_bytes = self.input.len();
+        self.settle().await?;
+        if self.input.len() > scanned_bytes {
+            // The request may be whole by now.
+            return Ok(());
+        }
         let announced = self.scanner.announced();
         let needed = buffers::final_size(&self.input, announced) + self.scanner.allocated_bytes();
         let bytes = self.admitted_bytes(needed);

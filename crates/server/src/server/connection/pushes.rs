@@ -222,16 +222,36 @@ impl<S: Stream> Connection<S> {
 
     /// Waits for the messages that the segment's replies may depend on, and places them. The replies must be complete.
     pub(super) async fn end_segment(&mut self) {
-        let &mut Segment {
-            is_pinned,
-            is_deferred,
-            was_blocked,
-            has_used_data,
-            ..
-        } = self.segment();
-        if is_deferred && !has_used_data {
+        let segment = self.segment();
+        if segment.is_deferred && !segment.has_used_data {
             return;
         }
+        self.await_messages().await;
+        self.place_messages();
+    }
+
+    /// The same for a part of its replies. Messages that follow the replies wait for the last part, which may have reads
+    /// that they invalidate.
+    pub(super) async fn end_part(&mut self) {
+        if self.segment.is_some() {
+            self.await_messages().await;
+            self.insert_messages();
+        }
+    }
+
+    /// Has the segment go on at the end of the output, after a part of its replies was sent.
+    pub(super) fn begin_part(&mut self) {
+        if let Some(segment) = &mut self.segment {
+            segment.start = self.output.bytes.len();
+        }
+    }
+
+    async fn await_messages(&mut self) {
+        let &mut Segment {
+            is_pinned,
+            was_blocked,
+            ..
+        } = self.segment();
         // With RESP2, messages and replies about data use different connections.
         if self.may_lag() && (is_pinned || self.session.origin.resp == RespVersion::Resp3) {
             let senders = match is_pinned || self.session.is_subscriber() {
@@ -257,7 +277,6 @@ impl<S: Stream> Connection<S> {
             node.tell_emptied();
         }
         self.collect_reads();
-        self.place_messages();
     }
 
     fn collect_reads(&mut self) {
@@ -266,8 +285,9 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    fn place_messages(&mut self) {
-        let Some(mut segment) = self.segment.take() else {
+    /// Inserts the messages that go before the segment's replies, and keeps the others.
+    fn insert_messages(&mut self) {
+        let Some(segment) = &mut self.segment else {
             return;
         };
         let mut before = Vec::new();
@@ -280,9 +300,16 @@ impl<S: Stream> Connection<S> {
                 segment.after.extend_from_slice(&message);
             }
         }
-        self.output
-            .bytes
-            .splice(segment.start..segment.start, before);
+        // The segment may begin in a later part.
+        let start = segment.start.min(self.output.bytes.len());
+        self.output.bytes.splice(start..start, before);
+    }
+
+    fn place_messages(&mut self) {
+        self.insert_messages();
+        let Some(mut segment) = self.segment.take() else {
+            return;
+        };
         if segment.is_deferred {
             segment.has_used_data = false;
             self.segment = Some(segment);

@@ -1,0 +1,45 @@
+//! Sends the large replies of a forwarded pipeline in parts, so that the leader executes it only as fast as the client reads.
+
+use std::future::poll_fn;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{Connection, End, Stream};
+use crate::executor::commit::Remainder;
+
+/// Time that a client has for a part while the remainder holds request ids.
+const IDS_HELD_FOR: Duration = Duration::from_secs(1);
+/// Time that a client has to make room for further replies, before the remainder is refused.
+const ROOM_WITHIN: Duration = Duration::from_secs(5);
+
+impl<S: Stream> Connection<S> {
+    /// Sends the part in the output and the following ones. The last part stays in the output.
+    pub(super) async fn send_parts(&mut self, mut remainder: Box<Remainder>) -> Result<(), End> {
+        loop {
+            self.end_part().await;
+            self.show_buffers();
+            if !remainder.holds_ids() {
+                self.send_part().await?;
+            } else if let Ok(sent) = timeout(IDS_HELD_FOR, self.send_part()).await {
+                sent?;
+            }
+            self.begin_part();
+            let (origin, out) = (&self.session.origin, &mut self.output.bytes);
+            match remainder.resume(&self.node, origin, out).await {
+                Some(next) => remainder = next,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    async fn send_part(&mut self) -> Result<(), End> {
+        self.send().await?;
+        // That does not wait for a client with credit or with an output limit.
+        if !Remainder::has_room(&self.node, &self.output.bytes) {
+            let sent = poll_fn(|context| self.poll_send(context));
+            timeout(ROOM_WITHIN, sent).await.unwrap_or(Ok(()))?;
+        }
+        Ok(())
+    }
+}
