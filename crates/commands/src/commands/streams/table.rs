@@ -18,6 +18,7 @@ pub(super) const DOCS: Docs = Docs {
     ..Docs::NEW
 };
 
+const CLAIMS: KeyFlags = KeyFlags::RW.union(KeyFlags::CLAIMS);
 const READ: &[KeySpec] = &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))];
 pub(super) const UPDATED: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::UPDATE))];
 pub(super) const SHRUNK: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::DELETE))];
@@ -158,7 +159,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Data(claim::xautoclaim),
         flags: Flags::WRITE.union(Flags::FAST),
         keys: Keys::FIRST,
-        key_specs: SHRUNK,
+        key_specs: &[KeySpec::first(CLAIMS.union(KeyFlags::DELETE))],
         tips: &["nondeterministic_output"],
         docs: Docs {
             summary: "Transfers entries that have been pending for too long to another consumer.",
@@ -179,7 +180,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Data(claim::xclaim),
         flags: Flags::WRITE.union(Flags::FAST),
         keys: Keys::FIRST,
-        key_specs: UPDATED,
+        key_specs: &[KeySpec::first(CLAIMS.union(KeyFlags::UPDATE))],
         tips: &["nondeterministic_output"],
         docs: Docs {
             summary: "Transfers the pending entries with these ids to another consumer.",

@@ -9,7 +9,7 @@ use crate::engine::Transaction;
 use crate::executor::reply::REPLY_LOST;
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Session;
-use crate::executor::spec::{Categories, CommandSpec, Flags, Handler, KeyFlags, key_access};
+use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
 use crate::executor::{CommandError, table};
 use crate::replication::Operation;
 use crate::store::Known;
@@ -160,13 +160,9 @@ impl Once {
 }
 
 fn may_return_values(spec: &CommandSpec, request: Request<'_>) -> bool {
-    // The commands that claim entries have Redis' key specifications, which lack `ACCESS`.
-    if spec.categories.contains(Categories::STREAM)
-        && spec.docs.arguments.iter().any(|it| it.token == "JUSTID")
-    {
-        return !request.iter().any(|it| it.eq_ignore_ascii_case(b"justid"));
-    }
-    (spec.key_specs.iter()).any(|it| key_access::flags(it, request).contains(KeyFlags::ACCESS))
+    let wants_ids = || request.iter().any(|it| it.eq_ignore_ascii_case(b"justid"));
+    let mut flags = (spec.key_specs.iter()).map(|it| key_access::flags(it, request));
+    flags.any(|it| it.contains(KeyFlags::ACCESS) || it.contains(KeyFlags::CLAIMS) && !wants_ids())
 }
 
 /// Returns whether the leader that executes a request records the id that a client gives it.
