@@ -1,24 +1,26 @@
-//! The shared state of connections, and the registry of all of them. No I/O.
+//! The shared state of a connection. No I/O.
+
+mod memory;
+mod registry;
 
 use std::any::Any;
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
-use coterie_base::working_memory::Reservation;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 
 use crate::acl::Account;
 use crate::config::OutputBufferLimit;
-use crate::node::client_totals::{BufferTotals, StateCounts, States};
+use crate::node::client_totals::{StateCounts, States};
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
-use crate::node::reply_memory::{SPARE_BYTES, counted_bytes};
 use crate::node::tracking::{KeySet, Mode};
+
+pub use memory::{BufferSizes, Buffers, Charge};
+pub use registry::Registry;
 
 /// The part of a connection's state that other connections can see, and the means to end it.
 pub struct Client {
@@ -151,135 +153,6 @@ impl Total {
     #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
-    }
-}
-
-/// Sizes of a connection's buffers in bytes, updated by its task whenever they change.
-#[derive(Default)]
-pub struct Buffers {
-    query_bytes: AtomicUsize,
-    query_capacity: AtomicUsize,
-    output_bytes: AtomicUsize,
-    output_capacity: AtomicUsize,
-    output_peak: AtomicUsize,
-    queued_bytes: AtomicUsize,
-    /// The sums of the client's [`Charge`]s: for what it has yet to read, and for its state.
-    charged_bytes: AtomicUsize,
-    state_bytes: AtomicUsize,
-}
-
-/// Memory that is held for a client outside its buffers, and counts with them until this is dropped.
-#[derive(Default)]
-pub struct Charge {
-    /// A client can own its charges.
-    client: Weak<Client>,
-    memory: Option<Reservation>,
-    bytes: usize,
-    is_state: bool,
-}
-
-impl Charge {
-    pub fn new(client: &Arc<Client>, bytes: usize) -> Charge {
-        let mut charge = Charge::default();
-        charge.client = Arc::downgrade(client);
-        charge.memory = client.outbox.another_reservation();
-        charge.set(bytes);
-        charge
-    }
-
-    /// The same for subscriptions and blocked requests, which a client may keep while it is silent.
-    pub(crate) fn for_state(client: &Arc<Client>, bytes: usize) -> Charge {
-        let mut charge = Charge::new(client, 0);
-        charge.is_state = true;
-        charge.set(bytes);
-        charge
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub fn set(&mut self, bytes: usize) {
-        let earlier = std::mem::replace(&mut self.bytes, bytes);
-        if let Some(memory) = &mut self.memory {
-            memory.resize(counted_bytes(bytes, bytes));
-        }
-        if let Some(client) = self.client.upgrade() {
-            let sum = match self.is_state {
-                true => &client.buffers.state_bytes,
-                false => &client.buffers.charged_bytes,
-            };
-            sum.fetch_add(bytes.wrapping_sub(earlier), Ordering::Relaxed);
-        }
-    }
-}
-
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
-/// A reading of [`Buffers`], in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BufferSizes {
-    /// Unprocessed input.
-    pub query_bytes: usize,
-    /// Input buffer, its free space included.
-    pub query_capacity: usize,
-    /// Replies not yet sent.
-    pub output_bytes: usize,
-    /// Output buffer, its free space included.
-    pub output_capacity: usize,
-    /// Highest number of bytes in the output buffer since it was last released.
-    pub output_peak: usize,
-    /// Commands queued since `MULTI`.
-    pub queued_bytes: usize,
-}
-
-impl Buffers {
-    /// Updates the sizes of the input buffer.
-    pub fn set_query(&self, bytes: usize, capacity: usize) {
-        self.query_bytes.store(bytes, Ordering::Relaxed);
-        self.query_capacity.store(capacity, Ordering::Relaxed);
-    }
-
-    /// Updates the sizes of the output buffer.
-    pub fn set_output(&self, bytes: usize, capacity: usize) {
-        self.output_bytes.store(bytes, Ordering::Relaxed);
-        self.output_capacity.store(capacity, Ordering::Relaxed);
-        let peak = self.output_peak.load(Ordering::Relaxed).max(bytes);
-        self.output_peak
-            .store(peak.min(capacity), Ordering::Relaxed);
-    }
-
-    /// Updates the size of the commands queued since `MULTI`.
-    pub fn set_queued(&self, bytes: usize) {
-        self.queued_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Updates the used bytes of the output buffer, in the middle of a batch.
-    pub fn set_output_bytes(&self, bytes: usize) {
-        self.output_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Returns the latest sizes.
-    pub fn sizes(&self) -> BufferSizes {
-        BufferSizes {
-            query_bytes: self.query_bytes.load(Ordering::Relaxed),
-            query_capacity: self.query_capacity.load(Ordering::Relaxed),
-            output_bytes: self.output_bytes.load(Ordering::Relaxed),
-            output_capacity: self.output_capacity.load(Ordering::Relaxed),
-            output_peak: self.output_peak.load(Ordering::Relaxed),
-            queued_bytes: self.queued_bytes.load(Ordering::Relaxed),
-        }
-    }
-}
-
-impl BufferSizes {
-    /// Returns the memory of all buffers together.
-    pub fn total(&self) -> usize {
-        self.query_capacity + self.output_capacity + self.queued_bytes
     }
 }
 
@@ -434,47 +307,6 @@ impl Client {
         self.details.lock().listens_to != [0; 3]
     }
 
-    /// Returns the memory of its buffers, messages and watches, in bytes.
-    pub fn buffer_bytes(&self) -> usize {
-        let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
-        self.buffers.sizes().total() + self.outbox.bytes() + charged
-    }
-
-    /// Returns that without the free space of buffers that its thread has lent it, whose size is a matter of chance.
-    fn own_bytes(&self) -> usize {
-        let own = |used, capacity| {
-            if capacity <= SPARE_BYTES {
-                used
-            } else {
-                capacity
-            }
-        };
-        let sizes = self.buffers.sizes();
-        own(sizes.query_bytes, sizes.query_capacity)
-            + own(sizes.output_bytes, sizes.output_capacity)
-            + sizes.queued_bytes
-            + self.outbox.bytes()
-            + self.buffers.charged_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Returns the part of its memory which counts as working memory: for its requests, and for what it has yet to read.
-    pub(super) fn working_bytes(&self) -> (usize, usize) {
-        let (sizes, counted) = (self.buffers.sizes(), |bytes| counted_bytes(bytes, bytes));
-        let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
-        (
-            counted_bytes(sizes.query_bytes, sizes.query_capacity) + counted(sizes.queued_bytes),
-            counted_bytes(sizes.output_bytes, sizes.output_capacity)
-                + counted(self.outbox.bytes())
-                + counted(charged),
-        )
-    }
-
-    /// Returns the working memory of its subscriptions and its blocked request.
-    pub(super) fn state_bytes(&self) -> usize {
-        let bytes = self.buffers.state_bytes.load(Ordering::Relaxed);
-        counted_bytes(bytes, bytes)
-    }
-
     /// Returns whether it is logged in as this account.
     pub fn is_user(&self, account: &Arc<Account>) -> bool {
         let details = self.details.lock();
@@ -496,163 +328,5 @@ impl Client {
         }
         // Wakes the next of the tasks that a connection to the API port may have.
         self.wake.notify_one();
-    }
-}
-
-/// All connections, by id.
-#[derive(Default)]
-pub struct Registry {
-    clients: Mutex<BTreeMap<u64, Arc<Client>>>,
-    next_id: AtomicU64,
-    counts: Arc<StateCounts>,
-    sampled: Mutex<BufferTotals>,
-}
-
-/// The buffers of more connections than this are not measured on demand.
-const MEASURED_MAX: usize = 128;
-
-impl Registry {
-    /// Returns an id for a new connection, from 1 on.
-    pub fn next_id(&self) -> u64 {
-        self.next_id.fetch_add(1, Ordering::Relaxed) + 1
-    }
-
-    /// Adds a connection. Returns `false` if there are `max` already.
-    pub fn add(&self, client: Arc<Client>, max: usize) -> bool {
-        // Before anybody can remove it.
-        client.counts.get_or_init(|| self.counts.clone());
-        client.set_counted(true);
-        let mut clients = self.clients.lock();
-        if clients.len() >= max {
-            drop(clients);
-            client.set_counted(false);
-            return false;
-        }
-        clients.insert(client.id, client);
-        true
-    }
-
-    /// Removes a connection.
-    pub fn remove(&self, id: u64) {
-        let removed = self.clients.lock().remove(&id);
-        if let Some(client) = removed {
-            client.set_counted(false);
-        }
-    }
-
-    /// Returns the numbers of connections that are blocked, have subscriptions, and watch keys.
-    #[doc(hidden)]
-    pub fn state_counts(&self) -> [usize; 3] {
-        self.counts.read()
-    }
-
-    /// Returns the totals of the buffers. Those of many connections are from the last [`Registry::sample`].
-    #[doc(hidden)]
-    pub fn buffer_totals(&self) -> BufferTotals {
-        if self.len() <= MEASURED_MAX {
-            self.sample(|_| {});
-        }
-        *self.sampled.lock()
-    }
-
-    /// Visits all connections, and measures their buffers on the way.
-    #[doc(hidden)]
-    pub fn sample(&self, mut visit: impl FnMut(&Client)) {
-        let mut totals = BufferTotals::default();
-        for client in self.all() {
-            visit(&client);
-            totals = totals.with(&client);
-        }
-        *self.sampled.lock() = totals;
-    }
-
-    /// Ends a connection. It leaves the registry at once, and executes nothing after its current command.
-    pub fn kill(&self, client: &Client) {
-        self.remove(client.id);
-        client.kill();
-    }
-
-    /// Returns the connections to end so that the buffers of the rest stay within the limit, largest first. Clients
-    /// with `CLIENT NO-EVICT` are spared, although their buffers count.
-    pub fn above_memory_limit(&self, limit_bytes: u64) -> Vec<Arc<Client>> {
-        let sized = |client: Arc<Client>| (client.buffer_bytes() as u64, client);
-        let mut clients: Vec<_> = self.all().into_iter().map(sized).collect();
-        let mut used: u64 = clients.iter().map(|(bytes, _)| bytes).sum();
-        if used <= limit_bytes {
-            return Vec::new();
-        }
-        clients.retain(|(_, client)| !client.details.lock().no_evict);
-        clients.sort_by_cached_key(|(bytes, client)| Reverse((client.own_bytes(), *bytes)));
-        let mut above = Vec::new();
-        for (bytes, client) in clients {
-            if used <= limit_bytes {
-                break;
-            }
-            used -= bytes;
-            above.push(client);
-        }
-        above
-    }
-
-    /// Returns a connection by its id.
-    pub fn get(&self, id: u64) -> Option<Arc<Client>> {
-        self.clients.lock().get(&id).cloned()
-    }
-
-    /// Returns the number of connections.
-    pub fn len(&self) -> usize {
-        self.clients.lock().len()
-    }
-
-    /// Returns whether there are no connections.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns all connections, by ascending id.
-    pub fn all(&self) -> Vec<Arc<Client>> {
-        self.clients.lock().values().cloned().collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn client(id: u64, query_capacity: usize, output_capacity: usize) -> Arc<Client> {
-        let client = Client::new(id, format!("127.0.0.1:{id}"), String::new(), true, 0, 0);
-        client.buffers.set_query(0, query_capacity);
-        client.buffers.set_output(0, output_capacity);
-        Arc::new(client)
-    }
-
-    fn ids(clients: &[Arc<Client>]) -> Vec<u64> {
-        clients.iter().map(|client| client.id).collect()
-    }
-
-    #[test]
-    fn a_slow_reader_goes_before_a_writer_with_borrowed_buffers() {
-        let (registry, reader) = (Registry::default(), client(1, 0, 0));
-        let (_unread, writer) = (Charge::new(&reader, 90_000), client(2, 0, SPARE_BYTES));
-        writer.buffers.set_query(30_000, SPARE_BYTES);
-        assert!(registry.add(reader, 2) && registry.add(writer, 2));
-        assert_eq!(ids(&registry.above_memory_limit(600_000)), [1]);
-    }
-
-    #[test]
-    fn the_largest_clients_go_until_the_rest_fits() {
-        let registry = Registry::default();
-        for (id, query, output) in [(1, 10, 10), (2, 500, 0), (3, 0, 300), (4, 100, 100)] {
-            assert!(registry.add(client(id, query, output), 10));
-        }
-        assert!(registry.above_memory_limit(1020).is_empty());
-        assert_eq!(ids(&registry.above_memory_limit(1019)), [2]);
-        assert_eq!(ids(&registry.above_memory_limit(519)), [2, 3]);
-        let largest = registry.get(2).expect("added");
-        largest.details.lock().no_evict = true;
-        assert_eq!(ids(&registry.above_memory_limit(519)), [3, 4, 1]);
-        registry.kill(&largest);
-        assert!(largest.is_killed() && registry.get(2).is_none());
-        assert_eq!(ids(&registry.above_memory_limit(519)), [3]);
     }
 }
