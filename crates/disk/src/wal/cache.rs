@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use tokio::time::Instant;
 
-use super::log::Shared;
 use super::options::Durability;
 use super::preparer::FILLED_FAST;
 use super::segment::segment_name;
+use super::shared::Shared;
 
 /// Tracks which segments are still to be taken out.
 #[derive(Default)]

@@ -13,10 +13,10 @@ use super::cache::Cache;
 use super::direct::LastBlock;
 use super::files::is_out_of_space;
 use super::folios::Folios;
-use super::log::Shared;
 use super::options::Durability;
 use super::reserve::Reserve;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment};
+use super::shared::Shared;
 use super::tail::{Chunk, Tail, Taken};
 
 /// Time between syncs with [`Durability::Everysec`]: a power loss loses at most the writes of this time and of the sync

@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::files::{DIRECT_ALIGNMENT, File};
-use super::log::Shared;
 use super::options::Durability;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, hot_name, segment_name};
+use super::shared::Shared;
 use crate::seams::Limit;
 
 /// Segments are hot after one was filled within this time, so that they are full before `everysec` syncs them.

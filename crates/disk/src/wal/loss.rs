@@ -5,7 +5,8 @@ use std::path::Path;
 use super::directory::{read_text, remove, replace};
 use super::error::OpenError;
 use super::files::Files;
-use super::log::{Log, Shared};
+use super::log::Log;
+use super::shared::Shared;
 
 const LOSS_NAME: &str = "LOSS";
 

@@ -47,6 +47,7 @@ mod scan;
 #[cfg(feature = "testing")]
 pub mod scheduled;
 mod segment;
+mod shared;
 #[cfg(feature = "testing")]
 pub mod simulated;
 mod space;

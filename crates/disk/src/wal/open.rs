@@ -10,7 +10,7 @@ use super::directory::{self, DirectoryLock, Listing};
 use super::error::OpenError;
 use super::files::{File, Files, fill_with_zeros};
 use super::format::{Format, note_untimed};
-use super::log::{Log, Parts};
+use super::log::Log;
 use super::loss::Loss;
 use super::offset::LogOffset;
 use super::options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};
@@ -20,6 +20,7 @@ use super::recovery::{End, Lease, Recovery, Request};
 use super::segment::{
     PREPARED_NAME, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment, Workshop, segment_name,
 };
+use super::shared::Parts;
 use super::space::fit_segments;
 use super::tail::{Limits, Tail};
 

@@ -11,8 +11,8 @@ use crate::lock::MutexGuard;
 
 use super::files::is_out_of_space;
 use super::hot::HOT_FILES;
-use super::log::Shared;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, Workshop, is_hot_name};
+use super::shared::Shared;
 use super::tail::Tail;
 
 /// The first pause after a failure; it doubles up to [`LONGEST_PAUSE`].

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use super::log::{Log, Shared};
+use super::log::Log;
 use super::offset::LogOffset;
 use super::segment::{SEGMENT_HEADER_BYTES, free_name, segment_name};
+use super::shared::Shared;
 
 /// Holds and open readers, which keep segments from being removed or recycled.
 pub(crate) struct Retention {

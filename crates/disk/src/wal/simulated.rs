@@ -7,9 +7,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::flusher::{Batch, Flusher, Step};
-use super::log::Shared;
 use super::preparer::{Preparer, next_job};
 use super::segment::{SEGMENT_HEADER_BYTES, segment_name};
+use super::shared::Shared;
 use super::{Log, LogOffset};
 use crate::seams::random_range;
 

@@ -11,7 +11,8 @@ use std::path::Path;
 use rustix::fs::statvfs;
 
 use super::error::NoRoom;
-use super::log::{Log, Shared};
+use super::log::Log;
+use super::shared::Shared;
 
 /// Size of a file system, and what this process may still use of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,10 +10,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::log::{Log, Shared};
+use super::log::Log;
 use super::offset::LogOffset;
 use super::record::{self, Class, HEADER_BYTES, Record, ScannedRecord};
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, segment_name};
+use super::shared::Shared;
 use super::tail::{Chunk, Tail};
 
 /// Number of bytes copied from a growing buffer at a time, unless one record is larger.

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use super::log::{Log, Shared};
+use super::log::Log;
+use super::shared::Shared;
 use super::tail::Tail;
 use crate::lock::MutexGuard;
 

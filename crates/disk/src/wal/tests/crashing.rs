@@ -9,7 +9,7 @@ use std::{fs, io};
 use memmap2::{Mmap, MmapRaw};
 
 use crate::wal::files::{DIRECT_ALIGNMENT, write_all_at};
-use crate::wal::log::Shared;
+use crate::wal::shared::Shared;
 use crate::wal::{File, Files, LogOffset, Space, SystemFiles};
 
 /// The directory after a crash.
