@@ -201,28 +201,31 @@ fn put_sections(
         return false;
     };
     replication.announce(record.payload.len());
-    let (mut payload, mut synced) = (Vec::with_capacity(record.payload.len()), false);
-    for section in sent {
-        section.encode(&mut payload);
-        synced |= match kind {
-            START => start_wants_sync(routes, section.payload),
-            _ => routes.wants_sync(Durability::Os, section.database, section.payload),
-        };
-    }
     let item = match kind {
         START => Item::Start {
             end,
             partition: MANY,
-            body: &payload,
+            body: &[],
         },
         _ => Item::Change {
             end,
             version,
             partition: MANY,
             database,
-            effects: &payload,
+            effects: &[],
         },
     };
     item.put(body);
+    let (start, mut synced) = (body.len(), false);
+    body.reserve(record.payload.len());
+    for section in sent {
+        section.encode(body);
+        synced |= match kind {
+            START => start_wants_sync(routes, section.payload),
+            _ => routes.wants_sync(Durability::Os, section.database, section.payload),
+        };
+    }
+    let (front, payload) = body.split_at_mut(start);
+    wire::set_payload_length(front, payload.len());
     synced
 }

@@ -333,8 +333,12 @@ pub(super) fn put_change_front(record: &Record<'_>, out: &mut Vec<u8>) {
         effects: &[],
     };
     change.put(out);
-    out.truncate(out.len() - size_of::<u32>());
-    out.extend_from_slice(&(record.payload.len() as u32).to_le_bytes());
+    set_payload_length(out, record.payload.len());
+}
+
+/// Changes a batch that ends with an empty change or start, so that a payload of this many bytes has to follow.
+pub(super) fn set_payload_length(front: &mut [u8], bytes: usize) {
+    *front.last_chunk_mut().expect("it ends with a length") = (bytes as u32).to_le_bytes();
 }
 
 /// A batch, read from its start.
