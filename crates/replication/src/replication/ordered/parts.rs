@@ -4,6 +4,8 @@
 //! an empty body; the last one as the batch. With a 2 in place of that byte, the id of a [precopy](super::precopy) follows,
 //! and then the front of a batch that ends with that payload.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use coterie_base::working_memory::Reservation;
 
@@ -24,12 +26,33 @@ const BATCH_BYTES_MAX: usize = MAX_PAYLOAD + CUT_FROM_BYTES;
 /// Stands where a batch has its epoch.
 const MARK: [u8; 8] = [0xff; 8];
 
-/// Returns the parts of a batch.
-pub(super) fn cut(batch: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let slices = batch.chunks(SLICE_BYTES);
-    let count = slices.len();
-    let part = move |(index, slice)| [&MARK[..], &[u8::from(index + 1 == count)], slice].concat();
-    slices.enumerate().map(part)
+/// Cuts a batch into parts. The header of each overwrites the end of the slice before it, so only the first one is copied.
+pub(super) struct Cutter {
+    batch: Vec<u8>,
+    /// Start of the next slice.
+    at: usize,
+}
+
+impl Cutter {
+    pub fn new(batch: Vec<u8>) -> Self {
+        Cutter { batch, at: 0 }
+    }
+
+    pub fn next_part(&mut self) -> Option<Cow<'_, [u8]>> {
+        let (start, end) = (self.at, self.batch.len().min(self.at + SLICE_BYTES));
+        if start == end {
+            return None;
+        }
+        self.at = end;
+        let mut header = [u8::from(end == self.batch.len()); MARK.len() + 1];
+        header[..MARK.len()].copy_from_slice(&MARK);
+        if start == 0 {
+            return Some(Cow::Owned([&header[..], &self.batch[..end]].concat()));
+        }
+        let part = &mut self.batch[start - header.len()..end];
+        part[..header.len()].copy_from_slice(&header);
+        Some(Cow::Borrowed(&*part))
+    }
 }
 
 /// Returns the message for a batch whose payload the follower has already.
@@ -108,6 +131,11 @@ pub(super) async fn join(log: &Log, slices: Vec<Bytes>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn cut(batch: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+        let mut cutter = Cutter::new(batch.to_vec());
+        std::iter::from_fn(move || cutter.next_part().map(Cow::into_owned))
+    }
 
     #[test]
     fn parts_come_together_and_nothing_comes_between_them() {

@@ -366,12 +366,15 @@ impl Sending<'_> {
         if body.len() < parts::CUT_FROM_BYTES || !self.link.supports(Capability::BatchParts) {
             return self.send_frame(&body, catches_up).await;
         }
-        for part in parts::cut(&body) {
+        let (bytes, mut cutter) = (body.len(), parts::Cutter::new(body));
+        while let Some(part) = cutter.next_part() {
+            // The link sends the previous part while that is in the processor's cache, and so its queue need not grow.
+            tokio::task::yield_now().await;
             // Other frames wait behind the parts that are under way.
             loop {
                 let changed = self.peer.ordered.changed();
                 self.forget_acknowledged();
-                self.peer.ordered.set_under_way(body.len());
+                self.peer.ordered.set_under_way(bytes);
                 if !self.is_current() {
                     return Err(Ended::Link);
                 } else if self.in_flight_bytes <= self.replication.transport.window(PARTS_BYTES) {
@@ -383,11 +386,11 @@ impl Sending<'_> {
         }
         // The last part stands for all of it, since the peer takes that long to acknowledge it.
         if let Some(last) = self.in_flight.back_mut() {
-            self.in_flight_bytes += body.len() - std::mem::replace(last, body.len());
+            self.in_flight_bytes += bytes - std::mem::replace(last, bytes);
         }
         self.peer.ordered.set_under_way(self.in_flight_bytes);
         // Freeing it takes milliseconds, too.
-        aside(|| drop(body)).await;
+        aside(|| drop(cutter)).await;
         Ok(())
     }
 
