@@ -10,8 +10,29 @@ use crate::store::PartitionGuard;
 use crate::store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
 use crate::wal::{LogOffset, RecordHeader};
 
-/// The versions that are skipped before an effect, and the marker after it.
-type Markers<'p> = (u64, Option<MovedFrom<'p>>);
+/// Consecutive effects on one key, or one effect on a whole database.
+#[derive(Clone, Copy)]
+struct Run<'p> {
+    database: DatabaseId,
+    /// The versions that are skipped before it.
+    skipped: u64,
+    first: Effect<'p>,
+    /// The other effects as they are encoded, each with the markers before it.
+    rest: &'p [u8],
+    /// The marker after the last effect.
+    marker: Option<MovedFrom<'p>>,
+    /// The versions that it takes or skips.
+    versions: u64,
+}
+
+impl Run<'_> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        encode_skip(self.skipped, out);
+        self.first.encode(out);
+        out.extend_from_slice(self.rest);
+        self.marker.iter().for_each(|it| it.encode(out));
+    }
+}
 
 /// Returns the grouped term in which this node leads a partition.
 pub(super) fn group_of(guard: &PartitionGuard<'_>) -> Option<Term> {
@@ -51,22 +72,35 @@ impl Transaction<'_> {
         }
     }
 
-    /// Returns the effects with their markers, by the index of their partition's guard. One on a whole database belongs to each.
-    fn effects_by_partition(&self) -> Vec<(usize, DatabaseId, Effect<'_>, Markers<'_>)> {
-        let mut all = Vec::new();
+    /// Returns the runs of effects by the index of their partition's guard. One on a whole database belongs to each.
+    fn runs_by_partition(&self) -> Vec<(usize, Run<'_>)> {
+        let (mut all, mut rest_at) = (Vec::<(usize, Run<'_>)>::new(), 0);
         let mut effects = Effects::new(self.record_database, self.payload);
         while let Some(effect) = effects.next() {
             let (database, effect) = effect.expect("the transaction has encoded it");
-            match effect.key() {
-                Some(key) => all.push((
-                    self.guard(key),
-                    database,
-                    effect,
-                    (effects.take_skipped(), effects.moved_from()),
-                )),
-                None => all.extend(
-                    (0..self.guards.len()).map(|index| (index, database, effect, (0, None))),
-                ),
+            let (key, skipped, marker) =
+                (effect.key(), effects.take_skipped(), effects.moved_from());
+            if let Some((_, run)) = all.last_mut()
+                && key.is_some()
+                && (run.database, run.first.key()) == (database, key)
+            {
+                run.rest = &self.payload[rest_at..effects.consumed()];
+                run.marker = marker;
+                run.versions += skipped + 1;
+                continue;
+            }
+            rest_at = effects.consumed();
+            let run = Run {
+                database,
+                skipped,
+                first: effect,
+                rest: &[],
+                marker,
+                versions: skipped + 1,
+            };
+            match key {
+                Some(key) => all.push((self.guard(key), run)),
+                None => all.extend((0..self.guards.len()).map(|index| (index, run))),
             }
         }
         all.sort_by_key(|(index, ..)| *index);
@@ -79,12 +113,12 @@ impl Transaction<'_> {
         let mut payload =
             Vec::with_capacity(self.payload.len() + self.guards.len() * sections::HEADER_BYTES);
         let mut written = Vec::new();
-        for effects in self
-            .effects_by_partition()
+        for runs in self
+            .runs_by_partition()
             .chunk_by(|one, next| one.0 == next.0)
         {
-            let (index, mut database, ..) = effects[0];
-            let versions: u64 = effects.iter().map(|(.., (skipped, _))| skipped + 1).sum();
+            let (index, Run { mut database, .. }) = runs[0];
+            let versions: u64 = runs.iter().map(|(_, run)| run.versions).sum();
             let guard = &self.guards[index];
             let header = RecordHeader {
                 version: Version::from_bits(guard.version().to_bits() + 1 - versions),
@@ -97,13 +131,11 @@ impl Transaction<'_> {
                 self.engine
                     .timing(header.version, self.moment.now_ms)
                     .encode(out);
-                for (_, next, effect, (skipped, marker)) in effects {
-                    if std::mem::replace(&mut database, *next) != *next {
+                for (_, run) in runs {
+                    if std::mem::replace(&mut database, run.database) != run.database {
                         encode_database(database, out);
                     }
-                    encode_skip(*skipped, out);
-                    effect.encode(out);
-                    marker.iter().for_each(|it| it.encode(out));
+                    run.encode(out);
                 }
             });
             written.push((index, header, start..payload.len()));
