@@ -56,8 +56,9 @@ impl Transaction<'_> {
 
     /// Moves an existing key within its partition, and logs only the names.
     pub fn move_by_name(&mut self, source @ (within, from): Name<'_>, to @ (_, key): Name<'_>) {
-        let rename = Effect::Rename { key, within, from };
-        self.move_entry(source, to, None, std::iter::once(rename));
+        let mut rename = Vec::with_capacity(Effect::encoded_bytes_max(key.len(), from.len()));
+        Effect::Rename { key, within, from }.encode(&mut rename);
+        self.move_entry(source, to, None, &[rename], 1);
     }
 
     /// Moves an existing key, and logs its value, which was encoded under the new name.
@@ -68,7 +69,13 @@ impl Transaction<'_> {
             effects: value.count(),
         };
         let is_marked = self.is_limited() && self.moves_everywhere(from);
-        self.move_entry(from, to, is_marked.then_some(marker), value.effects());
+        self.move_entry(
+            from,
+            to,
+            is_marked.then_some(marker),
+            value.parts(),
+            value.count(),
+        );
     }
 
     /// Returns whether no in-sync replica has to build the value of such a move beside its source.
@@ -91,13 +98,14 @@ impl Transaction<'_> {
             && !(self.covers_everything() && has_swapped())
     }
 
-    /// Logs effects that give `to` the value of `from`, between deletions of both, and moves the entry instead of applying them.
-    fn move_entry<'e>(
+    /// Logs `count` effects that give `to` the value of `from`, between deletions of both, and moves the entry instead of applying them.
+    fn move_entry(
         &mut self,
         from: Name<'_>,
         to @ (database, key): Name<'_>,
         marker: Option<MovedFrom<'_>>,
-        effects: impl Iterator<Item = Effect<'e>>,
+        encoded: &[Vec<u8>],
+        count: usize,
     ) {
         debug_assert!(self.is_of_several() && from != to);
         let (source, target) = (self.guard(from.1), self.guard(key));
@@ -106,9 +114,12 @@ impl Transaction<'_> {
         if let Some(marker) = marker {
             marker.encode(self.payload);
         }
+        for part in encoded {
+            self.payload.extend_from_slice(part);
+        }
         let mut version = Version::ZERO;
-        for effect in effects {
-            let recorded = self.record(database, &effect);
+        for _ in 0..count {
+            let recorded = self.take_version();
             version = self.version_in(target, recorded);
             self.guards[target].clock().observe(version);
         }

@@ -97,6 +97,12 @@ impl Transaction<'_> {
     pub(super) fn record(&mut self, database: DatabaseId, effect: &Effect<'_>) -> Version {
         self.begin_record(database);
         effect.encode(self.payload);
+        self.take_version()
+    }
+
+    /// Returns the version of the record's next effect, and counts that effect.
+    #[inline(always)]
+    pub(super) fn take_version(&mut self) -> Version {
         let version = self.next;
         self.next = version.successor();
         version
