@@ -100,6 +100,13 @@ impl Block {
         self.bytes.len() + length + HEAD_BYTES <= most
     }
 
+    /// Allocates what it takes when it is full of elements like its only one.
+    pub(in crate::store) fn expect_more(&mut self) {
+        let bytes = (LEN_FULL.get() * (self.view().values.len() + 1)).min(BYTES_MAX.get());
+        self.bytes
+            .reserve_exact(bytes.saturating_sub(self.bytes.len()));
+    }
+
     pub(super) fn is_oversized(&self) -> bool {
         self.len() > LEN_MAX.get() || self.len > 1 && self.bytes.len() > BYTES_MAX.get()
     }
@@ -190,12 +197,14 @@ impl Block {
     /// Replaces the elements from one name to another with nothing, or with one that has the first name.
     #[inline(never)]
     fn replace(&mut self, first: u128, last: u128, value: Option<&[u8]>) {
-        let edit = self.view().edit(first, last, value);
+        let (edit, bytes_before) = (self.view().edit(first, last, value), self.bytes.len());
         (self.first, self.last, self.len) = (edit.first, edit.last, edit.len as u16);
         self.head_bytes = edit.head_bytes as u16;
         splice(&mut self.bytes, edit.old_heads, &edit.heads);
         splice(&mut self.bytes, edit.old_values, value.unwrap_or_default());
-        give_back(&mut self.bytes);
+        if self.bytes.len() <= bytes_before {
+            give_back(&mut self.bytes);
+        }
     }
 
     /// Adds the elements of the following block.

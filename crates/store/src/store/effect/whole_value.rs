@@ -163,7 +163,10 @@ impl<'k> ValueEncoder<'k> {
             false => OpenBlock::Elements(ElementBlockWriter::new(kind)),
         }) {
             OpenBlock::Sequence(block) => {
-                block.set(name_of(kind, name).expect("a position or ID"), value)
+                block.set(name_of(kind, name).expect("a position or ID"), value);
+                if block.len() == 1 {
+                    block.expect_more();
+                }
             }
             OpenBlock::Elements(block) => block.push(name, value, at),
         }
