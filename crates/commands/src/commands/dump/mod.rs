@@ -24,6 +24,9 @@ use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, sib
 
 pub use table::COMMANDS;
 
+/// A payload is verified, decoded, logged and stored.
+const PAYLOAD_PASSES: usize = 4;
+
 fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
     let now_ms = call.transaction.now_ms();
@@ -250,6 +253,8 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
 
 /// Decodes a payload. A short one can have enough elements to make the command a long one.
 fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation), CommandError> {
+    // An offloaded request starts over, so a payload that is likely to take long is not decoded first.
+    call.haste.allow_bytes(PAYLOAD_PASSES * payload.len())?;
     let verified = rdb::verified(payload).map_err(CommandError::err)?;
     let memory = call
         .node
