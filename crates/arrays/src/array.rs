@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::block::{Block, COUNT_MAX};
+use crate::block::{Block, BlockBuilder, COUNT_MAX};
 use crate::blocks::Blocks;
 use crate::element::Element;
 use crate::{INDEX_MAX, Span};
@@ -60,7 +60,12 @@ impl Array {
         self.blocks.overlapping(span).map(count).sum()
     }
 
-    pub fn set(&mut self, index: u64, element: Element<'_>) {
+    /// Sets an element. Those of a new last block wait in `next`, which the caller must [append](Self::append) afterwards.
+    pub fn set(&mut self, index: u64, element: Element<'_>, next: &mut BlockBuilder) {
+        if !next.is_empty() && next.accepts(index, element) {
+            return next.push(index, element);
+        }
+        self.append(next);
         let bound = loop {
             match self.blocks.floor(index) {
                 None => break 0,
@@ -73,7 +78,16 @@ impl Array {
                 Some((bound, _)) => self.split(bound),
             }
         };
-        self.blocks.insert(bound, Block::of([(index, element)]));
+        match index < self.length() {
+            true => self.blocks.insert(bound, Block::of([(index, element)])),
+            false => next.push(index, element),
+        }
+    }
+
+    pub fn append(&mut self, next: &mut BlockBuilder) {
+        if !next.is_empty() {
+            self.blocks.insert(self.length(), next.take());
+        }
     }
 
     /// Halves a block. One with a single element gives up the indexes before that instead.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use coterie_types::shared_bytes;
 
 use crate::Span;
-use crate::edit::Edit;
 use crate::element::{Element, GAP_BYTES_MAX, Gap, Run};
 
 /// Beyond either size, appending only fills the allocation that a block has.
@@ -28,20 +27,55 @@ pub struct Block {
     end: u64,
 }
 
+/// Collects ascending elements, so that their block is allocated once.
+#[derive(Default)]
+pub struct BlockBuilder {
+    run: Vec<u8>,
+    count: u32,
+    end: u64,
+}
+
+impl BlockBuilder {
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Returns whether an element follows the others, and their block would accept it.
+    pub fn accepts(&self, index: u64, element: Element<'_>) -> bool {
+        let bytes = self.run.len() + element.encoded().len();
+        let gap = Gap::between(self.end, index).encoded().len();
+        index >= self.end
+            && is_within_limits(self.count, bytes)
+            && has_room(self.count, bytes + gap, capacity(self.run.len()))
+    }
+
+    pub fn push(&mut self, index: u64, element: Element<'_>) {
+        self.run
+            .extend_from_slice(Gap::between(self.end, index).encoded());
+        self.run.extend_from_slice(element.encoded());
+        (self.count, self.end) = (self.count + 1, index + 1);
+    }
+
+    /// Returns the block, and begins another.
+    pub fn take(&mut self) -> Block {
+        let block = Block {
+            bytes: allocate(&[&self.run]),
+            used: self.run.len() as u32,
+            count: std::mem::take(&mut self.count),
+            end: std::mem::take(&mut self.end),
+        };
+        self.run.clear();
+        block
+    }
+}
+
 impl Block {
     pub fn of<'a>(elements: impl IntoIterator<Item = (u64, Element<'a>)>) -> Block {
-        let (mut run, mut count, mut end) = (Vec::new(), 0, 0);
-        let mut edit = Edit::new(&mut run);
+        let mut builder = BlockBuilder::default();
         for (index, element) in elements {
-            edit.copy(index, element);
-            (count, end) = (count + 1, index + 1);
+            builder.push(index, element);
         }
-        Block {
-            bytes: allocate(&[&run]),
-            used: run.len() as u32,
-            count,
-            end,
-        }
+        builder.take()
     }
 
     pub fn count(&self) -> usize {
@@ -71,13 +105,9 @@ impl Block {
             return true;
         }
         let bytes = self.used as usize + element.encoded().len();
-        let has_room = || {
-            let bytes = bytes + Gap::between(self.end, index).encoded().len();
-            bytes <= self.bytes.len() || self.count < COUNT_FULL && bytes <= BYTES_FULL
-        };
-        self.count() < COUNT_MAX
-            && bytes + GAP_BYTES_MAX <= BYTES_MAX
-            && (index < self.end || has_room())
+        let gap = || Gap::between(self.end, index).encoded().len();
+        is_within_limits(self.count, bytes)
+            && (index < self.end || has_room(self.count, bytes + gap(), self.bytes.len()))
     }
 
     pub fn fits_with(&self, other: &Block) -> bool {
@@ -133,6 +163,16 @@ impl Block {
         }
         self.used = used as u32;
     }
+}
+
+/// Returns whether a block of `count` elements may take another one, and then have this many bytes and a gap.
+fn is_within_limits(count: u32, bytes: usize) -> bool {
+    (count as usize) < COUNT_MAX && bytes + GAP_BYTES_MAX <= BYTES_MAX
+}
+
+/// Returns whether appending should make a block of `count` elements this long, rather than begin another.
+fn has_room(count: u32, bytes: usize, capacity: usize) -> bool {
+    bytes <= capacity || count < COUNT_FULL && bytes <= BYTES_FULL
 }
 
 /// Rounds up to what the allocator would hand out anyway.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coterie_protocol::text::parse_i64;
 use coterie_types::native::{Native, RdbReader, RdbWriter};
-use coterie_types::{Malformed, Value};
+use coterie_types::{Malformed, SLICE_BYTES, Value};
 
 use crate::EVERYTHING;
 use crate::array::Array;
@@ -33,12 +33,13 @@ const SHORT_BYTES_MAX: usize = 7;
 const INTEGERS: std::ops::Range<i64> = -(1 << 61)..1 << 61;
 
 fn read(reader: &mut dyn RdbReader) -> Result<Arc<dyn Value>, Malformed> {
-    let (count, mut array, mut edit) = (reader.number()?, Array::default(), Vec::new());
+    let (count, mut array, mut slice) = (reader.number()?, Array::default(), Vec::new());
     array.cursor = match (count, reader.number()?) {
         (1.., 0) => 0,
         (1.., 1) => reader.number()?.checked_add(1).ok_or(Malformed)?,
         _ => return Err(Malformed),
     };
+    let mut edit = Edit::new(&mut slice);
     for _ in 0..count {
         let index = reader.number()?;
         let text = match reader.number()? {
@@ -47,10 +48,14 @@ fn read(reader: &mut dyn RdbReader) -> Result<Arc<dyn Value>, Malformed> {
             DOUBLE => Cow::Owned(spell(f64::from_le_bytes(reader.word()?))),
             _ => return Err(Malformed),
         };
-        edit.clear();
-        Edit::new(&mut edit).set(index, &text);
-        array.apply(&edit)?;
+        edit.set(index, &text);
+        if edit.bytes() >= SLICE_BYTES {
+            array.apply(&slice)?;
+            slice.clear();
+            edit = Edit::new(&mut slice);
+        }
     }
+    array.apply(&slice)?;
     Ok(Arc::new(array))
 }
 

@@ -123,6 +123,30 @@ proptest! {
             prop_assert!(array.ascending(EVERYTHING).map(|it| (it.0, it.1.to_vec())).eq(model));
         }
     }
+
+    #[test]
+    fn one_edit_has_the_result_and_memory_of_its_single_steps(
+        steps in vec((0..400_u64, 0..150_u64, prop::option::weighted(0.7, select(&[0, 7, 224, 9000][..]))), 1..8),
+    ) {
+        let (mut whole, mut stepwise, mut bytes) = (Array::default(), Array::default(), Vec::new());
+        let mut edit = Edit::new(&mut bytes);
+        for (first, more, length) in steps {
+            let span = first..=first + more;
+            let Some(length) = length else {
+                edit.delete(&span);
+                stepwise.delete(&span);
+                continue;
+            };
+            for index in span.step_by(1 + length / 1000) {
+                let text = vec![(first ^ index) as u8; length];
+                edit.set(index, &text);
+                set(&mut stepwise, index, &text);
+            }
+        }
+        whole.apply(&bytes).unwrap();
+        prop_assert!(whole.slices().eq(stepwise.slices()));
+        prop_assert_eq!(whole.allocated_bytes(), stepwise.allocated_bytes());
+    }
 }
 
 proptest! {

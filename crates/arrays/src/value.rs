@@ -10,6 +10,7 @@ use coterie_types::{
 };
 
 use crate::array::Array;
+use crate::block::BlockBuilder;
 use crate::edit::{Edit, Step, for_each_step};
 use crate::{INDEX_MAX, rdb};
 
@@ -140,11 +141,17 @@ impl Value for Array {
     }
 
     fn apply(&mut self, edit: &[u8]) -> Result<(), Malformed> {
-        for_each_step(edit, |step| match step {
-            Step::Set(index, element) => self.set(index, element),
-            Step::Delete(span) => self.delete(&span),
+        let mut next = BlockBuilder::default();
+        let applied = for_each_step(edit, |step| match step {
+            Step::Set(index, element) => self.set(index, element, &mut next),
+            Step::Delete(span) => {
+                self.append(&mut next);
+                self.delete(&span);
+            }
             Step::Seek(cursor) => self.cursor = cursor,
-        })
+        });
+        self.append(&mut next);
+        applied
     }
 
     fn oldest_redis(&self) -> Option<(u8, u8)> {
