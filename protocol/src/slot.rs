@@ -51,6 +51,7 @@ pub struct PartitionId(pub u16);
 
 impl PartitionId {
     /// The number as an index.
+    #[inline]
     pub const fn index(self) -> usize {
         self.0 as usize
     }

@@ -31,6 +31,7 @@ pub struct Bitmap(Vec<u8>);
 
 impl Bitmap {
     /// Returns whether a partition is in the set.
+    #[inline]
     pub fn contains(&self, partition: PartitionId) -> bool {
         let byte = self.0.get(partition.index() / 8);
         byte.is_some_and(|byte| byte & 1 << (partition.index() % 8) != 0)

@@ -39,19 +39,24 @@ pub enum Leader {
     Nobody,
 }
 
+/// Who leads a partition. Timers read this for all partitions, so it is kept in an array of its own.
+#[derive(Default)]
+struct Leadership {
+    /// The latest term that has begun.
+    term: AtomicU64,
+    /// Whether this node leads in that term.
+    leads: AtomicBool,
+    /// Whether this node leads in that term, and a majority has its start.
+    is_ready: AtomicBool,
+}
+
 /// The fields that each read needs come first, in one cache line.
 #[derive(Default)]
 #[repr(C, align(64))]
 struct Place {
-    /// The latest term that has begun.
-    term: AtomicU64,
-    /// Whether this node leads in that term, and a majority has its start.
-    is_ready: AtomicBool,
     lease: PlaceLease,
     /// End of the last change of this node that a majority is known to have. Its next term starts further on in the log.
     committed: AtomicU64,
-    /// When the partition was claimed by its leader, or got another one.
-    claimed_at: Mutex<Option<Instant>>,
     /// When this node asked another one to lead, and which.
     given: Mutex<Option<(Instant, NodeSet)>>,
     /// When requests first and last found that no majority of replicas can be reached.
@@ -60,9 +65,7 @@ struct Place {
     changed: Notify,
     /// When this node began to lead: leases that were asked for earlier are not for this term.
     began_ns: AtomicU64,
-    /// Whether this node leads in that term.
-    leads: AtomicBool,
-    /// Where the term's start ends, if so.
+    /// Where the start of that term ends.
     started_at: AtomicU64,
     /// Whether this node has given the partition up, and waits until what it did is committed.
     is_releasing: AtomicBool,
@@ -106,7 +109,10 @@ impl PlaceLease {
 
 /// See the module.
 pub struct Leaders {
+    leaderships: Box<[Leadership]>,
     places: Box<[Place]>,
+    /// When each partition was claimed by its leader, or got another one.
+    claimed_at: Mutex<Box<[Option<Instant>]>>,
     /// Where the log was before the first term of this process.
     first_start: OnceLock<LogOffset>,
     changed: watch::Sender<u64>,
@@ -115,10 +121,17 @@ pub struct Leaders {
 impl Leaders {
     pub(super) fn new(partitions: usize) -> Self {
         Leaders {
+            leaderships: (0..partitions).map(|_| Leadership::default()).collect(),
             places: (0..partitions).map(|_| Place::default()).collect(),
+            claimed_at: Mutex::new(vec![None; partitions].into()),
             first_start: OnceLock::new(),
             changed: watch::Sender::new(0),
         }
+    }
+
+    #[inline]
+    fn leadership(&self, partition: PartitionId) -> &Leadership {
+        &self.leaderships[partition.index()]
     }
 
     fn place(&self, partition: PartitionId) -> &Place {
@@ -126,14 +139,15 @@ impl Leaders {
     }
 
     /// Returns the latest term of a partition that has begun; zero if none is known.
+    #[inline]
     pub fn term(&self, partition: PartitionId) -> Term {
-        Term::from_bits(self.place(partition).term.load(Ordering::Acquire))
+        Term::from_bits(self.leadership(partition).term.load(Ordering::Acquire))
     }
 
     /// Returns whether this node leads a partition, and may answer for it.
     #[inline]
     pub fn is_ready(&self, partition: PartitionId) -> bool {
-        self.place(partition).is_ready.load(Ordering::Acquire)
+        self.leadership(partition).is_ready.load(Ordering::Acquire)
     }
 
     /// Returns whether this node has a lease to lead a partition in a term at this time.
@@ -174,13 +188,13 @@ impl Leaders {
 
     /// This node begins to lead: its log is here before that.
     pub(super) fn begin(&self, partition: PartitionId, term: Term, sets: Sets, log: LogOffset) {
-        let place = self.place(partition);
+        let (place, leadership) = (self.place(partition), self.leadership(partition));
         *place.sets.lock() = Some(sets);
-        place.is_ready.store(false, Ordering::Release);
+        leadership.is_ready.store(false, Ordering::Release);
         place.began_ns.store(now_ns(), Ordering::Release);
         self.first_start.get_or_init(|| log);
-        place.leads.store(true, Ordering::Release);
-        place.term.store(term.to_bits(), Ordering::Release);
+        leadership.leads.store(true, Ordering::Release);
+        leadership.term.store(term.to_bits(), Ordering::Release);
     }
 
     /// Returns whether this node has begun its latest term with these replicas.
@@ -210,7 +224,7 @@ impl Leaders {
 
     /// A majority has the start of this node's term.
     pub(super) fn set_ready(&self, partition: PartitionId) {
-        self.place(partition)
+        self.leadership(partition)
             .is_ready
             .store(true, Ordering::Release);
         self.tell(partition);
@@ -218,7 +232,7 @@ impl Leaders {
 
     /// Returns whether this node leads a partition, whether or not it may answer for it.
     pub(super) fn leads(&self, partition: PartitionId) -> bool {
-        self.place(partition).leads.load(Ordering::Acquire)
+        self.leadership(partition).leads.load(Ordering::Acquire)
     }
 
     /// This node gives a partition up. Acknowledgements still count until [`Leaders::released`].
@@ -226,7 +240,9 @@ impl Leaders {
         let place = self.place(partition);
         place.is_refused.store(false, Ordering::Release);
         place.is_releasing.store(true, Ordering::Release);
-        place.is_ready.store(false, Ordering::Release);
+        self.leadership(partition)
+            .is_ready
+            .store(false, Ordering::Release);
         self.tell(partition);
     }
 
@@ -263,20 +279,27 @@ impl Leaders {
 
     /// This node leads no more.
     pub(super) fn lost(&self, partition: PartitionId) {
-        let place = self.place(partition);
-        place.is_ready.store(false, Ordering::Release);
-        place.leads.store(false, Ordering::Release);
+        let leadership = self.leadership(partition);
+        leadership.is_ready.store(false, Ordering::Release);
+        leadership.leads.store(false, Ordering::Release);
         self.tell(partition);
     }
 
     /// The leader of a partition claims it, or there may be a new one soon.
     pub(super) fn claim(&self, partition: PartitionId) {
-        self.claim_at(partition, Instant::now());
+        self.claim_at([partition], Instant::now());
     }
 
     /// Like [`Leaders::claim`]. The time is in the future if the leader has announced to be silent until then.
-    pub(super) fn claim_at(&self, partition: PartitionId, time: Instant) {
-        *self.place(partition).claimed_at.lock() = Some(time);
+    pub(super) fn claim_at(
+        &self,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        time: Instant,
+    ) {
+        let mut claimed_at = self.claimed_at.lock();
+        for partition in partitions {
+            claimed_at[partition.index()] = Some(time);
+        }
     }
 
     /// Returns whether a partition was claimed lately. A leader that may be silent for `grace` claims nothing meanwhile.
@@ -285,7 +308,7 @@ impl Leaders {
     }
 
     pub(super) fn is_claimed_within(&self, partition: PartitionId, time: Duration) -> bool {
-        let claimed_at = *self.place(partition).claimed_at.lock();
+        let claimed_at = self.claimed_at.lock()[partition.index()];
         claimed_at.is_some_and(|claimed_at| claimed_at.elapsed() < time)
     }
 
@@ -304,7 +327,7 @@ impl Leaders {
     pub(super) fn doubt(&self, partition: PartitionId, node: NodeSet, is_leader: bool) {
         let place = self.place(partition);
         place.given.lock().take_if(|(_, to)| *to == node);
-        place.claimed_at.lock().take_if(|_| is_leader);
+        self.claimed_at.lock()[partition.index()].take_if(|_| is_leader);
     }
 
     /// Returns whether another node was asked to lead lately. If this one leads again, the other could not.
@@ -332,7 +355,7 @@ impl Leaders {
     /// Another node leads in this term.
     pub(super) fn heard(&self, partition: PartitionId, term: Term) {
         let before = self
-            .place(partition)
+            .leadership(partition)
             .term
             .fetch_max(term.to_bits(), Ordering::AcqRel);
         if before < term.to_bits() {
@@ -354,9 +377,7 @@ impl Leaders {
     /// Returns whether acknowledgements of a change are known to count: its term goes on, or ended after its commit.
     #[inline]
     pub fn is_settled(&self, partition: PartitionId, term: Term, end: LogOffset) -> bool {
-        let place = self.place(partition);
-        let is_current =
-            place.term.load(Ordering::Acquire) == term.to_bits() && self.is_ready(partition);
+        let is_current = self.term(partition) == term && self.is_ready(partition);
         is_current || self.was_settled(partition, term, end)
     }
 

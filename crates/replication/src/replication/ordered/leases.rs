@@ -247,9 +247,8 @@ impl Replication {
         if !self.lends_to(peer, led()) {
             return false;
         }
-        led()
-            .filter(|id| leaders.term(*id).leader() == leader)
-            .for_each(|id| leaders.claim_at(id, time));
+        let followed = led().filter(|id| leaders.term(*id).leader() == leader);
+        leaders.claim_at(followed, time);
         true
     }
 
