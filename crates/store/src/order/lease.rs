@@ -36,6 +36,12 @@ impl Bitmap {
         let byte = self.0.get(partition.index() / 8);
         byte.is_some_and(|byte| byte & 1 << (partition.index() % 8) != 0)
     }
+
+    /// Internal: returns the number of partitions in the set.
+    #[doc(hidden)]
+    pub fn count(&self) -> usize {
+        self.0.iter().map(|byte| byte.count_ones() as usize).sum()
+    }
 }
 
 impl FromIterator<PartitionId> for Bitmap {

@@ -178,7 +178,11 @@ impl Replication {
     fn vacant(&self) -> Vec<PartitionId> {
         let (routes, own) = (self.routes(), self.actor());
         let mut vacant = Vec::new();
-        for (partition, route) in routes.partitions() {
+        let is_group = self.knows_group();
+        let deciding = routes
+            .partitions()
+            .take_while(|(id, _)| !is_group || *id == FIRST);
+        for (partition, route) in deciding {
             if route.sets().all() & OWN == 0 {
                 continue;
             }
@@ -203,7 +207,7 @@ impl Replication {
                 vacant.push(partition);
             }
         }
-        if self.knows_group() {
+        if is_group {
             let is_vacant = vacant.contains(&FIRST);
             return self.engine.store().ids().filter(|_| is_vacant).collect();
         }

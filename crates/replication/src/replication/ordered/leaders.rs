@@ -10,6 +10,7 @@ use coterie_protocol::{Epoch, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::group::FIRST;
 use crate::clock::now_ns;
 use crate::lock::Mutex;
 use crate::order::{NodeSet, Sets, Term};
@@ -111,6 +112,8 @@ impl PlaceLease {
 pub struct Leaders {
     leaderships: Box<[Leadership]>,
     places: Box<[Place]>,
+    /// The lease of all partitions in a grouped term.
+    group_lease: PlaceLease,
     /// When each partition was claimed by its leader, or got another one.
     claimed_at: Mutex<Box<[Option<Instant>]>>,
     /// Where the log was before the first term of this process.
@@ -123,6 +126,7 @@ impl Leaders {
         Leaders {
             leaderships: (0..partitions).map(|_| Leadership::default()).collect(),
             places: (0..partitions).map(|_| Place::default()).collect(),
+            group_lease: PlaceLease::default(),
             claimed_at: Mutex::new(vec![None; partitions].into()),
             first_start: OnceLock::new(),
             changed: watch::Sender::new(0),
@@ -136,6 +140,14 @@ impl Leaders {
 
     fn place(&self, partition: PartitionId) -> &Place {
         &self.places[partition.index()]
+    }
+
+    #[inline]
+    fn lease(&self, partition: PartitionId, term: Term) -> &PlaceLease {
+        match term.is_grouped() {
+            true => &self.group_lease,
+            false => &self.place(partition).lease,
+        }
     }
 
     /// Returns the latest term of a partition that has begun; zero if none is known.
@@ -155,7 +167,7 @@ impl Leaders {
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
         crate::seams::plant!(ReadsWithoutLease, return true);
         crate::seams::plant!(FollowerWrites, return true);
-        self.place(partition).lease.is_valid(term, now_ns)
+        self.lease(partition, term).is_valid(term, now_ns)
     }
 
     /// Returns whether a change of this node is known to be committed.
@@ -171,8 +183,9 @@ impl Leaders {
             .fetch_max(end.to_u64(), Ordering::Relaxed);
     }
 
+    /// Sets the lease of a partition, and in a grouped term that of all others, too.
     pub(super) fn set_lease(&self, partition: PartitionId, term: Term, until_ns: u64) {
-        self.place(partition).lease.set(term, until_ns);
+        self.lease(partition, term).set(term, until_ns);
     }
 
     /// Returns when this node began its latest term.
@@ -318,6 +331,13 @@ impl Leaders {
         all.filter(|partition| self.leads(*partition))
     }
 
+    /// Returns the grouped term in which this node leads all partitions, if there is one.
+    pub(super) fn led_group(&self) -> Option<Term> {
+        let term = self.term(FIRST);
+        let members = self.led().filter(|id| self.term(*id) == term);
+        (term.is_grouped() && members.count() == self.places.len()).then_some(term)
+    }
+
     /// This node has asked another one to lead.
     pub(super) fn give(&self, partition: PartitionId, to: NodeSet) {
         *self.place(partition).given.lock() = Some((Instant::now(), to));
@@ -411,7 +431,33 @@ impl Leaders {
 
 #[cfg(test)]
 mod tests {
+    use coterie_protocol::Actor;
+
     use super::*;
+
+    #[test]
+    fn only_the_partitions_of_a_group_share_a_lease() {
+        let (leaders, both) = (Leaders::new(2), [FIRST, PartitionId(1)]);
+        let lead = |term| {
+            for id in both {
+                leaders.begin(id, term, Sets::new(0b111, None), LogOffset::ZERO);
+            }
+            leaders.set_lease(FIRST, term, 10);
+        };
+        let leased = |term, now| both.map(|id| leaders.has_lease(id, term, now));
+        let apart = Term::ZERO.next(Actor(1));
+        lead(apart);
+        assert_eq!(leaders.led_group(), None);
+        assert_eq!(leased(apart, 9), [true, false]);
+        let grouped = apart.next_grouped(Actor(1));
+        lead(grouped);
+        assert_eq!(leaders.led_group(), Some(grouped));
+        assert_eq!(leased(grouped, 9), [true; 2]);
+        assert_eq!(leased(grouped, 10), [false; 2]);
+        assert_eq!(leased(grouped.next_grouped(Actor(1)), 9), [false; 2]);
+        leaders.lost(both[1]);
+        assert_eq!(leaders.led_group(), None);
+    }
 
     #[test]
     fn a_commit_covers_the_earlier_changes_of_its_partition() {

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::Health;
+use super::group::FIRST;
 use super::wire::{LEASE, Renewal};
 use crate::clock::{self, now_ns};
 use crate::lock::{Mutex, place};
@@ -21,6 +22,7 @@ use crate::order::{
 };
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
+use crate::replication::routes::Routes;
 use crate::replication::staleness::TopologyReport;
 use crate::transport::{IDLE_PERIOD, Inbound, Service};
 
@@ -283,12 +285,22 @@ impl Replication {
         grants
     }
 
+    /// Returns the partitions whose leases decide that of a group. The first stands for all if they have the same replicas,
+    /// and each grant is for all or none of them.
+    fn deciding(routes: &Routes, grants: &[(NodeSet, Grant)]) -> impl Iterator<Item = PartitionId> {
+        let all = routes.topology.placements.len();
+        let mut counts = grants.iter().map(|(_, it)| it.partitions.count());
+        let are_alike = routes.wants_group() && counts.all(|it| it == 0 || it == all);
+        let ids = routes.partitions().map(|(id, _)| id);
+        ids.take(if are_alike { 1 } else { all })
+    }
+
     /// Finds out until when this node has leases for the partitions that it leads.
     fn count_leases(&self) {
         let (routes, peers, leaders) = (self.routes(), self.peers.all(), &self.ordered.leaders);
         let grants = self.grants();
-        for partition in leaders.led() {
-            let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
+        let until = |partition| {
+            let began = leaders.began_ns(partition);
             let sets = routes.route(partition).sets();
             // A node that lacks the start may lend for an earlier term, and feel free when it hears that that was given up.
             let joined = peers
@@ -296,8 +308,17 @@ impl Replication {
                 .filter(|peer| peer.ordered.acknowledged() >= leaders.started_at(partition));
             let joined = joined.fold(0, |all, peer| all | peer.bit());
             let binding = grants.iter().filter(|(node, _)| node & joined != 0);
-            let until = leased_until((partition, &sets), (OWN, began), binding);
-            leaders.set_lease(partition, term, until);
+            leased_until((partition, &sets), (OWN, began), binding)
+        };
+        if let Some(term) = leaders.led_group() {
+            let earliest = Self::deciding(&routes, &grants).map(until).min();
+            leaders.set_lease(FIRST, term, earliest.unwrap_or(0));
+        } else {
+            // A group that has lost a partition gets no new lease, since that would cover the lost one.
+            let led = leaders.led().map(|id| (id, leaders.term(id)));
+            for (partition, term) in led.filter(|(_, term)| !term.is_grouped()) {
+                leaders.set_lease(partition, term, until(partition));
+            }
         }
         self.ordered.leases.renewed.notify_waiters();
     }
@@ -335,7 +356,12 @@ impl Replication {
         let grace = self.peers.own().grace().as_nanos() as u64;
         let connected = self.peers.connected(NodeSet::MAX);
         let (routes, grants) = (self.routes(), self.grants());
-        for partition in leaders.led() {
+        let led = match leaders.led_group() {
+            Some(_) => Vec::from_iter(Self::deciding(&routes, &grants)),
+            None => Vec::from_iter(leaders.led()),
+        };
+        // Giving up one partition gives up its whole group.
+        for partition in led.into_iter().filter(|id| leaders.leads(*id)) {
             let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
             let sets = routes.route(partition).sets();
             let heard = leased_until((partition, &sets), (OWN, began), &grants).max(began);
