@@ -8,28 +8,49 @@ use sha2::Sha256;
 /// Secret shared by all nodes of a cluster. Never printed, not even by `Debug`.
 ///
 /// The default is no secret: an empty key, whose signatures prove nothing and serve as checksums.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(Vec<u8>);
+#[derive(Clone)]
+pub struct Secret {
+    bytes: Vec<u8>,
+    /// The state after the key, which would be a third of the work for a small datagram (RFC 2104, section 4).
+    keyed: Box<Hmac<Sha256>>,
+}
+
+impl Default for Secret {
+    fn default() -> Secret {
+        Secret::new("")
+    }
+}
+
+impl PartialEq for Secret {
+    fn eq(&self, other: &Secret) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for Secret {}
 
 impl Secret {
     /// A secret of any length; 16 random bytes or more are advised.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Secret {
-        Secret(bytes.into())
+        let bytes: Vec<u8> = bytes.into();
+        let keyed = Hmac::<Sha256>::new_from_slice(&bytes)
+            .map(Box::new)
+            .unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
+        Secret { bytes, keyed }
     }
 
     /// Whether there is no secret (an empty key).
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.bytes.is_empty()
     }
 
     /// Whether users may see its signatures, with which they could try guesses offline.
     pub(super) fn is_long(&self) -> bool {
-        self.0.len() >= 16
+        self.bytes.len() >= 16
     }
 
     fn over(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0)
-            .unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
+        let mut mac = Hmac::clone(&self.keyed);
         for part in parts {
             mac.update(part);
         }
