@@ -73,8 +73,14 @@ impl ClusterNode {
 
     fn resync(&self, view: &ClusterView) -> Option<String> {
         self.node().others()?;
+        // A check locks the partition, and changes a full credit only if the election has stalled.
+        let is_in_doubt = |id: PartitionId| {
+            self.in_sync_credit[id.index()].load(Relaxed) < CREDIT_CHECKS
+                || self.replication.is_stalled(id)
+        };
         let is_behind = |id: &PartitionId| {
-            view.topology.placement(*id).replicas.contains(&self.own)
+            is_in_doubt(*id)
+                && view.topology.placement(*id).replicas.contains(&self.own)
                 && (self.check_replica(*id) != Lag::Leaderless || self.has_unreachable_replica(*id))
                 && self.in_sync_credit[id.index()].load(Relaxed) == 0
         };
