@@ -62,7 +62,7 @@ impl Steward {
                 changed = topologies.changed() => if changed.is_err() { return },
                 Some(called) = self.calls.join_next() => self.called(called.ok()),
                 () = core.wake.notified() => {}
-                () = tokio::time::sleep(self.tick), if leads => {}
+                () = crate::clock::next_tick(self.tick), if leads => {}
             }
         }
     }
