@@ -13,7 +13,7 @@ thread_local! {
     static IS_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `work`, whose appends to the log, calls to other nodes and changes of waited keys wake nobody.
+/// Runs `work`, whose appends to the log, calls and pub/sub frames to other nodes, and changes of waited keys wake nobody.
 /// Returns whether the caller must make up for that.
 pub fn without_wakeups<R>(work: impl FnOnce() -> R) -> (R, bool) {
     struct Restore(Option<bool>);

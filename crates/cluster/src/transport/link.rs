@@ -221,7 +221,7 @@ impl Link {
         async move { pending?.wait().await }
     }
 
-    /// Has calls sent whose thread has held that back.
+    /// Has frames sent whose thread has held that back.
     pub fn wake(&self) {
         if let Some(session) = &*self.session.load() {
             session.output.wake();

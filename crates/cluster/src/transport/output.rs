@@ -6,6 +6,7 @@ use crate::lock::Mutex;
 use coterie_protocol::internal::{Kind, frame};
 use tokio::sync::Notify;
 
+use super::Service;
 use super::error::SendError;
 
 /// Capacity up to which a buffer is reused, in bytes. A larger one is freed once it is sent.
@@ -134,7 +135,9 @@ impl Output {
             queue.largest = queue.largest.max(body.len());
         }
         let is_due = queue.bytes.is_empty() || queue.is_wakeup_owed;
-        let is_held = is_due && kind == Kind::Call && crate::wakeups::is_held_back();
+        // Other messages may announce long work of the sending thread, and must leave before it.
+        let may_wait = kind == Kind::Call || service == Service::PubSub as u8;
+        let is_held = is_due && may_wait && crate::wakeups::is_held_back();
         queue.is_wakeup_owed = is_held;
         frame::encode(kind, service, call, body, &mut queue.bytes);
         drop(queue);
@@ -235,7 +238,24 @@ impl Output {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
     use super::*;
+
+    #[test]
+    fn the_pubsub_frames_of_a_batch_share_a_wakeup() {
+        let (output, mut buffer) = (Output::new(100, 80), Vec::new());
+        let mut writer = pin!(output.take(&mut buffer));
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(writer.as_mut().poll(&mut context).is_pending());
+        for _ in 0..2 {
+            let push = || output.push(Kind::Send, Service::PubSub as u8, 0, &[]);
+            assert_eq!(crate::wakeups::without_wakeups(push), (Ok(()), true));
+            assert!(writer.as_mut().poll(&mut context).is_pending());
+        }
+        output.wake();
+        assert!(writer.poll(&mut context).is_ready());
+    }
 
     #[tokio::test]
     async fn is_bounded_and_says_when_there_is_room() {
