@@ -1,5 +1,7 @@
 //! `INFO`: the server's state and statistics as text.
 
+use std::cell::OnceCell;
+
 use super::report::{self, Section, Topic, render};
 use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
 use crate::executor::{CommandResult, Control};
@@ -50,13 +52,15 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
         call.reply.verbatim("txt", render(&sections).as_bytes());
         return Ok(());
     }
+    let totals = OnceCell::new();
+    let gather = |topic| report::gather_for(kind, call.node, call.view(), &totals, topic);
     let mut sections = Vec::new();
     for topic in Topic::ALL {
         if asked(topic.title(), topic.is_default()) {
-            sections.push(report::gather_for(kind, call.node, call.view(), topic));
+            sections.push(gather(topic));
         } else if topic == Topic::Modules && asked("search", false) {
             // Redis has a section of its own for each module's fields.
-            let mut section = report::gather_for(kind, call.node, call.view(), topic);
+            let mut section = gather(topic);
             section.fields.retain(|it| it.name.starts_with("search_"));
             sections.push(section);
         }

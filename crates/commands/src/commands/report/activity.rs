@@ -9,11 +9,9 @@ use crate::acl::log::Reason;
 use crate::executor::table;
 use crate::node::Node;
 use crate::node::pubsub::Topic;
-use crate::store::View;
 
-pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
+pub(super) fn stats(node: &Node, totals: &Totals) -> Vec<Field> {
     let statistics = &node.statistics;
-    let totals = Totals::gather(node, data, node.now_ms());
     let before = *statistics.baseline.lock();
     let replication = node.replication();
     let repaired = replication.map_or(0, |replication| replication.repaired_keys.load(Relaxed));
@@ -102,7 +100,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
         ),
         count("expired_time_cap_reached_count", &statistics.expiry_caps),
     ];
-    fields.extend(later(node, &totals));
+    fields.extend(later(node, totals));
     fields.extend(eviction(node));
     fields.extend(defragmentation(node));
     fields.extend(sockets(node));

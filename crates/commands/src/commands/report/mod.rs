@@ -21,11 +21,14 @@ pub use memory::{MemoryFigures, excess, ratio};
 pub use server::mode;
 pub use value::{Field, Section, Value, human_bytes, render};
 
+use std::cell::OnceCell;
+
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use crate::node::Node;
 use crate::node::ports::PortKind;
 use crate::store::{Partition, View};
+use totals::Totals;
 
 /// Topic of a report: one section of `INFO`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,11 +106,18 @@ impl Topic {
 
 /// Gathers the present values of a topic. `data` gives access to the partitions.
 pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
-    gather_for(PortKind::PLAIN, node, data, topic)
+    gather_for(PortKind::PLAIN, node, data, &OnceCell::new(), topic)
 }
 
-/// As [`gather`], with the addresses for clients at a kind of port.
-pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: Topic) -> Section {
+/// As [`gather`], with the addresses for clients at a kind of port. The sections of a report share its `totals`, which
+/// lock every partition.
+pub(crate) fn gather_for(
+    kind: PortKind,
+    node: &Node,
+    data: &dyn View,
+    totals: &OnceCell<Totals>,
+    topic: Topic,
+) -> Section {
     let mut fields = match topic {
         Topic::Server => [
             server::server(node),
@@ -118,7 +128,10 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
         Topic::Clients => clients::clients(node),
         Topic::Memory => memory::memory(node),
         Topic::Persistence => persistence::persistence(node, data),
-        Topic::Stats => activity::stats(node, data),
+        Topic::Stats => activity::stats(
+            node,
+            totals.get_or_init(|| Totals::gather(node, data, node.now_ms())),
+        ),
         Topic::Replication => server::replication(node, kind),
         Topic::Cpu => process::cpu(),
         Topic::Modules => super::modules::fields(node),
@@ -126,7 +139,7 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
         Topic::Errorstats => commands::errors(node),
         Topic::Latencystats => commands::percentiles(node),
         Topic::Cluster => server::cluster(node),
-        Topic::Keyspace => totals::keyspace(node, data),
+        Topic::Keyspace => totals::keyspace(node, data, totals),
     };
     if topic == Topic::Replication {
         fields = super::replicaof::report::with_source(node, fields);

@@ -1,5 +1,6 @@
 //! Totals over all partitions: keys, expiries, tables.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, PartitionId};
@@ -132,11 +133,11 @@ impl Totals {
 
 /// Returns the number of keys on this node. If clients ask every node for its share, only the partitions that this node
 /// answers for are counted.
-pub(super) fn keyspace(node: &Node, data: &dyn View) -> Vec<Field> {
+pub(super) fn keyspace(node: &Node, data: &dyn View, all: &OnceCell<Totals>) -> Vec<Field> {
     let now_ms = node.now_ms();
     let totals = match own_share(node) {
-        Some(share) => Totals::of(node, share.iter().copied(), data, now_ms),
-        None => Totals::gather(node, data, now_ms),
+        Some(share) => &Totals::of(node, share.iter().copied(), data, now_ms),
+        None => all.get_or_init(|| Totals::gather(node, data, now_ms)),
     };
     let field = |(number, database): (&DatabaseId, &DatabaseTotals)| {
         let values = vec![
