@@ -3,15 +3,20 @@
 //! A bucket has seven elements and seven bits of each one's hash. So a lookup reads one line before it reads the element,
 //! and the hash alone tells which: it can be prefetched. A general-purpose table reads two lines, and hides their addresses.
 
+use std::ops::Range;
+
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 
 use crate::allocator::size_class;
 
 const SLOTS: usize = 7;
-/// Number of low bits of a hash that choose the bucket. The others make the position and the tag.
+/// Number of low bits of a hash that choose the bucket.
 const HOME_BITS: u32 = 19;
+/// Number of high bits of a hash that make its tag.
+pub const TAG_BITS: u32 = 7;
 /// Number of elements in four buckets of a full table. Few have to leave their home bucket at this load.
 const IN_FOUR_BUCKETS: usize = 23;
+const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
 
 #[repr(C, align(64))]
 struct Bucket<T> {
@@ -31,7 +36,18 @@ pub struct Buckets<T> {
 }
 
 fn tag_of(hash: u64) -> u8 {
-    (hash >> 57) as u8 | 0x80
+    (hash >> (u64::BITS - TAG_BITS)) as u8 | 0x80
+}
+
+/// Returns the slots whose bytes have the high bit set, in a word that is laid out like the head of a bucket.
+#[inline]
+fn marked_slots(marks: u64) -> impl Iterator<Item = usize> {
+    let mut marks = marks & (HIGH_BITS >> 8);
+    std::iter::from_fn(move || {
+        let slot = (marks != 0).then(|| marks.trailing_zeros() as usize / 8)?;
+        marks &= marks - 1;
+        Some(slot)
+    })
 }
 
 impl<T> Bucket<T> {
@@ -43,15 +59,9 @@ impl<T> Bucket<T> {
     /// Returns the slots with a tag. Compares all at once.
     #[inline]
     fn tagged(&self, tag: u8) -> impl Iterator<Item = usize> + use<T> {
-        const LOW: u64 = u64::from_le_bytes([0x7f; 8]);
         let differences = u64::from_le_bytes(self.head) ^ u64::from_le_bytes([tag; 8]);
-        // The high bit of each byte that is zero, without the counter.
-        let mut equal = !(((differences & LOW) + LOW) | differences | LOW) & (u64::MAX >> 8);
-        std::iter::from_fn(move || {
-            let slot = (equal != 0).then(|| equal.trailing_zeros() as usize / 8)?;
-            equal &= equal - 1;
-            Some(slot)
-        })
+        // The high bit of each byte that is zero.
+        marked_slots(!(((differences & !HIGH_BITS) + !HIGH_BITS) | differences))
     }
 
     fn count_passed(&mut self, change: i8) {
@@ -234,6 +244,17 @@ impl<T> Buckets<T> {
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.all.iter().flat_map(Bucket::elements)
+    }
+
+    /// Iterates over the elements whose tags are in a range, which ends at 2^[`TAG_BITS`] or before. Reads no element.
+    pub fn with_tags(&self, tags: Range<u8>) -> impl Iterator<Item = &T> {
+        self.all.iter().flat_map(move |bucket| {
+            let head = u64::from_le_bytes(bucket.head);
+            // A byte with a lower tag borrows its own high bit.
+            let at_least = |tag| (head | HIGH_BITS) - u64::from_le_bytes([tag; 8]);
+            marked_slots(head & at_least(tags.start) & !at_least(tags.end))
+                .filter_map(move |slot| bucket.slots[slot].as_ref())
+        })
     }
 
     pub fn slots(&self) -> usize {

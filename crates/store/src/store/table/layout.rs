@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut};
 
-use super::{Buckets, DEPTH_MAX, Hashed, Segment, Table};
+use super::{Buckets, DEPTH_MAX, Hashed, Segment, Table, bucket_hash};
 
 impl<T: Hashed> Table<T> {
     /// Returns the depth, then for each segment its depth, prefix, number of buckets, and a byte for each of these.
@@ -34,12 +34,13 @@ impl<T: Hashed> Table<T> {
             index_bytes: 0,
             seed,
         };
-        let mut hashed = elements.into_iter().map(|it| (it.hash_with(seed), it));
+        let mut rest = elements.into_iter();
         while let Ok(depth) = layout.try_get_u8().map(u32::from) {
             let (prefix, buckets) = (layout.try_get_u32_le().ok()?, layout.try_get_u32_le().ok()?);
             if depth > table.depth || prefix >> depth != 0 {
                 return None;
             }
+            let mut hashed = (rest.by_ref()).map(|it| (bucket_hash(it.hash_with(seed), depth), it));
             let elements =
                 Buckets::with_occupancy(layout.split_off(..buckets as usize)?, &mut hashed)?;
             table.slot_bytes += elements.allocated_bytes();
@@ -51,6 +52,6 @@ impl<T: Hashed> Table<T> {
             });
         }
         table.measure_index();
-        (hashed.len() == 0 && !table.segments.is_empty()).then_some(table)
+        (rest.len() == 0 && !table.segments.is_empty()).then_some(table)
     }
 }

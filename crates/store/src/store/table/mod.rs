@@ -17,8 +17,8 @@ use std::ops::Range;
 pub use self::positions::{POSITION_BITS, position};
 use coterie_base::allocator::defragment::Defragment;
 
-use self::positions::{first_with_prefix, prefix_of};
-use super::buckets::{Buckets, Spot};
+use self::positions::{bucket_hash, first_with_prefix, prefix_of};
+use super::buckets::{Buckets, Spot, TAG_BITS};
 use crate::allocator::size_class;
 
 /// A segment with more elements splits: they fill 64 buckets. Halves of this size fit their tables without growing at once.
@@ -123,12 +123,7 @@ impl<T: Hashed> Table<T> {
     /// Returns the element with this hash for which `is_it` holds.
     #[inline(always)]
     pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
-        Some(
-            self.segments[self.index(hash)]
-                .elements
-                .find(hash, is_it)?
-                .1,
-        )
+        Some(self.segments[self.index(hash)].find(hash, is_it)?.1)
     }
 
     /// Returns the address of the bucket of a hash, to prefetch it.
@@ -147,7 +142,7 @@ impl<T: Hashed> Table<T> {
     #[inline]
     pub fn locate(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<Place> {
         let segment = self.index(hash);
-        let (spot, _) = self.segments[segment].elements.find(hash, is_it)?;
+        let (spot, _) = self.segments[segment].find(hash, is_it)?;
         Some(Place { segment, spot })
     }
 
@@ -182,9 +177,7 @@ impl<T: Hashed> Table<T> {
         let segment = &mut self.segments[index];
         self.length += 1;
         let before = segment.allocated_bytes();
-        segment
-            .elements
-            .insert(hash, element, |e| e.hash_with(seed));
+        segment.insert(hash, element, seed);
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
     }
 
@@ -225,7 +218,8 @@ impl<T: Hashed> Table<T> {
     /// Removes an element and returns it. `is_it` must hold for none with another hash.
     pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
         let index = self.index(hash);
-        let element = self.segments[index].elements.remove(hash, is_it)?;
+        let segment = &mut self.segments[index];
+        let element = (segment.elements).remove(bucket_hash(hash, segment.depth), is_it)?;
         debug_assert_eq!(hash, element.hash_with(self.seed));
         self.length -= 1;
         self.merge_if_sparse(index);
@@ -239,11 +233,11 @@ impl<T: Hashed> Table<T> {
         let mut left = count;
         let end = 1u64 << POSITION_BITS;
         while from < end {
-            let (mut due, next_segment) = self.due(from);
+            let (mut due, next) = self.due(from, left);
             if due.len() <= left {
                 left -= due.len();
                 due.iter().for_each(|(_, element)| visit(element));
-                from = next_segment;
+                from = next;
                 if left == 0 {
                     break;
                 }
@@ -278,7 +272,7 @@ impl<T: Hashed> Table<T> {
         let mut from = from;
         let mut is_enough = false;
         while from < 1 << POSITION_BITS && !is_enough {
-            let (mut due, next_segment) = self.due(from);
+            let (mut due, next_segment) = self.due(from, usize::MAX);
             due.sort_unstable_by_key(|(at, _)| *at);
             for (at, element) in due {
                 if is_enough && at >= from {
@@ -292,18 +286,31 @@ impl<T: Hashed> Table<T> {
         (from < 1 << POSITION_BITS).then_some(from)
     }
 
-    /// Returns the elements at or after a position that share its segment, with their positions and unsorted, and the
-    /// position at which the next segment begins.
-    fn due(&self, from: u64) -> (Vec<(u64, &T)>, u64) {
+    /// Returns the elements of a range of positions, with their positions and unsorted, and the end of that range. It begins
+    /// at `from`, and is likely to have `wanted` elements unless it ends with the segment.
+    fn due(&self, from: u64, wanted: usize) -> (Vec<(u64, &T)>, u64) {
+        const TAGS: usize = 1 << TAG_BITS;
         let segment = self.segment_at(from);
-        let mut due = Vec::with_capacity(segment.elements.len());
-        segment.prefetched().for_each(|element| {
-            let at = position(element.hash_with(self.seed));
-            if at >= from {
-                due.push((at, element));
-            }
+        let (length, depth) = (segment.elements.len().max(1), segment.depth + TAG_BITS);
+        // The number of elements in a range varies by about its square root.
+        let wanted = wanted
+            .saturating_add(wanted.min(length).isqrt())
+            .min(length);
+        let first = prefix_of(from, depth) as usize % TAGS;
+        let end = TAGS.min(first + 1 + wanted * TAGS / length);
+        let mut due = Vec::with_capacity(length.min(2 * wanted));
+        (segment.elements.with_tags(first as u8..end as u8)).for_each(|element| {
+            element.prefetch_name();
+            due.push((0, element));
         });
-        (due, segment.positions().end)
+        due.retain_mut(|(at, element)| {
+            *at = position(element.hash_with(self.seed));
+            *at >= from
+        });
+        (
+            due,
+            first_with_prefix((segment.prefix << TAG_BITS) + end as u32, depth),
+        )
     }
 
     /// Iterates over all elements, in no particular order.
@@ -333,24 +340,23 @@ impl<T: Hashed> Table<T> {
         segment.depth += 1;
         segment.prefix <<= 1;
         let (depth, prefix) = (segment.depth, segment.prefix);
-        let mut low = Buckets::with_capacity(elements.len() * 5 / 8);
-        let mut high = Buckets::with_capacity(elements.len() * 5 / 8);
+        segment.elements = Buckets::with_capacity(elements.len() * 5 / 8);
+        let mut high = Segment {
+            elements: Buckets::with_capacity(elements.len() * 5 / 8),
+            depth,
+            prefix: prefix | 1,
+        };
         let seed = self.seed;
         for element in elements.into_elements() {
             let hash = element.hash_with(seed);
             let bit = prefix_of(position(hash), depth) & 1;
-            let half = if bit == 0 { &mut low } else { &mut high };
-            half.insert(hash, element, |e| e.hash_with(seed));
+            let half = if bit == 0 { &mut *segment } else { &mut high };
+            half.insert(hash, element, seed);
         }
-        segment.elements = low;
         self.slot_bytes =
             self.slot_bytes + high.allocated_bytes() + segment.allocated_bytes() - before;
         let sibling = self.segments.len() as u32;
-        self.segments.push(Segment {
-            elements: high,
-            depth,
-            prefix: prefix | 1,
-        });
+        self.segments.push(high);
         self.point(prefix | 1, depth, sibling);
         self.measure_index();
         self.check();
@@ -384,9 +390,7 @@ impl<T: Hashed> Table<T> {
         let seed = self.seed;
         let segment = &mut self.segments[keep];
         for element in absorbed.elements.into_elements() {
-            segment
-                .elements
-                .insert(element.hash_with(seed), element, |e| e.hash_with(seed));
+            segment.insert(element.hash_with(seed), element, seed);
         }
         segment.depth -= 1;
         segment.prefix >>= 1;
@@ -397,7 +401,8 @@ impl<T: Hashed> Table<T> {
             self.point(prefix, depth, gone as u32);
         }
         let segment = &mut self.segments[keep];
-        segment.elements.resize(MERGE_BELOW, |e| e.hash_with(seed));
+        // This also gives all elements the tags of the new depth.
+        (segment.elements).resize(MERGE_BELOW, |e| bucket_hash(e.hash_with(seed), depth));
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
         self.halve_directory();
         self.measure_index();
@@ -440,6 +445,20 @@ impl<T: Hashed> Table<T> {
 }
 
 impl<T: Hashed> Segment<T> {
+    #[inline(always)]
+    fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<(Spot, &T)> {
+        self.elements.find(bucket_hash(hash, self.depth), is_it)
+    }
+
+    #[inline]
+    fn insert(&mut self, hash: u64, element: T, seed: u64) {
+        let depth = self.depth;
+        self.elements
+            .insert(bucket_hash(hash, depth), element, |e| {
+                bucket_hash(e.hash_with(seed), depth)
+            });
+    }
+
     fn positions(&self) -> Range<u64> {
         first_with_prefix(self.prefix, self.depth)..first_with_prefix(self.prefix + 1, self.depth)
     }

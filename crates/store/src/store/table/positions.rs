@@ -4,6 +4,8 @@
 //! shares, all segments would grow at about the same time, and leave the allocator with nearly empty pages of their former size.
 //! With these, a table has segments of all sizes at all times, and each takes the memory that another has outgrown.
 
+use super::TAG_BITS;
+
 /// Positions are this many bits wide, so that a position and a partition number share one `SCAN` cursor
 /// below 2^53, which every client can hold.
 pub const POSITION_BITS: u32 = 38;
@@ -12,8 +14,8 @@ pub const POSITION_BITS: u32 = 38;
 const FRACTION_BITS: u32 = 31;
 const ONE: u64 = 1 << FRACTION_BITS;
 
-/// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. A segment keeps the top 7 bits as a
-/// tag and starts probing at the low ones; positions are cut from between.
+/// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. It leaves out the low bits,
+/// which choose the bucket.
 pub fn position(hash: u64) -> u64 {
     hash << 7 >> (64 - POSITION_BITS)
 }
@@ -23,6 +25,14 @@ pub fn position(hash: u64) -> u64 {
 pub fn prefix_of(position: u64, depth: u32) -> u32 {
     let x = position >> (POSITION_BITS - FRACTION_BITS);
     ((x * (x + 2 * ONE) / 3) >> (2 * FRACTION_BITS - depth)) as u32
+}
+
+/// Returns the form of a hash that the buckets of a segment of `depth` bits get. Its tag continues the segment's prefix, so
+/// tags ascend with positions, and a scan finds the next elements without hashing the others.
+#[inline]
+pub fn bucket_hash(hash: u64, depth: u32) -> u64 {
+    let tag = u64::from(prefix_of(position(hash), depth + TAG_BITS));
+    (tag << (u64::BITS - TAG_BITS)) | (hash & (u64::MAX >> TAG_BITS))
 }
 
 /// Returns the first position with a prefix of `depth` bits. For 2^`depth`, that is the end of all positions.

@@ -2,6 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -84,6 +85,27 @@ fn reserved_room_is_filled_with_little_growth_and_keeps_cursors_valid() {
     assert!(table.allocated_bytes() < bytes / 10 * 11);
     (0..8000).for_each(|n| remove(&mut table, n));
     assert_eq!(table.segments.len(), 1);
+}
+
+#[test]
+fn a_walk_in_small_steps_hashes_few_elements_that_it_does_not_visit() {
+    struct Counted<'a>(Number, &'a Cell<usize>);
+    impl Hashed for Counted<'_> {
+        fn hash_with(&self, seed: u64) -> u64 {
+            self.1.set(self.1.get() + 1);
+            self.0.hash_with(seed)
+        }
+    }
+    let hashes = Cell::new(0);
+    let mut table = Table::new(1);
+    (0..10_000).for_each(|n| table.insert(Number(n).hash_with(1), Counted(Number(n), &hashes)));
+    hashes.set(0);
+    let (mut cursor, mut visited) = (Some(0), 0);
+    while let Some(from) = cursor {
+        cursor = table.scan(from, 10, |_| visited += 1);
+    }
+    assert_eq!(visited, 10_000);
+    assert!(hashes.get() < 2 * visited, "{hashes:?}");
 }
 
 proptest! {
