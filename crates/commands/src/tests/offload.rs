@@ -41,6 +41,16 @@ fn is_moved(node: &Arc<Node>, haste: Haste, line: &str) -> bool {
 }
 
 #[test]
+fn a_search_for_a_bit_is_long_only_if_it_goes_far() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = durable_node(directory.path());
+    assert!(!is_moved(&node, Haste::None, "SETBIT b 16000000 1"));
+    assert!(!is_moved(&node, Haste::Shared, "BITPOS b 0"));
+    assert!(is_moved(&node, Haste::Shared, "BITPOS b 1"));
+    node.engine.close().unwrap();
+}
+
+#[test]
 fn a_few_elements_make_a_long_command_if_they_are_large() {
     let directory = tempfile::tempdir().unwrap();
     let node = durable_node(directory.path());

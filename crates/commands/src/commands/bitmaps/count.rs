@@ -5,7 +5,10 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult, Haste};
+
+/// Number of bytes that count as one element of a search.
+const BLOCK_BYTES: usize = 64;
 
 /// A range of bits, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -145,16 +148,36 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(if bit { -1 } else { 0 });
         return Ok(());
     };
-    let range = resolve(start, end, unit, value.len());
-    haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
-    let found = range.map(|range| match find(value, bit, range) {
+    let Some(range) = resolve(start, end, unit, value.len()) else {
+        call.reply.integer(-1);
+        return Ok(());
+    };
+    let found = match search(haste, value, bit, range)? {
         Some(at) => at as i64,
         // Without `end`, the string counts as followed by zeros.
         None if !bit && request.len() < 5 => range.last as i64 + 1,
         None => -1,
-    });
-    call.reply.integer(found.unwrap_or(-1));
+    };
+    call.reply.integer(found);
     Ok(())
+}
+
+/// Like [`find`], but a long search is offloaded unless it ends early.
+fn search(
+    haste: &Haste,
+    value: &[u8],
+    bit: bool,
+    range: BitRange,
+) -> Result<Option<u64>, CommandError> {
+    let mut found = None;
+    haste.search(range.bytes().div_ceil(BLOCK_BYTES), BLOCK_BYTES, |blocks| {
+        let last = range
+            .last
+            .min(range.first + (blocks * BLOCK_BYTES) as u64 * 8);
+        found = find(value, bit, BitRange { last, ..range });
+        Ok(found.is_some())
+    })?;
+    Ok(found)
 }
 
 /// Returns the position of the first bit in the range that equals `bit`.
