@@ -336,8 +336,11 @@ fn union(
     aggregate: Aggregate,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Scored>, CommandError> {
+    let Some((largest, others)) = sources.split_last() else {
+        return Ok(Vec::new());
+    };
     let mut scores: HashMap<Text<'_>, f64> = HashMap::new();
-    for source in sources {
+    for source in others {
         for (member, score) in source.iter() {
             let weighed = or_zero(aggregate.weigh(score, source.weight));
             let before = scores.len();
@@ -348,7 +351,18 @@ fn union(
             memory.grow((scores.len() - before) * HASHED_BYTES)?;
         }
     }
-    copies(scores.into_iter(), memory)
+    // No source follows the largest, so its members are final at once and stay out of the table.
+    let in_largest = largest.iter().map(|(member, score)| {
+        let weighed = or_zero(aggregate.weigh(score, largest.weight));
+        let earlier = scores.remove(&member);
+        (
+            member,
+            earlier.map_or(weighed, |it| aggregate.apply(it, weighed)),
+        )
+    });
+    let mut members = copies(in_largest, memory)?;
+    members.append(&mut copies(scores.into_iter(), memory)?);
+    Ok(members)
 }
 
 fn intersection<'a>(
