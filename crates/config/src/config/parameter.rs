@@ -1,5 +1,7 @@
 //! Rows of the parameter table, and finding parameters by name.
 
+use std::sync::LazyLock;
+
 use super::error::{ConfigError, Place, ValueError};
 use super::inert::{self, ELSEWHERE, INERT, NEWER};
 use super::kind::Kind;
@@ -165,7 +167,14 @@ pub(super) fn entries() -> impl Iterator<Item = NamedParameter> {
 
 /// Finds the parameter with this name or alias; case doesn't matter.
 pub(super) fn lookup(name: &str) -> Option<NamedParameter> {
-    entries().find(|entry| entry.name().eq_ignore_ascii_case(name))
+    // Commands of arrays and time series look their settings up with each call.
+    static BY_LENGTH: LazyLock<Vec<NamedParameter>> = LazyLock::new(|| {
+        let mut sorted = Vec::from_iter(entries());
+        sorted.sort_by_key(|entry| entry.name().len());
+        sorted
+    });
+    let first = BY_LENGTH.partition_point(|entry| entry.name().len() < name.len());
+    (BY_LENGTH[first..].iter().copied()).find(|entry| entry.name().eq_ignore_ascii_case(name))
 }
 
 /// A value that one source gives to a parameter.
