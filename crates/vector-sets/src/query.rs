@@ -15,6 +15,8 @@ use crate::set::VectorSet;
 
 /// The nanoseconds that it takes to find a change between two snapshots.
 const CHANGE_WORK: usize = 500;
+/// The nanoseconds that it takes to sort a result and share its element.
+const HIT_WORK: usize = 300;
 /// The default of `FILTER-EF`, for each result.
 const EFFORT_PER_RESULT: usize = 100;
 
@@ -168,6 +170,8 @@ impl Query<'_> {
     /// Returns the nearest candidates that pass the filter. It sorts and filters no more of them than that takes.
     fn select(&self, mut candidates: Vec<Candidate<'_>>) -> Outcome<Vec<Hit>> {
         candidates.retain(|it| it.distance <= self.distance_max);
+        self.host
+            .allow_work(self.count.min(candidates.len()) * HIT_WORK)?;
         // The same effort would reach at most so many in the graph.
         let reach = self.effort().saturating_mul(2 * self.set.shape.m);
         let (mut rest, _) = split_nearest(&mut candidates, reach);
