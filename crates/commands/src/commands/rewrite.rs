@@ -59,7 +59,7 @@ fn differences(old: &[u8], new: &[u8], overhead: usize) -> Option<Vec<Range<usiz
     let (old_blocks, old_rest) = old.as_chunks::<BLOCK_BYTES>();
     let (new_blocks, new_rest) = new.get(..old.len())?.as_chunks::<BLOCK_BYTES>();
     let changed = (old_blocks.iter().zip(new_blocks).enumerate())
-        .filter(|(_, (old, new))| old != new)
+        .filter(|(_, (old, new))| !are_equal(old, new))
         .filter_map(|(index, (old, new))| difference(index * BLOCK_BYTES, old, new))
         .chain(difference(old.len() - old_rest.len(), old_rest, new_rest))
         .chain((old.len() < new.len()).then_some(old.len()..new.len()));
@@ -72,6 +72,12 @@ fn differences(old: &[u8], new: &[u8], overhead: usize) -> Option<Vec<Range<usiz
         }
     }
     Some(ranges)
+}
+
+/// Compares in parts that fit a vector register, since a whole block would take a call of `memcmp`.
+fn are_equal(old: &[u8; BLOCK_BYTES], new: &[u8; BLOCK_BYTES]) -> bool {
+    let mut parts = old.as_chunks::<16>().0.iter().zip(new.as_chunks::<16>().0);
+    parts.all(|(old, new)| old == new)
 }
 
 /// Returns the range from the first to the last byte in which two blocks at an offset differ.
