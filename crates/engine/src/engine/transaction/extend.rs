@@ -13,7 +13,7 @@ impl Transaction<'_> {
     /// It never waits, since the partitions that it holds may come later in the lock order.
     pub fn try_extend(&mut self, key: &[u8]) -> bool {
         let id = self.engine.store.partition_of(key);
-        let Err(index) = self.guards.binary_search_by_key(&id, |guard| guard.id()) else {
+        let Err(index) = self.index_of(id) else {
             return self.covers(key);
         };
         if self.is_narrow || self.is_confined() {

@@ -245,10 +245,20 @@ impl<'a> Transaction<'a> {
         }
     }
 
+    /// Returns the index of a partition's guard, or where that would be inserted.
+    fn index_of(&self, id: PartitionId) -> Result<usize, usize> {
+        // The index is the partition's number less the unlocked ones before it, so many locks leave little to search.
+        let unlocked = usize::from(self.engine.store.layout().count()) - self.guards.len();
+        let first = id.index().saturating_sub(unlocked);
+        let candidates = &self.guards[first..self.guards.len().min(id.index() + 1)];
+        let found = candidates.binary_search_by_key(&id, |guard| guard.id());
+        found.map(|at| first + at).map_err(|at| first + at)
+    }
+
     /// Returns whether a key is locked.
     pub fn covers(&self, key: &[u8]) -> bool {
         let id = self.engine.store.partition_of(key);
-        let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
+        let found = self.index_of(id);
         found.is_ok_and(|index| !self.guards[index].lacks(key))
     }
 
@@ -287,7 +297,7 @@ impl<'a> Transaction<'a> {
     #[inline(never)]
     fn search_guard(&self, key: &[u8]) -> usize {
         let id = self.engine.store.partition_of(key);
-        let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
+        let found = self.index_of(id);
         found.unwrap_or(0)
     }
 
@@ -395,7 +405,7 @@ impl View for Transaction<'_> {
     }
 
     fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
-        let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
+        let found = self.index_of(id);
         debug_assert!(found.is_ok(), "an unlocked partition");
         if let Ok(index) = found {
             visit(&self.guards[index]);
