@@ -233,6 +233,14 @@ impl<T: Hashed> Table<T> {
         let mut left = count;
         let end = 1u64 << POSITION_BITS;
         while from < end {
+            let segment = self.segment_at(from);
+            // A segment that is visited as a whole needs no hashes.
+            if from == segment.positions().start && segment.elements.len() < left {
+                segment.prefetched().for_each(&mut visit);
+                left -= segment.elements.len();
+                from = segment.positions().end;
+                continue;
+            }
             let (mut due, next) = self.due(from, left);
             if due.len() <= left {
                 left -= due.len();
