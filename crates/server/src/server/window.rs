@@ -6,6 +6,7 @@ use std::ops::Range;
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
 
 use crate::executor::prefetch::{Prepared, locate, prepare};
+use crate::executor::spec::Handler;
 use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
@@ -62,6 +63,12 @@ impl Window {
             true => locate(store, request),
             false => prepare(&mut keys, database, request),
         };
+        let handler = self.0[0].prepared.command.map(|it| &it.spec.handler);
+        if matches!(handler, Some(Handler::Deferred(_))) {
+            // It ends the batch, so later requests would be scanned again.
+            keys.finish();
+            return Ok(1);
+        }
         for Scanned {
             scanner,
             bytes,
