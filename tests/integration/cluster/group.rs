@@ -141,3 +141,39 @@ fn an_incremental_backup_has_transactions_over_partitions() {
     client.expect_ok("SELECT 1");
     assert_eq!(client.run("DBSIZE").integer(), Some(100));
 }
+
+#[test]
+fn the_leader_executes_a_scan_once() {
+    let cluster = cluster();
+    let mut client = cluster.client(cluster.only_leader());
+    client.expect_ok("SET key v");
+    for line in ["dbsize", "keys *", "randomkey", "scan 0"] {
+        assert!(!client.run(line).is_error(""), "{line}");
+        let once = format!("cmdstat_{}:calls=1,", line.split(' ').next().unwrap());
+        let counts = client.run("INFO commandstats").text();
+        assert!(counts.contains(&once), "{line}: {counts}");
+    }
+}
+
+#[test]
+fn watch_at_the_leader_waits_only_for_changes_of_its_partition() {
+    const ROUNDS: usize = 100;
+    let cluster = cluster();
+    let mut client = cluster.client(cluster.only_leader());
+    // Returns the number of transactions that have taken effect, and of the writes to the socket.
+    let mut repeat = |lines: &str| {
+        client.expect_ok("SET n 0");
+        let round = lines.split('|').map(|it| Vec::from_iter(it.split(' ')));
+        let requests = Vec::from_iter(std::iter::repeat_n(round, ROUNDS).flatten());
+        let before = client.info("total_writes_processed");
+        let replies = client.pipeline(&requests);
+        assert!(!replies.iter().any(|it| it.is_error("")), "{replies:?}");
+        let writes = client.info("total_writes_processed") - before;
+        (client.run("GET n").text().parse::<usize>().unwrap(), writes)
+    };
+    let (done, writes) = repeat("WATCH other|MULTI|INCR n|EXEC");
+    assert_eq!(done, ROUNDS);
+    assert!(writes < ROUNDS as u64 / 2, "{writes}");
+    assert_eq!(repeat("WATCH n|MULTI|INCR n|EXEC").0, ROUNDS);
+    assert_eq!(repeat("WATCH other|INCR other|MULTI|INCR n|EXEC").0, 0);
+}
