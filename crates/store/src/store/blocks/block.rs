@@ -102,7 +102,8 @@ impl Block {
 
     /// Allocates what it takes when it is full of elements like its only one.
     pub(in crate::store) fn expect_more(&mut self) {
-        let bytes = (LEN_FULL.get() * (self.view().values.len() + 1)).min(BYTES_MAX.get());
+        let bytes =
+            size_class(LEN_FULL.get() * (self.view().values.len() + 1)).min(BYTES_MAX.get());
         self.bytes
             .reserve_exact(bytes.saturating_sub(self.bytes.len()));
     }
