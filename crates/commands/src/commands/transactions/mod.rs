@@ -60,7 +60,10 @@ fn watch(
         return Err(CommandError::line("ERR WATCH inside MULTI is not allowed"));
     }
     if batch.routes.is_some() {
-        return cluster::watch(node, session, request, out);
+        let watched = cluster::watch(node, session, request, out);
+        // Later commands must not find a key that had expired for its fingerprint.
+        batch.moment = node.moment(&batch.config);
+        return watched;
     }
     let (database, moment) = (session.origin.database, batch.moment);
     let mut keys = request.iter().skip(1);
