@@ -249,6 +249,8 @@ impl Outstanding {
         let joins = |batch: &ForwardBatch| order.is_batched && batch.is_open_for(step.node);
         step.writes && self.reads.iter().any(|read| overlaps(&read.subject))
             || step.node != 0 && self.changed.iter().any(overlaps)
+            // Batched writes could not pause for their client with a single request under way behind them.
+            || step.node != 0 && !order.is_batched && self.batches.iter().any(|it| !it.written.is_empty())
             || (self.batches.iter()).any(|it| it.conflicts(subject, step.writes, joins(it)))
             || self.forwards.iter().any(|forward| {
                 overlaps(&forward.subject)

@@ -186,6 +186,8 @@ impl BatchReplies {
         if self.is_lost {
             batching::send_again(node, &mut self.batch, self.next);
         } else if self.next > 0 {
+            // After a pause, an outdated term would have the answer of a healthy leader given up.
+            batching::readdress(node, &mut self.batch, self.next);
             batching::send_new(node, &mut self.batch, self.next);
         }
         let (answer, sent_at) = self.batch.call.take().expect("the batch was sent");

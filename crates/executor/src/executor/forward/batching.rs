@@ -252,16 +252,18 @@ pub(super) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> 
         return None;
     };
     (peer.link()).filter(|it| it.supports(Capability::ForwardedBatches) && it.has_room())?;
-    for request in rest {
+    let new_term = |request: &Batched| {
         let partition = request.subject.partition;
-        request.term = replication.ordered.leaders.term(partition);
+        let term = replication.ordered.leaders.term(partition);
         // The item of a native client's request would not say that it was sent before.
-        if request.operation.is_some()
-            || request.term.leader() != peer.actor()
-            || replication.half_of(partition, batch.head.execute.database) != Half::Ordered
-        {
-            return None;
-        }
+        let may_move = request.operation.is_none()
+            && term.leader() == peer.actor()
+            && replication.half_of(partition, batch.head.execute.database) == Half::Ordered;
+        may_move.then_some(term)
+    };
+    let terms = rest.iter().map(new_term).collect::<Option<Vec<_>>>()?;
+    for (request, term) in rest.iter_mut().zip(terms) {
+        request.term = term;
     }
     (batch.peer, batch.head.execute.epoch) = (peer, replication.routes().epoch);
     Some(())

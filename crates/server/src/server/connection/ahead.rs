@@ -81,7 +81,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Becomes ready when some replies are sent.
-    fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let unsent = self.output.unsent();
         match self.poll_send(context) {
             Poll::Pending if self.output.unsent() < unsent => Poll::Ready(Ok(())),

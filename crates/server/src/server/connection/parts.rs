@@ -10,7 +10,7 @@ use crate::executor::commit::Remainder;
 
 /// Time that a client has for a part while the remainder holds request ids.
 const IDS_HELD_FOR: Duration = Duration::from_secs(1);
-/// Time that a client has to make room for further replies, before the remainder is refused.
+/// Time for which a client without room for further replies may read nothing, before the remainder is refused.
 const ROOM_WITHIN: Duration = Duration::from_secs(5);
 
 impl<S: Stream> Connection<S> {
@@ -36,9 +36,10 @@ impl<S: Stream> Connection<S> {
     async fn send_part(&mut self) -> Result<(), End> {
         self.send().await?;
         // That does not wait for a client with credit or with an output limit.
-        if !Remainder::has_room(&self.node, &self.output.bytes) {
-            let sent = poll_fn(|context| self.poll_send(context));
-            timeout(ROOM_WITHIN, sent).await.unwrap_or(Ok(()))?;
+        while !Remainder::has_room(&self.node, &self.output.bytes)
+            && let Ok(sent) = timeout(ROOM_WITHIN, poll_fn(|it| self.poll_progress(it))).await
+        {
+            sent?;
         }
         Ok(())
     }
