@@ -283,7 +283,11 @@ pub async fn evict_clients(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_millis(100));
     let mut slow = SlowClients::default();
     loop {
-        ticks.tick().await;
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            () = node.clients.overdrawn.notified() => {}
+        }
         let config = node.config.load();
         let limit = config.maxmemory_clients.bytes(config.maxmemory);
         let spare_bytes = node.room_for_replies(&config).unwrap_or(0);

@@ -1,7 +1,7 @@
 //! Small requests with huge results, and crowds of clients, neither evict a key nor outgrow a node's container.
 
 use coterie_harness::api::{self, Api};
-use coterie_harness::{Cluster, Connection, Link, Reply, Setup, encode_command};
+use coterie_harness::{Cluster, Connection, Link, Reply, Setup, encode_command, wait_until};
 use coterie_sweep::Variables;
 
 use super::meter::excess_memory;
@@ -99,16 +99,35 @@ fn check_subscribers(cluster: &Cluster, node: usize) {
     assert_contained(cluster, "PUBLISH");
 }
 
-#[test]
-fn no_request_outgrows_the_container() {
-    let setup = Setup::new(2, Link::Loopback)
+fn setup() -> Setup {
+    Setup::new(2, Link::Loopback)
         .flag("layout", "single")
         .flag("partitions", "4")
         .flag("maxmemory", "48mb")
         .flag("maxmemory-policy", "allkeys-lru")
         // A larger pool would only take longer to fill.
-        .flag("max-working-memory", "16mb");
-    let (cluster, apis) = api::cluster(setup);
+        .flag("max-working-memory", "16mb")
+}
+
+#[test]
+fn a_crowd_that_reads_no_forwarded_replies_stays_within_the_container() {
+    let cluster = Cluster::start(setup());
+    let follower = 1 - cluster.only_leader();
+    let client = &mut cluster.client(follower);
+    run(client, "SET k $M");
+    let mut crowd = [(); 60].map(|()| cluster.client(follower));
+    for member in &mut crowd {
+        member
+            .send(&encode_command(&["GETEX", "k"]).repeat(30))
+            .unwrap();
+    }
+    wait_until("some are evicted", || client.info("evicted_clients") >= 5);
+    assert_contained(&cluster, "GETEX");
+}
+
+#[test]
+fn no_request_outgrows_the_container() {
+    let (cluster, apis) = api::cluster(setup());
     let follower = 1 - cluster.only_leader();
     let client = &mut cluster.client(follower);
     assert!(run(client, DATA).iter().all(|it| !it.is_error("")));

@@ -26,6 +26,8 @@ use super::{CallId, Handler, Options, Shared};
 use crate::clock;
 use crate::seams::TcpStream;
 
+/// The queue is not counted as working memory, so further replies wait where they are.
+const HIGH_WATER_BYTES: usize = 4 << 20;
 /// Interval at which connections are checked for silence of the dialler.
 const TICK: Duration = Duration::from_millis(250);
 /// Number of silent ticks from which on a dialler does not count as alive.
@@ -49,7 +51,8 @@ impl Inbound {
         let body_limit = shared.options.body_limit_of(peer.who.is_client());
         Inbound {
             peer,
-            output: Output::new(shared.options.reply_limit, body_limit),
+            output: Output::new(shared.options.reply_limit, body_limit)
+                .with_high_water(HIGH_WATER_BYTES),
             silence: Silence::default(),
             traffic: Traffic::within(&shared.traffic),
             state: OnceLock::new(),

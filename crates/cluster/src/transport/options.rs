@@ -49,7 +49,7 @@ pub struct Options {
     /// Bytes that may wait to be sent on a link. At this limit, sending fails as busy. Default: 16 MiB.
     pub output_limit: usize,
     /// Bytes that may wait for a dialler to read them. At this limit, not counting the largest frame, the dialler is
-    /// disconnected; from half of it on, nothing more is read from it. Default: 64 MiB.
+    /// disconnected; from half of it or 4 MiB on, nothing more is read from it. Default: 64 MiB.
     pub reply_limit: usize,
     /// Maximum number of calls that wait for a reply on a link. More calls fail as busy. Default: 65536.
     pub call_limit: usize,

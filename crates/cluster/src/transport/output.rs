@@ -16,6 +16,8 @@ const KEPT_CAPACITY: usize = 1 << 20;
 pub(super) struct Output {
     /// Number of waiting bytes from which on frames are rejected. The last frame before may exceed it.
     limit: usize,
+    /// Number of waiting bytes from which on senders wait if they can.
+    high_water: usize,
     body_limit: usize,
     queue: Mutex<Queue>,
     /// Notified when there is something to send or the queue is closed. Only the writer waits.
@@ -29,7 +31,7 @@ struct Queue {
     bytes: Vec<u8>,
     /// Bytes that the writer has taken and not sent yet.
     in_flight: usize,
-    /// Size of the largest body that was queued since waiting bytes last fell below half the limit.
+    /// Size of the largest body that was queued since waiting bytes last fell below the high-water mark.
     largest: usize,
     /// Whether anything was queued lately, see [`Output::take_activity`].
     active: bool,
@@ -49,18 +51,25 @@ impl Queue {
 enum Bound {
     Limit,
     LimitBesideLargest,
-    HalfLimit,
+    HighWater,
 }
 
 impl Output {
     pub(super) fn new(limit: usize, body_limit: usize) -> Output {
         Output {
             limit,
+            high_water: limit.div_ceil(2),
             body_limit,
             queue: Mutex::default(),
             filled: Notify::new(),
             room: Notify::new(),
         }
+    }
+
+    /// Lowers the high-water mark, which is half the limit otherwise.
+    pub(super) fn with_high_water(mut self, bytes: usize) -> Output {
+        self.high_water = self.high_water.min(bytes);
+        self
     }
 
     pub(super) fn body_limit(&self) -> usize {
@@ -90,10 +99,10 @@ impl Output {
         self.append(Some(Bound::LimitBesideLargest), kind, service, call, body)
     }
 
-    /// Queues a reply if the queue [is writable](Self::is_writable). The other half of the limit stays free for frames
+    /// Queues a reply if the queue [is writable](Self::is_writable). The rest of the limit stays free for frames
     /// that can't wait.
     pub(super) fn reply_if_writable(&self, call: u64, body: &[u8]) -> Result<(), SendError> {
-        self.append(Some(Bound::HalfLimit), Kind::Reply, 0, call, body)
+        self.append(Some(Bound::HighWater), Kind::Reply, 0, call, body)
     }
 
     /// Queues a small control frame, even if the queue is full. The caller bounds their number.
@@ -126,7 +135,7 @@ impl Output {
             let limit = match bound {
                 Bound::Limit => self.limit,
                 Bound::LimitBesideLargest => self.limit.saturating_add(queue.largest),
-                Bound::HalfLimit => self.limit.div_ceil(2),
+                Bound::HighWater => self.high_water,
             };
             if queue.waiting() >= limit {
                 return Err(SendError::Busy);
@@ -209,7 +218,7 @@ impl Output {
         let mut queue = self.queue.lock();
         let before = queue.waiting();
         queue.in_flight -= count;
-        let room = before >= self.limit / 2 && queue.waiting() < self.limit / 2;
+        let room = before >= self.high_water && queue.waiting() < self.high_water;
         if room {
             queue.largest = 0;
             drop(queue);
@@ -217,10 +226,10 @@ impl Output {
         }
     }
 
-    /// Whether less than half the limit is used, or the queue is closed.
+    /// Whether the queue is below its high-water mark, or closed.
     pub(super) fn is_writable(&self) -> bool {
         let queue = self.queue.lock();
-        queue.closed || queue.waiting() < self.limit.div_ceil(2)
+        queue.closed || queue.waiting() < self.high_water
     }
 
     /// Waits until the queue [is writable](Self::is_writable).

@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::internal::handshake::clock_offset_ms;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::timeout;
 
 use super::error::{CallError, Ended, SendError};
 use super::handshake::{Opened, PeerIdentity, check_clock};
@@ -24,6 +26,13 @@ use super::{CallId, Handler, Options, Shared};
 const IDLE_TICKS: u32 = 5;
 /// Call id of an unsolicited pong, which answers no ping.
 pub(super) const UNASKED: u64 = 0;
+/// Size of the large replies that may wait for their callers, before the next one is delayed.
+const UNCLAIMED_BYTES_MAX: usize = 4 << 20;
+/// Longest delay of such a reply. A caller may wait for a later one first.
+const CLAIMED_WITHIN: Duration = Duration::from_millis(10);
+
+/// The body of a frame. A large reply has its share of [`UNCLAIMED_BYTES_MAX`].
+type Body = (Bytes, Option<OwnedSemaphorePermit>);
 
 /// State that callers share with the tasks of the connection.
 pub(super) struct LinkSession {
@@ -44,7 +53,7 @@ pub(super) struct LinkSession {
 
 /// The receiver of a call's reply.
 struct Caller {
-    sender: oneshot::Sender<Bytes>,
+    sender: oneshot::Sender<Body>,
     /// Whether the node is busy until the reply comes.
     is_work: bool,
 }
@@ -152,13 +161,20 @@ impl LinkSession {
     async fn read(&self, shared: &Shared, reader: &mut FrameReader, traffic: &Traffic) -> Ended {
         let handler = shared.handler();
         let coming = |missing| self.arriving.store(missing, Relaxed);
+        let unclaimed = Arc::new(Semaphore::new(UNCLAIMED_BYTES_MAX));
         loop {
-            let next = reader.next_telling(traffic, &self.silence, coming);
-            let handled = match next.await {
-                Ok((frame, body)) => self.handle(shared, &*handler, frame, body),
-                Err(ended) => Err(ended),
+            let (frame, body) = match reader.next_telling(traffic, &self.silence, coming).await {
+                Ok(next) => next,
+                Err(ended) => return ended,
             };
-            if let Err(ended) = handled {
+            let mut room = None;
+            if frame.kind == Kind::Reply && body.len() > SMALL_BYTES {
+                // Backpressure: a reply counts as working memory only once its caller has it.
+                let share = body.len().min(UNCLAIMED_BYTES_MAX) as u32;
+                let acquired = timeout(CLAIMED_WITHIN, unclaimed.clone().acquire_many_owned(share));
+                room = acquired.await.ok().and_then(Result::ok);
+            }
+            if let Err(ended) = self.handle(shared, &*handler, frame, (body, room)) {
                 return ended;
             }
         }
@@ -169,14 +185,14 @@ impl LinkSession {
         shared: &Shared,
         handler: &dyn Handler,
         frame: Frame,
-        body: Bytes,
+        (body, room): Body,
     ) -> Result<(), Ended> {
         match (frame.kind, Service::new(frame.service)) {
             (Kind::Reply, _) => {
                 let caller = self.calls.lock().remove(&frame.call);
                 if let Some(caller) = caller {
                     // A caller that is gone needs no reply.
-                    let _ = caller.sender.send(body);
+                    let _ = caller.sender.send((body, room));
                 }
             }
             (Kind::Push, Some(service)) => {
@@ -263,12 +279,13 @@ pub(super) fn ticks(time: Duration, interval: Duration) -> u32 {
 pub(super) struct Pending {
     session: Arc<LinkSession>,
     id: CallId,
-    reply: oneshot::Receiver<Bytes>,
+    reply: oneshot::Receiver<Body>,
 }
 
 impl Pending {
     pub(super) async fn wait(mut self) -> Result<Bytes, CallError> {
-        (&mut self.reply).await.map_err(|_| CallError::Broken)
+        let (body, _room) = (&mut self.reply).await.map_err(|_| CallError::Broken)?;
+        Ok(body)
     }
 }
 

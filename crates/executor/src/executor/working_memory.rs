@@ -18,7 +18,7 @@ use super::{CommandError, CommandResult};
 use crate::node::Node;
 
 /// Longest wait of a request for room. Stalled clients lose their memory well within it.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Reserves a command's working set, before anything is changed.
 #[inline]

@@ -23,7 +23,7 @@ use crate::store::Half;
 
 /// Size of the replies from which a connection sends them before it collects more. It is the smallest `max-reply-size`, so
 /// the replies of a part never use that up.
-const PART_BYTES: usize = reply_limit::LIMIT_MIN as usize;
+pub(super) const PART_BYTES: usize = reply_limit::LIMIT_MIN as usize;
 
 /// Returns whether a reply may be an array with errors in it.
 fn may_have_errors(reply: &[u8]) -> bool {
@@ -46,7 +46,7 @@ fn note_errors(node: &Node, origin: &Origin, request: Request<'_>, reply: &[u8])
 pub(super) enum Delivery {
     AtOnce,
     InParts,
-    /// In parts, but it has left so many of them unread that no more requests may be executed.
+    /// In parts, but there is no room for another, so no more requests may be executed.
     Stalled,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Collected {
     /// Size of the replies that the caller has already.
     written_bytes: usize,
     bytes: usize,
-    memory: Option<Reservation>,
+    pub memory: Option<Reservation>,
     pub budget: Budget,
 }
 
@@ -114,6 +114,9 @@ impl Collected {
         let reply = self.budget.admit(reply);
         let (pool, bytes) = (node.engine.working_memory(), self.bytes + reply.len());
         if bytes > SMALL_BYTES {
+            if pool.used_by(Consumer::Reply) > pool.limit() {
+                node.clients.overdrawn.notify_one();
+            }
             let memory = self
                 .memory
                 .get_or_insert_with(|| pool.reservation(Consumer::Reply));

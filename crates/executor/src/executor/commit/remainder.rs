@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
+use coterie_base::working_memory::{Consumer, Reservation};
+use tokio::time::{Instant, timeout};
 
-use super::forwarded::{Collected, Collector, Delivery};
+use super::forwarded::{Collected, Collector, Delivery, PART_BYTES};
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::reply::{Edit, apply};
 use crate::executor::session::Origin;
+use crate::executor::working_memory::WAIT_MAX;
 use crate::node::Node;
 use crate::node::clients::Charge;
 use crate::node::messages::PendingMessages;
@@ -65,21 +67,34 @@ impl Remainder {
         out.len() <= node.engine.working_memory().limit() / 2
     }
 
-    /// Appends the next part of the replies. Returns what remains after that.
+    /// Waits for the working memory of the next part; `None` if other clients keep it. With ids, it overdraws the pool instead.
+    pub async fn reserve_part(&mut self, node: &Node, origin: &Origin) -> Option<Reservation> {
+        // A client that waits for memory or for the leader must not look like one that does not read.
+        let held_bytes = std::mem::take(&mut self.memory).bytes();
+        self.memory = Charge::for_state(&origin.client, held_bytes);
+        let pool = node.engine.working_memory();
+        if self.holds_ids() {
+            return Some(pool.reservation(Consumer::Reply));
+        }
+        // The last reply of a part goes beyond its size.
+        let room = pool.reserve(Consumer::Reply, (2 * PART_BYTES).min(pool.limit() / 4));
+        timeout(WAIT_MAX, room).await.ok()?.ok()
+    }
+
+    /// Appends the next part of the replies, or refusals if there is no `room`. Returns what remains after that.
     pub async fn resume(
         mut self: Box<Self>,
         node: &Arc<Node>,
         origin: &Origin,
         out: &mut Vec<u8>,
+        room: Option<Reservation>,
     ) -> Option<Box<Self>> {
-        // A client that waits for the leader must not look like one that does not read.
-        let bytes = std::mem::take(&mut self.memory).bytes();
-        self.memory = Charge::for_state(&origin.client, bytes);
-        let delivery = match Self::has_room(node, out) {
+        let delivery = match room.is_some() && Self::has_room(node, out) {
             true => Delivery::InParts,
             false => Delivery::Stalled,
         };
         let mut collected = Collected::new(node, origin, out.len(), delivery);
+        collected.memory = room;
         let mut deadline = Instant::now() + time_limit(node, self.collector.request_bytes);
         let next = (self.collector)
             .collect(

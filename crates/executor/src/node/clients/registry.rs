@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tokio::sync::Notify;
+
 use super::Client;
 use crate::lock::Mutex;
 use crate::node::client_totals::{BufferTotals, StateCounts};
@@ -16,6 +18,9 @@ pub struct Registry {
     next_id: AtomicU64,
     counts: Arc<StateCounts>,
     sampled: Mutex<BufferTotals>,
+    /// Internal: told when replies of other nodes overdraw the pool. They arrive too fast for a periodic check.
+    #[doc(hidden)]
+    pub overdrawn: Notify,
 }
 
 /// The buffers of more connections than this are not measured on demand.

@@ -1,6 +1,7 @@
 //! Sends the large replies of a forwarded pipeline in parts, so that the leader executes it only as fast as the client reads.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -16,6 +17,7 @@ const ROOM_WITHIN: Duration = Duration::from_secs(5);
 impl<S: Stream> Connection<S> {
     /// Sends the part in the output and the following ones. The last part stays in the output.
     pub(super) async fn send_parts(&mut self, mut remainder: Box<Remainder>) -> Result<(), End> {
+        let (node, origin) = (self.node.clone(), self.session.origin.clone());
         loop {
             self.end_part().await;
             self.show_buffers();
@@ -24,9 +26,14 @@ impl<S: Stream> Connection<S> {
             } else if let Ok(sent) = timeout(IDS_HELD_FOR, self.send_part()).await {
                 sent?;
             }
+            let room = self
+                .send_during(pin!(remainder.reserve_part(&node, &origin)))
+                .await?;
             self.begin_part();
-            let (origin, out) = (&self.session.origin, &mut self.output.bytes);
-            match remainder.resume(&self.node, origin, out).await {
+            match remainder
+                .resume(&node, &origin, &mut self.output.bytes, room)
+                .await
+            {
                 Some(next) => remainder = next,
                 None => return Ok(()),
             }
