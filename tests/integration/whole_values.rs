@@ -185,7 +185,7 @@ fn a_value_without_room_for_its_record_moves_only_within_its_partition() {
         "RENAME {a}hash {b}other",
         "COPY {a}hash {b}other REPLACE",
         "SORT numbers STORE {b}other",
-        "ZUNIONSTORE {b}other 1 members",
+        "ZUNIONSTORE {b}other 2 members members",
     ] {
         assert!(client.run(line).is_error("OOM"), "{line}");
     }
