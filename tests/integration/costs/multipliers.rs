@@ -109,20 +109,26 @@ fn setup() -> Setup {
         .flag("max-working-memory", "16mb")
 }
 
-#[test]
-fn a_crowd_that_reads_no_forwarded_replies_stays_within_the_container() {
+/// Clients of a follower each ask for 30 MB in replies of this size, and read none.
+fn check_forwarding_crowd(clients: usize, reply_bytes: usize) {
     let cluster = Cluster::start(setup());
     let follower = 1 - cluster.only_leader();
     let client = &mut cluster.client(follower);
-    run(client, "SET k $M");
-    let mut crowd = [(); 60].map(|()| cluster.client(follower));
+    client.call(&["SET", "k", &"v".repeat(reply_bytes)]);
+    let mut crowd = Vec::from_iter((0..clients).map(|_| cluster.client(follower)));
     for member in &mut crowd {
         member
-            .send(&encode_command(&["GETEX", "k"]).repeat(30))
+            .send(&encode_command(&["GETEX", "k"]).repeat(30_000_000 / reply_bytes))
             .unwrap();
     }
     wait_until("some are evicted", || client.info("evicted_clients") >= 5);
     assert_contained(&cluster, "GETEX");
+}
+
+#[test]
+fn a_crowd_that_reads_no_forwarded_replies_stays_within_the_container() {
+    check_forwarding_crowd(60, 1_000_000);
+    check_forwarding_crowd(200, 60_000);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::internal::batch::Call;
 use coterie_protocol::{PartitionId, Request};
 use tokio::time::Instant;
@@ -61,6 +62,8 @@ struct Cursor {
     interrupted: Partitions,
     /// Number of requests to answer.
     count: usize,
+    /// The replies of writes overdraw the pool, so a batch ends early while that is nearly full.
+    reply_limit: usize,
     began: Instant,
     /// The last partition whose lock was found to be available.
     unlocked: Option<PartitionId>,
@@ -94,6 +97,8 @@ impl ForwardedBatch {
             terms: terms.collect(),
             interrupted: Partitions::default(),
             count: if is_refused { 0 } else { items.len() },
+            reply_limit: (node.engine.working_memory().available())
+                .clamp(SMALL_BYTES, REPLY_BYTES_MAX),
             began: Instant::now(),
             unlocked: None,
             ends: Vec::with_capacity(items.len()),
@@ -223,7 +228,7 @@ impl Cursor {
     }
 
     fn is_done(&self, out: &[u8]) -> bool {
-        self.next() == self.count || out.len() >= REPLY_BYTES_MAX
+        self.next() == self.count || out.len() >= self.reply_limit
     }
 
     fn is_due(&self, out: &[u8]) -> bool {
