@@ -10,6 +10,8 @@ use super::clients::{Client, Registry};
 
 /// Time without progress after which a client loses the memory that others lack.
 const STALLED_AFTER_MS: u64 = 1000;
+/// Time that clients have to read a burst of replies, unless it exceeds what is tolerated by another half of the pool.
+const BURST_MS: u64 = 80;
 
 /// The clients that held working memory during the last shortage.
 #[derive(Default)]
@@ -17,8 +19,8 @@ pub struct SlowClients {
     seen: HashMap<u64, Progress>,
     /// The chosen clients whose tasks have yet to end, with their bytes and the time until which others are spared for them.
     leaving: Vec<(Weak<Client>, usize, u64)>,
-    /// Whether the last check has found clients to hold far more than the pool.
-    was_overrun: bool,
+    /// Since when each check has found clients to hold far more than the pool.
+    overrun_since_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -46,7 +48,10 @@ impl SlowClients {
         let tolerated = pool.limit().saturating_add(pool.limit() / 2 + spare_bytes);
         let mut overrun = buffers.saturating_sub(tolerated);
         // A message to many subscribers overdraws it for a moment, however fast they read.
-        let was_overrun = std::mem::replace(&mut self.was_overrun, overrun > 0);
+        let since_ms = self.overrun_since_ms;
+        self.overrun_since_ms = (overrun > 0).then(|| since_ms.unwrap_or(now_ms));
+        let is_urgent =
+            since_ms.is_some_and(|it| now_ms >= it + BURST_MS || overrun > pool.limit() / 2);
         let (mut shortage, mut chosen) = (
             pool.shortage().saturating_sub(leaving).min(buffers),
             Vec::new(),
@@ -56,7 +61,7 @@ impl SlowClients {
         }
         for (client, progress) in self.holders(clients, now_ms) {
             let is_stalled = now_ms >= progress.at_ms + STALLED_AFTER_MS;
-            if shortage > 0 && is_stalled || overrun > 0 && was_overrun {
+            if shortage > 0 && is_stalled || overrun > 0 && is_urgent {
                 shortage = shortage.saturating_sub(progress.held_bytes);
                 overrun = overrun.saturating_sub(progress.held_bytes);
                 self.leaving.push((
@@ -131,7 +136,7 @@ mod tests {
         clients.remove(3);
         let _leaving = clients.get(2).inspect(|it| clients.kill(it));
         assert!(chosen(5, 1100).is_empty() && chosen(5, 1200).is_empty());
-        assert!(chosen(3, 1300).is_empty());
+        assert!(chosen(3, 1300).is_empty() && chosen(3, 1301).is_empty());
         assert_eq!(chosen(3, 1400), [1]);
     }
 }

@@ -67,13 +67,14 @@ impl Remainder {
         out.len() <= node.engine.working_memory().limit() / 2
     }
 
-    /// Waits for the working memory of the next part; `None` if other clients keep it. With ids, it overdraws the pool instead.
+    /// Waits for the working memory of the next part; `None` if other clients keep it. With ids or answers, which
+    /// others may be waiting for, it overdraws the pool instead.
     pub async fn reserve_part(&mut self, node: &Node, origin: &Origin) -> Option<Reservation> {
         // A client that waits for memory or for the leader must not look like one that does not read.
         let held_bytes = std::mem::take(&mut self.memory).bytes();
         self.memory = Charge::for_state(&origin.client, held_bytes);
         let pool = node.engine.working_memory();
-        if self.holds_ids() {
+        if self.holds_ids() || self.collector.answer_bytes() > 0 {
             return Some(pool.reservation(Consumer::Reply));
         }
         // The last reply of a part goes beyond its size.

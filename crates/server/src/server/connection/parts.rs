@@ -26,9 +26,11 @@ impl<S: Stream> Connection<S> {
             } else if let Ok(sent) = timeout(IDS_HELD_FOR, self.send_part()).await {
                 sent?;
             }
+            self.session.set_blocked(true);
             let room = self
                 .send_during(pin!(remainder.reserve_part(&node, &origin)))
                 .await?;
+            self.session.set_blocked(false);
             self.begin_part();
             match remainder
                 .resume(&node, &origin, &mut self.output.bytes, room)
