@@ -161,7 +161,7 @@ impl LinkSession {
     async fn read(&self, shared: &Shared, reader: &mut FrameReader, traffic: &Traffic) -> Ended {
         let handler = shared.handler();
         let coming = |missing| self.arriving.store(missing, Relaxed);
-        let unclaimed = Arc::new(Semaphore::new(UNCLAIMED_BYTES_MAX));
+        let mut unclaimed = Arc::new(Semaphore::new(UNCLAIMED_BYTES_MAX));
         loop {
             let (frame, body) = match reader.next_telling(traffic, &self.silence, coming).await {
                 Ok(next) => next,
@@ -172,7 +172,11 @@ impl LinkSession {
                 // Backpressure: a reply counts as working memory only once its caller has it.
                 let share = body.len().min(UNCLAIMED_BYTES_MAX) as u32;
                 let acquired = timeout(CLAIMED_WITHIN, unclaimed.clone().acquire_many_owned(share));
-                room = acquired.await.ok().and_then(Result::ok);
+                room = acquired.await.ok().and_then(Result::ok).or_else(|| {
+                    // Replies that stay unclaimed must not delay each later one.
+                    unclaimed = Arc::new(Semaphore::new(UNCLAIMED_BYTES_MAX));
+                    unclaimed.clone().try_acquire_many_owned(share).ok()
+                });
             }
             if let Err(ended) = self.handle(shared, &*handler, frame, (body, room)) {
                 return ended;
