@@ -8,6 +8,7 @@
 mod actions;
 mod changes;
 mod checks;
+mod early_replies;
 mod group;
 mod reads;
 
@@ -53,6 +54,12 @@ enum Fault {
     ShowsUncommitted,
     /// A follower answers although it has voted since (F4).
     ReadsAfterVote,
+    /// A leader replies early although it has no majority with the origin (E1).
+    RepliesWithoutQuorum,
+    /// An early reply arrives before its change (E2).
+    ReplyOvertakesLog,
+    /// An origin releases an early reply although it has voted since (E3).
+    ReleasesOutOfSync,
 }
 
 /// One entry of a partition's history: the start of a term, or a change.
@@ -150,6 +157,7 @@ struct World {
     restarts: u8,
     losses: u8,
     reads: reads::Reads,
+    replies: early_replies::EarlyReplies,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -177,6 +185,7 @@ enum Action {
     /// The machine loses power after a sync, which it can't know.
     IdlePowerLoss(usize),
     FollowerRead(reads::Step),
+    EarlyReply(early_replies::Step),
 }
 
 /// The model, with its bounds.
@@ -191,6 +200,7 @@ struct Partition {
     restarts: u8,
     losses: u8,
     follower_reads: u8,
+    early_replies: u8,
 }
 
 fn bit(node: usize) -> NodeSet {

@@ -78,6 +78,7 @@ impl Partition {
                 let before = node.history.iter().filter(|entry| entry.at.term < term);
                 world.told.extend(before.filter_map(|entry| entry.change));
             }
+            Action::EarlyReply(step) => self.reply(&mut world, step)?,
             Action::FollowerRead(step) => self.read(&mut world, step)?,
             Action::Follow(node, from) => self.follow(&mut world, node, from)?,
             Action::Fill(leader, node) => Self::fill(&mut world, leader, node)?,
@@ -108,6 +109,7 @@ impl Partition {
 
     pub(super) fn all(&self, world: &World, actions: &mut Vec<Action>) {
         actions.extend(self.read_steps(world).into_iter().map(Action::FollowerRead));
+        actions.extend(self.reply_steps(world).into_iter().map(Action::EarlyReply));
         for message in &world.network {
             let to = match message {
                 Message::Prepare { from, .. } => (0..self.nodes).filter(|to| to != from).collect(),

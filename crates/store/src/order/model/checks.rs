@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::reads::Step;
-use super::{Action, Fault, Message, Partition, World};
+use super::{Action, Fault, Message, Partition, World, early_replies};
 
 /// Visits every state within the bounds, in order of the number of steps. Returns how many there are, and one in which
 /// something goes wrong.
@@ -44,6 +44,7 @@ const BOUNDS: Partition = Partition {
     restarts: 0,
     losses: 0,
     follower_reads: 0,
+    early_replies: 0,
     nodes: 3,
 };
 
@@ -369,4 +370,55 @@ fn five_replicas_need_the_lease_and_the_commit_offset() {
         assert!(can_fail(fault), "{fault:?} is not noticed");
         assert!(!can_fail(Fault::None));
     }
+}
+
+#[test]
+fn early_replies_are_right_in_long_runs() {
+    let model = Partition {
+        early_replies: 100,
+        ..deep(Fault::None)
+    };
+    let runs = quick_or_full(200, 2000);
+    let released = (0..runs).map(|seed| match run_at_random(&model, seed, 400) {
+        Ok(world) => u64::from(world.replies.released),
+        Err(steps) => panic!("seed {seed}:\n{}", lines(&steps)),
+    });
+    let released: u64 = released.sum();
+    assert!(released > runs / 10, "too little happens: {released}");
+}
+
+/// In every order of events, a write with an early reply is lost only if a rule is broken.
+#[test]
+fn broken_rules_of_early_replies_are_noticed() {
+    let can_fail = |fault| {
+        let mut scene = Scene::new(fault).elect(0, 1).follow(1, 0).follow(2, 0);
+        scene.model.early_replies = 1;
+        scene.can_fail(1, 1)
+    };
+    assert!(can_fail(Fault::ReplyOvertakesLog) && can_fail(Fault::ReleasesOutOfSync));
+    assert!(!can_fail(Fault::None));
+}
+
+#[test]
+fn five_replicas_send_no_early_reply() {
+    let can_fail = |fault| {
+        let mut scene = Scene::new(fault);
+        scene.model.nodes = 5;
+        scene.world = scene.model.first();
+        scene = (1..5).fold(scene.elect_by(0, &[1, 2]), |it, node| it.follow(node, 0));
+        scene = scene.step(Action::Write(0));
+        let send = Action::EarlyReply(early_replies::Step::Send {
+            leader: 0,
+            origin: 1,
+        });
+        if let Some(sent) = scene.model.next(&scene.world, &send) {
+            scene.world = sent;
+        }
+        scene
+            .elect_by(2, &[3, 4])
+            .follow(3, 2)
+            .follow(4, 2)
+            .can_fail(0, 0)
+    };
+    assert!(can_fail(Fault::RepliesWithoutQuorum) && !can_fail(Fault::None));
 }

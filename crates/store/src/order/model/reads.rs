@@ -71,7 +71,7 @@ impl Partition {
             }
             Step::GiveIndex => {
                 let mut read = world.reads.open.take()?;
-                let permit = self.permit(world, &read)?;
+                let permit = self.permit(world, read.leader, read.follower)?;
                 read.index = Some((world.nodes[read.leader].log.len(), permit));
                 world.reads.open = Some(read);
             }
@@ -81,19 +81,18 @@ impl Partition {
         Some(())
     }
 
-    fn permit(&self, world: &World, read: &Read) -> Option<Permit> {
-        let (leader, sets) = (&world.nodes[read.leader], self.sets());
-        let others = (0..self.nodes).filter(|it| *it != read.leader);
+    pub(super) fn permit(&self, world: &World, from: usize, follower: usize) -> Option<Permit> {
+        let (leader, sets) = (&world.nodes[from], self.sets());
+        let others = (0..self.nodes).filter(|it| *it != from);
         let offset = |node: usize| LogOffset::from_u64(leader.acknowledged[node] as u64);
         let mut acknowledged = Vec::from_iter(others.map(|it| (bit(it), offset(it))));
         acknowledged.sort_by_key(|(_, offset)| Reverse(*offset));
-        let committed = commit_offset(&sets, bit(read.leader), &acknowledged);
+        let committed = commit_offset(&sets, bit(from), &acknowledged);
         if (committed.to_u64() as usize) < leader.start() {
             return None;
         }
-        let pair = bit(read.leader) | bit(read.follower);
-        let is_leased =
-            self.answers_reads(world, read.leader) || self.fault == Fault::IndexWithoutLease;
+        let pair = bit(from) | bit(follower);
+        let is_leased = self.answers_reads(world, from) || self.fault == Fault::IndexWithoutLease;
         Permit::of(leader.copy.promised(), (&sets, pair), || {
             is_leased.then_some(committed)
         })
