@@ -2,6 +2,7 @@
 
 mod clocks;
 mod disk_tier;
+mod early_replies;
 mod follower_reads;
 mod group;
 mod idle;

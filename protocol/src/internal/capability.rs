@@ -82,6 +82,8 @@ capabilities! {
     ClusterVersion = 15,
     /// The effects of data format 13, which refer to values instead of repeating them.
     CompactRecords = 16,
+    /// Replies to forwarded requests in the log stream.
+    EarlyReplies = 17,
 }
 
 impl Capability {

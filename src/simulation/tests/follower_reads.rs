@@ -8,7 +8,11 @@ use super::{
 };
 
 /// Runs a scenario in the single layout for even seeds, and in the sharded one for others.
-fn in_a_layout(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Verdict {
+pub(super) fn in_a_layout(
+    seed: u64,
+    flaw: Option<Flaw>,
+    scenario: fn(World) -> Verdict,
+) -> Verdict {
     simulate(seed, flaw, move || match seed % 2 {
         0 => scenario(three_nodes(DEFAULT_TIMEOUT).in_single_layout()),
         _ => scenario(three_nodes(DEFAULT_TIMEOUT)),

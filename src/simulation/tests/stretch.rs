@@ -7,7 +7,7 @@ use super::{
     sweep, three_nodes,
 };
 
-const ROUND_TRIP: Ms = 80;
+pub(super) const ROUND_TRIP: Ms = 80;
 
 /// These runs are long, so each test takes only a part of the seeds.
 fn percent_of_seeds(percent: u64) -> Range<u64> {
@@ -23,7 +23,7 @@ fn in_either_layout(world: World, seed: u64) -> World {
 }
 
 /// Returns three sites. Each packet takes half the round trip, give or take `jitter`.
-fn sites(seed: u64, jitter: Ms, setting: Ms) -> World {
+pub(super) fn sites(seed: u64, jitter: Ms, setting: Ms) -> World {
     let world = World::of(3, 4, 2 * jitter + 1, DEFAULT_TIMEOUT);
     in_either_layout(world, seed).stretched(ROUND_TRIP / 2 - jitter, setting)
 }

@@ -127,7 +127,11 @@ impl World {
         (self.running(machine).node.statistics.follower_reads).load(Relaxed)
     }
 
-    fn ask_pipeline(&mut self, machine: usize, commands: &str) -> Result<Vec<String>, String> {
+    pub(super) fn ask_pipeline(
+        &mut self,
+        machine: usize,
+        commands: &str,
+    ) -> Result<Vec<String>, String> {
         self.ask_at(machine, None, commands)
     }
 

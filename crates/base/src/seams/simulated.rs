@@ -112,6 +112,16 @@ pub enum Flaw {
     ReadsPastIntents,
     /// F5: a read keeps its read index past a forwarded write of its connection.
     OvertakesOwnWrite,
+    /// E1: a leader replies early although the quorum needs a third replica.
+    RepliesWithoutQuorum,
+    /// E2: an early reply is sent before its change.
+    ReplyOvertakesLog,
+    /// E3: an origin releases an early reply although it has voted since.
+    ReleasesOutOfSync,
+    /// E4: an origin releases an early reply before it has synced the change.
+    ReleasesBeforeSync,
+    /// E5: an early reply waits for its origin however far that lags.
+    WaitsForOrigin,
     /// C3: a source does not wait for the commit.
     DeliversUncommitted,
     /// C5: each link begins with a new copy.

@@ -64,6 +64,12 @@ impl Inbound {
         self.peer.who.node
     }
 
+    /// Returns a random number that tells the dialler's process from earlier ones of its node.
+    #[doc(hidden)]
+    pub fn process_id(&self) -> u64 {
+        self.peer.who.life
+    }
+
     /// Whether a native client opened it, which may only use [`Service::Client`].
     pub fn is_client(&self) -> bool {
         self.peer.who.is_client()

@@ -14,7 +14,6 @@ use coterie_protocol::internal::{Capability, Refusal, Service};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::Shared;
 use super::activity::Activity;
 use super::error::{CallError, Ended, SendError};
 use super::handshake::{self, Opened};
@@ -22,6 +21,7 @@ use super::session::{LinkSession, ticks};
 use super::tolerance::Tolerance;
 use super::traffic::{Traffic, sending_time};
 use super::whereabouts::Whereabouts;
+use super::{CallId, Shared, Transport};
 
 /// The link to one peer. Its methods work from any thread and never block.
 pub struct Link {
@@ -357,7 +357,7 @@ impl Link {
     }
 
     async fn connected(self: &Arc<Self>, shared: &Arc<Shared>, opened: Opened) -> Ended {
-        let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared.options));
+        let session = Arc::new(LinkSession::new(opened.peer.clone(), shared));
         self.connects.fetch_add(1, Relaxed);
         *self.last_error.lock() = None;
         tracing::info!(peer = %self.peer, address = %self.address(), version = opened.peer.version, "link up");
@@ -394,6 +394,26 @@ impl Link {
     }
 }
 
+impl Transport {
+    /// Completes calls to a peer with replies that have come another way. Each names the [process](super::Inbound::process_id)
+    /// that has made its call, since the one before a restart has used the same ids.
+    #[doc(hidden)]
+    pub fn complete_calls(
+        &self,
+        peer: NodeId,
+        replies: impl IntoIterator<Item = (u64, CallId, Bytes)>,
+    ) {
+        let Some(session) = self.link(peer).and_then(|link| link.session()) else {
+            return;
+        };
+        for (process, call, body) in replies {
+            if process == self.shared.life {
+                session.complete(call, (body, None));
+            }
+        }
+    }
+}
+
 /// Returns whether messages of a service make a node busy. The other services also run in an idle cluster.
 pub(super) fn is_work(service: Service) -> bool {
     !matches!(service, Service::Raft | Service::Membership | Service::Sync)
@@ -420,7 +440,7 @@ pub(super) async fn call_once(
     let opened = handshake::dial(&shared, address, None, Purpose::Call, &traffic)
         .await
         .map_err(|ended| failed(&shared, address, ended))?;
-    let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared.options));
+    let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared));
     let pending = session.clone().call(service, &body, false)?;
     let result = crate::seams::select! {
         reply = pending.wait() => reply,

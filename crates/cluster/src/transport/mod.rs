@@ -35,7 +35,7 @@ use std::collections::hash_map::Entry;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU16;
+use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::time::{Duration, Instant};
 
 use crate::lock::{RwLock, place};
@@ -67,7 +67,7 @@ use traffic::{Counts, Traffic};
 
 use crate::lasting::lasting;
 
-/// Id of a call, unique on its connection.
+/// Id of a call, unique among all that its node makes until it stops.
 pub type CallId = u64;
 
 /// Time limit for sending the queued frames when the transport stops.
@@ -124,6 +124,7 @@ pub(crate) struct Shared {
     advertised: SocketAddr,
     /// Random id of this process, which distinguishes it from others that use the same data directory.
     life: u64,
+    next_call: Arc<AtomicU64>,
     started: tokio::time::Instant,
     cluster: RwLock<ClusterId>,
     /// `None` once the transport has stopped, since the handler may own the transport.
@@ -152,6 +153,7 @@ impl Shared {
             secrets: ArcSwap::from_pointee(options.secrets()),
             advertised,
             life: rand::random(),
+            next_call: Arc::new(AtomicU64::new(1)),
             started: tokio::time::Instant::now(),
             cluster: RwLock::new(options.cluster),
             handler: RwLock::new(Some(handler)),

@@ -20,7 +20,7 @@ use super::output::Output;
 use super::round_trip::RoundTrip;
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::Traffic;
-use super::{CallId, Handler, Options, Shared};
+use super::{CallId, Handler, Shared};
 
 /// An idle link, on which nothing was sent and no reply is awaited, pings only once in this many ticks.
 const IDLE_TICKS: u32 = 5;
@@ -43,7 +43,7 @@ pub(super) struct LinkSession {
     /// The hasher has no random key, so that calls break in the same order whenever a simulation is replayed.
     calls: Mutex<HashMap<CallId, Caller, BuildHasherDefault<DefaultHasher>>>,
     call_limit: usize,
-    next_call: AtomicU64,
+    next_call: Arc<AtomicU64>,
     round_trip_us: AtomicU64,
     pub(super) network_round_trip: Mutex<RoundTrip>,
     clock_offset_ms: AtomicI64,
@@ -59,7 +59,8 @@ struct Caller {
 }
 
 impl LinkSession {
-    pub(super) fn new(peer: PeerIdentity, options: &Options) -> LinkSession {
+    pub(super) fn new(peer: PeerIdentity, shared: &Shared) -> LinkSession {
+        let options = &shared.options;
         LinkSession {
             clock_offset_ms: AtomicI64::new(peer.clock_offset_ms),
             output: Output::new(
@@ -71,7 +72,7 @@ impl LinkSession {
             since: Instant::now(),
             calls: Mutex::default(),
             call_limit: options.call_limit,
-            next_call: AtomicU64::new(1),
+            next_call: shared.next_call.clone(),
             round_trip_us: AtomicU64::new(0),
             network_round_trip: Mutex::default(),
             arriving: AtomicUsize::new(0),
@@ -111,6 +112,14 @@ impl LinkSession {
         let session = &pending.session;
         session.output.push(Kind::Call, service as u8, id, body)?;
         Ok(pending)
+    }
+
+    /// Gives a caller its reply, unless it has one already or is gone.
+    pub(super) fn complete(&self, call: CallId, body: Body) {
+        let caller = self.calls.lock().remove(&call);
+        if let Some(caller) = caller {
+            let _ = caller.sender.send(body);
+        }
     }
 
     /// Closes the connection for new frames, and ends all pending calls as broken.
@@ -192,13 +201,7 @@ impl LinkSession {
         (body, room): Body,
     ) -> Result<(), Ended> {
         match (frame.kind, Service::new(frame.service)) {
-            (Kind::Reply, _) => {
-                let caller = self.calls.lock().remove(&frame.call);
-                if let Some(caller) = caller {
-                    // A caller that is gone needs no reply.
-                    let _ = caller.sender.send((body, room));
-                }
-            }
+            (Kind::Reply, _) => self.complete(frame.call, (body, room)),
             (Kind::Push, Some(service)) => {
                 handler.pushed(self.peer.who.node, service, body);
             }

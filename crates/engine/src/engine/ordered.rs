@@ -136,13 +136,25 @@ impl Engine {
     /// Returns what is known of the copy of a partition. Its position may lack the change of a long command that is ending.
     pub fn copy_of(&self, partition: PartitionId) -> PartitionCopy {
         loop {
-            if let Some(copy) = self.backlogs.copy_of(partition) {
+            if let Some(copy) = self.try_copy_of(partition) {
                 return copy;
             }
-            if let Some(guard) = self.store.lock_briefly(partition) {
-                return guard.copy().cloned().unwrap_or_default();
-            }
         }
+    }
+
+    /// The same, unless the partition stays locked.
+    #[doc(hidden)]
+    pub fn try_copy_of(&self, partition: PartitionId) -> Option<PartitionCopy> {
+        let stored = || {
+            Some(
+                self.store
+                    .lock_briefly(partition)?
+                    .copy()
+                    .cloned()
+                    .unwrap_or_default(),
+            )
+        };
+        self.backlogs.copy_of(partition).or_else(stored)
     }
 
     pub(super) fn log_copy(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {

@@ -169,6 +169,12 @@ impl Outstanding {
         (!others && !local.is_empty()).then_some(local)
     }
 
+    /// Returns whether the replies wait until other nodes have received this node's messages.
+    #[doc(hidden)]
+    pub fn awaits_messages(&self) -> bool {
+        self.messages.are_awaited
+    }
+
     /// Returns whether later commands may have to wait for any of this.
     #[inline]
     pub fn orders_commands(&self) -> bool {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
+use super::ordered::early_replies::ReplyQueue;
 use super::ordered::precopy::Sent;
 use crate::wal::LogOffset;
 
@@ -18,6 +19,7 @@ pub struct Following {
     /// The number of its latest request for the read index. Numbers begin with 1.
     pub(super) read_request: AtomicU64,
     pub(super) precopies: Sent,
+    pub(super) replies: ReplyQueue,
     changed: Notify,
 }
 

@@ -110,6 +110,7 @@ impl Intakes {
                 half: I::HALF,
                 current: current.clone(),
                 taken: Vec::new(),
+                deferred: Vec::new(),
                 announce_at: Instant::now(),
             };
             tokio::spawn(run(I::new(source), messages));
@@ -198,6 +199,8 @@ pub(super) struct Source {
     half: Half,
     current: Current,
     taken: Vec<Taken>,
+    /// Work that waits for the acknowledgement of these batches.
+    deferred: Vec<Box<dyn FnOnce() + Send + Sync>>,
     /// When back pressure may be announced again. Many short waits add up like a long one.
     announce_at: Instant,
 }
@@ -277,6 +280,15 @@ impl Source {
             batch
                 .from
                 .push(batch.acknowledgement.0, &batch.acknowledgement.1);
+        }
+        self.deferred.drain(..).for_each(|work| work());
+    }
+
+    /// Does something once all batches so far are acknowledged.
+    pub fn when_acknowledged(&mut self, work: impl FnOnce() + Send + Sync + 'static) {
+        match self.taken.is_empty() {
+            true => work(),
+            false => self.deferred.push(Box::new(work)),
         }
     }
 }

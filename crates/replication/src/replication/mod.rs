@@ -527,6 +527,9 @@ impl Replication {
             Service::Changes => self.followed(&peer, body),
             Service::Order => match body {
                 [ordered::read_index::REQUEST, rest @ ..] => self.read_index_requested(&peer, rest),
+                [ordered::early_replies::RECEIPT, rest @ ..] => {
+                    peer.ordered.replies.take_receipt(rest)
+                }
                 _ => self.lease_message(from, None, body),
             },
             Service::Execute => peer.heard_of_late(),

@@ -40,6 +40,7 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         let mut is_fewer = before & !connected != 0;
         for peer in replication.peers.all().iter().skip(1) {
             peer.look();
+            peer.ordered.replies.expire(looked_at);
             let is_live = peer.is_live();
             let was_live = live.insert(peer.index, is_live) == Some(true);
             if !replication.is_late_leader(peer) {

@@ -67,6 +67,11 @@ impl Node {
         }
     }
 
+    /// Returns whether another node may have monitors.
+    pub fn has_remote_monitors(&self) -> bool {
+        self.monitors.remote.has_connections.load(Relaxed)
+    }
+
     /// Handles another node's announcement.
     pub fn hear_of_monitors(&self, from: &Arc<Inbound>, body: &[u8]) {
         let (remote, address) = (&self.monitors.remote, from.address().to_string());

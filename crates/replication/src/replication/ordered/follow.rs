@@ -1,5 +1,6 @@
 //! Takes in the logs of other nodes: applies the changes of leaders, logs them, acknowledges.
 
+mod early_replies;
 mod filling;
 mod group;
 mod offload;
@@ -47,6 +48,8 @@ pub(in crate::replication) struct Follower {
     /// Up to where all nodes have the log, as its sender has told last.
     everywhere: LogOffset,
     parts: Parts,
+    /// The grouped term in which all partitions were last found in sync, and the store's count of transitions at that time.
+    group_in_sync: Option<(Term, u64)>,
 }
 
 fn news_of(partition: PartitionId, copy: &PartitionCopy) -> News {
@@ -67,6 +70,7 @@ impl Intake for Follower {
             filled: HashMap::new(),
             everywhere: LogOffset::ZERO,
             parts: Parts::default(),
+            group_in_sync: None,
         }
     }
 
@@ -157,6 +161,9 @@ impl Follower {
             let leader = replication.peers.find(from.node()).ok_or(Malformed)?;
             replication.take_read_index(&leader, ReadIndex::decode(index)?);
             return Ok(());
+        }
+        if let Some(replies) = batch.take_early_replies() {
+            return self.take_early_replies(from, &body.slice_ref(replies));
         }
         let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
         if about.gap {

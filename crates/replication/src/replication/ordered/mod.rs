@@ -26,6 +26,7 @@
 //! | `flow_control` | bounds the lag of the slower follower |
 //! | `follow` | takes in the logs of others |
 //! | `read_index` | lets followers answer linearizable reads |
+//! | `early_replies` | answers forwarded writes in the log stream |
 //! | `committed` | whether a copy has only committed changes |
 //! | `catching_up` | whether a copy has caught up, for readiness |
 //! | `wire` | bodies of frames |
@@ -34,6 +35,8 @@ mod apart;
 mod batches;
 pub mod catching_up;
 mod committed;
+#[doc(hidden)]
+pub mod early_replies;
 mod elections;
 mod flow_control;
 mod follow;

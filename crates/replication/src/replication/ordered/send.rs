@@ -97,6 +97,7 @@ async fn open(
     let gap = from < oldest || followed > log.appended();
     replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
     peer.lacks.begin_again();
+    peer.ordered.replies.begin_stream();
     peer.ordered.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
     let reader = log.tail(if gap { oldest } else { from })?;
@@ -188,6 +189,10 @@ impl Sending<'_> {
                 self.send_read_index(reader.position()).await?;
                 continue;
             }
+            if let Some(replies) = self.next_early_replies(reader.position()) {
+                outflow::send(&self.link, Service::Changes, &replies).await?;
+                continue;
+            }
             self.resync.poll(self.replication, self.peer, &self.link)?;
             self.read_piece().await;
             let retry_at = self.filling.as_ref().and_then(|it| it.retry_at);
@@ -256,6 +261,18 @@ impl Sending<'_> {
         outflow::send(&self.link, Service::Changes, &body).await
     }
 
+    fn next_early_replies(&self, sent: LogOffset) -> Option<Vec<u8>> {
+        // As for a read index, the peer must know by now whether it has missed changes.
+        if self.sent_before.is_some() {
+            return None;
+        }
+        self.replication.next_early_replies(self.peer, sent, || {
+            let mut head = Vec::with_capacity(128);
+            wire::begin_batch(self.replication.routes().epoch, self.actor, &mut head);
+            head
+        })
+    }
+
     /// Returns until when changes are collected for a peer that no reply waits for, or that is too far ahead of another.
     fn pause(&mut self) -> Option<Instant> {
         let Replication {
@@ -269,7 +286,8 @@ impl Sending<'_> {
         let collects = self.piece.is_none()
             && self.read_index_at.is_none()
             && self.resync.active().is_empty()
-            && (is_crowded || waiters.thrift.is_spare(self.peer));
+            && (is_crowded
+                || waiters.thrift.is_spare(self.peer) && !self.peer.ordered.replies.has_unsent());
         (self.paused_until)
             .filter(|end| collects && Instant::now() < *end)
             .or_else(|| {

@@ -12,6 +12,7 @@
 //! | piece, tag 3 | partition `u16`, term `u64`, database `u16`, from `u64`, to `u64`, block as `u32` and bytes |
 //! | partial resynchronization, tag 17 | see `resync/wire.rs` |
 //! | read index, tag 18, alone in a batch that gets no acknowledgement | see `read_index/mod.rs` |
+//! | early replies, tag 19, likewise | see `early_replies/mod.rs` |
 //! | filling ends, tag 4 | partition `u16`, term `u64`, end `u64` |
 //! | databases change over, tag 5 | end `u64` (0 for a copy that is filled), version `u64`, partition `u16`, body as `u32` and bytes |
 //!
@@ -363,6 +364,11 @@ impl<'a> Batch<'a> {
     /// Takes the read index, if it consists of that.
     pub(super) fn take_read_index(&mut self) -> Option<&'a [u8]> {
         self.items.rest_after(super::read_index::ANSWER)
+    }
+
+    /// Takes the early replies, if it consists of those.
+    pub(super) fn take_early_replies(&mut self) -> Option<&'a [u8]> {
+        self.items.rest_after(super::early_replies::TAG)
     }
 
     /// Reads the head of a batch.

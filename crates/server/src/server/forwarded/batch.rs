@@ -210,6 +210,10 @@ impl ForwardedBatch {
         }
     }
 
+    pub fn age(&self) -> Duration {
+        self.cursor.began.elapsed()
+    }
+
     pub fn into_reply(self) -> Reply {
         Reply {
             out: self.out,

@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::batch::{Call, queue_of};
@@ -36,6 +37,7 @@ use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::tracking::Writer;
 use crate::replication::wire::{self, ExecuteHead};
+use crate::server::turns::Wakeup;
 use crate::transport::{CallId, Inbound, Service};
 use batch::ForwardedBatch;
 use lanes::Lanes;
@@ -46,8 +48,8 @@ use threads::Threads;
 
 /// Maximum number of calls that wait in one queue. Beyond it, their node is disconnected.
 const QUEUED_REQUESTS_MAX: usize = 65_536;
-/// Number of batched requests after which the other tasks of the thread have a turn.
-const TURN_REQUESTS: usize = 1024;
+/// Time for batches after which their changes are sent, and the other tasks of the thread have a turn.
+const TURN: Duration = Duration::from_millis(1);
 
 /// The node that forwards, and which of its queues of batches; `None` for that of its single requests.
 type Queue = (NodeId, Option<usize>);
@@ -114,11 +116,13 @@ async fn run(node: Arc<Node>, requests: mpsc::Receiver<Received>, places: Arc<Pl
         lanes: Lanes::default(),
         late: LateTasks::new(node.clone()),
         payload: Vec::new(),
-        batched: 0,
+        spent: Duration::ZERO,
     };
     let mut executing = pin!(dispatcher.run(requests));
     // Replies don't wait for whatever the dispatcher waits for.
     poll_fn(|context| {
+        // Changes and their early replies leave together.
+        let _wakeup = Wakeup::take_on(&node);
         let done = executing.as_mut().poll(context);
         replies.lock().flush(&node);
         done
@@ -136,8 +140,8 @@ struct Dispatcher<'e> {
     late: LateTasks,
     /// Scratch space that its sessions take over from each other.
     payload: Vec<u8>,
-    /// Number of batched requests since it has yielded.
-    batched: usize,
+    /// Time for batches since it has yielded.
+    spent: Duration,
 }
 
 impl Dispatcher<'_> {
@@ -203,21 +207,22 @@ impl Dispatcher<'_> {
             return disconnect_malformed(&from);
         };
         await_routes(node, &call.head.execute).await;
-        self.batched += call.items.len();
         (node.statistics.forwarded_here).fetch_add(call.items.len() as u64, Relaxed);
         let client = proxy_of(node, &from, call.head.client).unwrap_or_else(|| client.clone());
         let mut session = session_of(node, client, &call.head.execute);
         session.payload = std::mem::take(&mut self.payload);
         let mut batch = Box::new(ForwardedBatch::new(node, (call, bytes), session, to));
-        match batch.run_here(node) {
+        let stop = batch.run_here(node);
+        self.spent += batch.age();
+        match stop {
             Outcome::Replied => {
                 self.payload = std::mem::take(&mut batch.session.payload);
                 self.replies.lock().add(node, batch.into_reply());
             }
             stop => Box::pin(self.finish_late(batch, stop, from)).await,
         }
-        if self.batched >= TURN_REQUESTS {
-            self.batched = 0;
+        if self.spent >= TURN {
+            self.spent = Duration::ZERO;
             tokio::task::yield_now().await;
         }
     }

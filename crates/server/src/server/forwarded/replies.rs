@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::internal::batch::put_ends;
+use coterie_replication::replication::ordered::early_replies::EarlyReplies;
+use coterie_replication::replication::{Barrier, Peer, Replication};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -12,13 +14,14 @@ use crate::executor::commit::leader::is_committed;
 use crate::executor::session::Origin;
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
-use crate::replication::Barrier;
 use crate::transport::{CallId, Inbound};
 
 /// Number of replies that wait together at most.
 const TOGETHER_MAX: usize = 128;
 /// Time after which each of them waits alone: a partition that lacks a replica must not hold up the others.
 const TOGETHER_FOR: Duration = Duration::from_millis(20);
+/// Size of the largest early reply. The log stream waits behind it.
+const EARLY_BYTES_MAX: usize = 8 << 10;
 
 /// A reply that is written, and the call that it answers.
 pub(super) struct Reply {
@@ -62,7 +65,7 @@ impl Reply {
     }
 }
 
-/// Replies that wait only for commits. One acknowledgement usually covers them all, so they share a task.
+/// Replies for one node that wait only for commits. One acknowledgement usually covers them all, so they share a task.
 #[derive(Default)]
 pub(super) struct Replies(Vec<Reply>);
 
@@ -84,29 +87,81 @@ impl Replies {
         None
     }
 
-    /// Has the replies so far sent as soon as they are committed.
+    /// Has the replies so far sent: early if possible, and otherwise as soon as they are committed.
     pub fn flush(&mut self, node: &Arc<Node>) {
         let Some(replication) = node.replication().filter(|_| !self.0.is_empty()) else {
             return;
         };
-        let next = Vec::with_capacity(self.0.len());
-        let replies = std::mem::replace(&mut self.0, next);
-        let (node, replication) = (node.clone(), replication.clone());
-        tokio::spawn(async move {
-            let mut all = Barrier::default();
-            replies
-                .iter()
-                .for_each(|reply| all.add_all(reply.outstanding.barrier.conditions()));
-            let _ = replication
-                .waiters
-                .wait(&all, Instant::now() + TOGETHER_FOR)
-                .await;
-            for reply in replies {
-                match is_committed(&replication, &reply.outstanding) {
-                    true => reply.send(),
-                    false => drop(reply.send_when_final(node.clone())),
-                }
-            }
-        });
+        // The lines for monitors take the connection of the calls, and have to arrive first.
+        if !node.has_remote_monitors()
+            && let Some(origin) = replication.peers.find(self.0[0].to.0.node())
+            && replication.takes_early_replies(&origin)
+        {
+            let is_early = |it: &mut Reply| {
+                it.out.len() <= EARLY_BYTES_MAX
+                    && !it.outstanding.awaits_messages()
+                    && replication.commits_with(&origin, &it.outstanding.barrier)
+            };
+            let mut early = Vec::with_capacity(self.0.len());
+            early.extend(self.0.extract_if(.., is_early));
+            send_early(node, (replication, &origin), early);
+        }
+        send_when_committed(node, Vec::from_iter(self.0.drain(..)));
     }
+}
+
+fn send_early(
+    node: &Arc<Node>,
+    (replication, origin): (&Replication, &Peer),
+    mut replies: Vec<Reply>,
+) {
+    if replies.is_empty() {
+        return;
+    }
+    let mut early = EarlyReplies::default();
+    for Reply {
+        out,
+        ends,
+        outstanding,
+        to,
+        ..
+    } in &mut replies
+    {
+        let length = out.len();
+        ends.iter().for_each(|ends| put_ends(ends, out));
+        let terms = outstanding.led.iter().map(|it| (it.partition, it.term));
+        early.add((&to.0, to.1), out, &outstanding.barrier, terms);
+        out.truncate(length);
+    }
+    // The node owns the queue.
+    let node = Arc::downgrade(node);
+    let fallback = move || {
+        if let Some(node) = node.upgrade() {
+            send_when_committed(&node, replies);
+        }
+    };
+    replication.reply_early(origin, early, Box::new(fallback));
+}
+
+fn send_when_committed(node: &Arc<Node>, replies: Vec<Reply>) {
+    let Some(replication) = node.replication().filter(|_| !replies.is_empty()) else {
+        return;
+    };
+    let (node, replication) = (node.clone(), replication.clone());
+    tokio::spawn(async move {
+        let mut all = Barrier::default();
+        replies
+            .iter()
+            .for_each(|reply| all.add_all(reply.outstanding.barrier.conditions()));
+        let _ = replication
+            .waiters
+            .wait(&all, Instant::now() + TOGETHER_FOR)
+            .await;
+        for reply in replies {
+            match is_committed(&replication, &reply.outstanding) {
+                true => reply.send(),
+                false => drop(reply.send_when_final(node.clone())),
+            }
+        }
+    });
 }

@@ -7,7 +7,7 @@ use coterie_protocol::PartitionId;
 
 use super::ReadIndex;
 use crate::clock::now_ns;
-use crate::order::{NodeSet, Permit, commit_offset};
+use crate::order::{Committed, NodeSet, Permit, Term, commit_offset};
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::wire::Reader;
 use crate::replication::{Replication, Route};
@@ -46,6 +46,18 @@ impl Replication {
             runs,
         };
         index.encode(out);
+    }
+
+    /// Returns whether this node still leads in a term, whose changes are committed once a follower has them.
+    pub(in crate::replication::ordered) fn is_majority_with(
+        &self,
+        follower: (&Peer, LogOffset),
+        (partition, term): (PartitionId, Term),
+    ) -> bool {
+        let (routes, committed) = (&self.in_force.load().routes, Committed::All);
+        // Acknowledgements and the time matter only for other permits.
+        let permit = self.permit((partition, routes.route(partition)), follower, &[], 0);
+        permit == Some(Permit { term, committed })
     }
 
     #[inline]

@@ -107,7 +107,8 @@ impl Replication {
             .await;
     }
 
-    fn patience(&self) -> Duration {
+    /// Returns how long a message in the log stream and its answer may take before a follower counts as lagging.
+    pub(in crate::replication::ordered) fn patience(&self) -> Duration {
         LATE_AFTER + self.transport.round_trips(2)
     }
 
