@@ -3,7 +3,7 @@
 mod redis_cluster;
 
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use coterie_protocol::Slot;
 
@@ -11,7 +11,7 @@ use crate::{
     control::{PATIENCE, POLL},
     error::{Error, Result},
     interrupt,
-    proc::{CpuTime, is_runnable},
+    proc::is_runnable,
     server::{Contender, Launcher, Product, Role, Server},
     sockets::{Traffic, dialled_traffic},
     workload::{Words, key_name, value},
@@ -112,14 +112,6 @@ impl Group {
             }
         }
         Ok(&self.servers[0])
-    }
-
-    /// Begins to count processor time. The function returns that of all servers since.
-    pub fn count_cpu(&self) -> impl Fn() -> Duration + use<> {
-        let start = |pid| (pid, CpuTime::of(pid));
-        let starts: Vec<_> = self.pids().into_iter().map(start).collect();
-        let used = |(pid, start): &(u32, CpuTime)| CpuTime::of(*pid).since(*start);
-        move || starts.iter().map(used).sum()
     }
 
     /// Returns the TCP traffic between the servers so far; `None` if it can't be measured.

@@ -1,4 +1,4 @@
-//! CPU time, memory and processor affinity of processes, and facts about the machine, from Linux.
+//! CPU time, context switches, packets, memory and affinity of processes, and facts about the machine, from Linux.
 
 use std::{
     collections::HashMap,
@@ -17,26 +17,29 @@ use crate::error::{Error, Result};
 /// Returns the CPU time of all living threads of a process, to the nanosecond
 /// (`/proc/PID/task/*/schedstat`). Threads that have ended are not included.
 pub fn threads_cpu(pid: u32) -> Duration {
-    tasks(pid).map(|task| task_cpu(&task)).sum()
+    tasks(pid).map(|task| schedstat(&task).0).sum()
 }
 
-/// A thread with its CPU time.
+/// A thread with its CPU time and context switches.
 pub struct Thread {
     /// At most 15 bytes of the name.
     pub name: String,
     pub cpu: Duration,
+    pub switches: u64,
 }
 
-/// Begins to count the CPU time of each thread of a process. The function returns the living threads with their time since.
+/// Begins to count for each thread of a process. The function returns the living threads with their counts since.
 pub fn count_threads(pid: u32) -> impl Fn() -> Vec<Thread> {
-    let start = |task: PathBuf| (task.clone(), task_cpu(&task));
+    let start = |task: PathBuf| (task.clone(), schedstat(&task));
     let starts: HashMap<_, _> = tasks(pid).map(start).collect();
     let since = move |task: PathBuf| {
         let name = fs::read_to_string(task.join("comm")).unwrap_or_default();
-        let start = starts.get(&task).copied().unwrap_or_default();
+        let (cpu_before, switches_before) = starts.get(&task).copied().unwrap_or_default();
+        let (cpu, switches) = schedstat(&task);
         Thread {
             name: name.trim_end().to_owned(),
-            cpu: task_cpu(&task).saturating_sub(start),
+            cpu: cpu.saturating_sub(cpu_before),
+            switches: switches.saturating_sub(switches_before),
         }
     };
     move || tasks(pid).map(&since).collect()
@@ -53,10 +56,58 @@ fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {
     entries.into_iter().flatten().flatten().map(|it| it.path())
 }
 
-fn task_cpu(task: &Path) -> Duration {
+/// Returns the CPU time of a thread, and how often it was given a processor.
+fn schedstat(task: &Path) -> (Duration, u64) {
     let text = fs::read_to_string(task.join("schedstat")).unwrap_or_default();
-    let nanoseconds = text.split(' ').next().and_then(|it| it.parse().ok());
-    Duration::from_nanos(nanoseconds.unwrap_or(0))
+    (Duration::from_nanos(column(&text, 0)), column(&text, 2))
+}
+
+/// Returns the packets that anyone has sent over the loopback interface of a process's network namespace.
+/// `/sys/class/net` would miss those of the servers at a site.
+fn loopback_packets(pid: u32) -> u64 {
+    const TX_PACKETS: usize = 9;
+    let text = fs::read_to_string(format!("/proc/{pid}/net/dev")).unwrap_or_default();
+    let counters = text.lines().find_map(|it| it.trim().strip_prefix("lo:"));
+    column(counters.unwrap_or_default(), TX_PACKETS)
+}
+
+fn column(line: &str, index: usize) -> u64 {
+    let word = line.split_whitespace().nth(index);
+    word.and_then(|it| it.parse().ok()).unwrap_or(0)
+}
+
+/// The resources that servers have used together.
+pub struct Usage {
+    pub cpu: Duration,
+    /// Lacks the threads that have ended, since `/proc` has no total for a process.
+    switches: u64,
+    /// Includes those of clients and other processes.
+    packets: u64,
+}
+
+impl Usage {
+    /// Returns the CPU microseconds, context switches and packets per operation.
+    pub fn per(&self, operations: u64) -> [f64; 3] {
+        let cpu_us = self.cpu.as_secs_f64() * 1e6;
+        [cpu_us, self.switches as f64, self.packets as f64].map(|it| it / operations as f64)
+    }
+}
+
+/// Begins to count for one or more processes in the same network namespace. The function returns their usage since.
+pub fn count_usage(pids: Vec<u32>) -> impl Fn() -> Usage {
+    let threads: Vec<_> = pids.iter().map(|&pid| count_threads(pid)).collect();
+    let packets = loopback_packets(pids[0]);
+    let starts: Vec<_> = pids.iter().map(|&pid| (pid, CpuTime::of(pid))).collect();
+    let used = |(pid, start): &(u32, CpuTime)| CpuTime::of(*pid).since(*start);
+    move || Usage {
+        cpu: starts.iter().map(used).sum(),
+        packets: loopback_packets(pids[0]).saturating_sub(packets),
+        switches: threads
+            .iter()
+            .flat_map(|since| since())
+            .map(|it| it.switches)
+            .sum(),
+    }
 }
 
 /// A reading of the CPU time that a process has used.
@@ -283,6 +334,8 @@ pub fn machine_facts() -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
+    use std::{net::UdpSocket, thread};
+
     use super::*;
 
     #[test]
@@ -295,6 +348,29 @@ mod tests {
         assert_eq!(since(reading(1403, 1500)), 503);
         assert_eq!(since(reading(1100, 1500)), 500);
         assert_eq!(since(reading(700, 1500)), 500);
+    }
+
+    #[test]
+    fn switches_and_packets_are_counted_although_a_busier_thread_ends() {
+        const OPERATIONS: u64 = 50;
+        fn send_and_sleep(times: u64) {
+            let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+            let address = socket.local_addr().unwrap();
+            for _ in 0..times {
+                socket.send_to(&[0; 30_000], address).unwrap();
+                thread::sleep(Duration::from_millis(1));
+            }
+        }
+        let busier = thread::spawn(|| {
+            send_and_sleep(4 * OPERATIONS);
+            count_usage(vec![std::process::id()])
+        });
+        let usage = busier.join().unwrap();
+        send_and_sleep(OPERATIONS);
+        let [_, switches, packets] = usage().per(OPERATIONS);
+        // Other tests add to both counts, so the upper bounds only rule out nanoseconds and bytes.
+        assert!((0.5..1000.0).contains(&switches), "{switches}");
+        assert!((1.0..30_000.0).contains(&packets), "{packets}");
     }
 
     #[test]

@@ -32,6 +32,11 @@ pub const fn hint(name: &'static str, decimals: usize) -> Metric {
 /// processor: a measure of how disturbed the run was.
 pub const OTHER_CPU: Metric = hint("other CPU %", 0);
 
+/// Context switches of all threads of all servers.
+pub const SWITCHES: Metric = compared("switches/op", 3);
+/// Packets on the loopback interface, including those of the clients.
+pub const PACKETS: Metric = compared("packets/op", 3);
+
 /// Result of one round for one contender: a value for each metric of the case.
 pub type Sample = Vec<f64>;
 

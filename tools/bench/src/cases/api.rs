@@ -10,8 +10,8 @@ use crate::{
     error::Result,
     generator::{Generator, Pacing, Until},
     group::Group,
-    proc::{CpuTime, Others},
-    report::{Metric, OTHER_CPU, Sample, compared, hint},
+    proc::{CpuTime, Others, count_usage},
+    report::{Metric, OTHER_CPU, PACKETS, SWITCHES, Sample, compared, hint},
     server::{Contender, Durability, Product, Server},
     wire::{Wire, http_request},
     workload::{self, Expected, Random, Sequence, Template},
@@ -21,12 +21,16 @@ const GENERATOR_CPU: Metric = hint("generator CPU %", 0);
 const PER_REQUEST: &[Metric] = &[
     compared("ops/s", 0),
     compared("server CPU us/op", 2),
+    SWITCHES,
+    PACKETS,
     GENERATOR_CPU,
     OTHER_CPU,
 ];
 const PER_ITEM: &[Metric] = &[
     compared("items/s", 0),
     compared("server CPU us/item", 2),
+    compared("switches/item", 3),
+    compared("packets/item", 3),
     GENERATOR_CPU,
     OTHER_CPU,
 ];
@@ -280,12 +284,15 @@ impl Case for Api {
         run(settings.seconds / 4.0)?;
 
         let others = Others::watch(group.pids());
-        let (server_cpu, own_start) = (group.count_cpu(), CpuTime::of(std::process::id()));
+        let (usage, own_start) = (count_usage(group.pids()), CpuTime::of(std::process::id()));
         let tally = run(settings.seconds)?;
         let own_cpu = CpuTime::of(std::process::id()).since(own_start);
+        let [cpu_us, switches, packets] = usage().per(tally.operations * per_request);
         Ok(vec![
             tally.per_second() * per_request as f64,
-            server_cpu().as_secs_f64() * 1e6 / (tally.operations * per_request) as f64,
+            cpu_us,
+            switches,
+            packets,
             100.0 * own_cpu.div_duration_f64(tally.elapsed),
             others.percent(),
         ])

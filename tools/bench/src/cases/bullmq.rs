@@ -7,12 +7,18 @@ use crate::{
     error::{Context, Error, Result},
     group::Group,
     interrupt,
+    proc::count_usage,
     report::{Metric, Sample, compared},
     server::{Contender, Durability},
 };
 
 pub const NAME: &str = "bullmq";
-const METRICS: &[Metric] = &[compared("jobs/s", 0), compared("CPU us/job", 0)];
+const METRICS: &[Metric] = &[
+    compared("jobs/s", 0),
+    compared("CPU us/job", 0),
+    compared("switches/job", 2),
+    compared("packets/job", 2),
+];
 const NODES: usize = 3;
 const CONCURRENCY: u64 = 50;
 /// There is one job for this many of `--keys`.
@@ -75,7 +81,7 @@ impl Case for BullMq {
         node.args(["--input-type=module", "--eval", include_str!("bullmq.mjs")]);
         node.args([port.into(), jobs, CONCURRENCY].map(|it: u64| it.to_string()));
 
-        let cpu = group.count_cpu();
+        let usage = count_usage(group.pids());
         let output = node
             .current_dir(packages)
             .output()
@@ -86,9 +92,7 @@ impl Case for BullMq {
             .parse()
             .map_err(|_| Error::BullMq(String::from_utf8_lossy(&output.stderr).into()))?;
         group.settle(1)?;
-        Ok(vec![
-            jobs as f64 / seconds,
-            cpu().as_secs_f64() * 1e6 / jobs as f64,
-        ])
+        let [cpu_us, switches, packets] = usage().per(jobs);
+        Ok(vec![jobs as f64 / seconds, cpu_us, switches, packets])
     }
 }

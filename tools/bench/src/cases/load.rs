@@ -11,8 +11,8 @@ use crate::{
     error::{Error, Result},
     generator::{Generator, Pacing, Until},
     listeners::Listeners,
-    proc::{CpuTime, Others},
-    report::{Metric, OTHER_CPU, Sample, compared, hint},
+    proc::{CpuTime, Others, count_usage},
+    report::{Metric, OTHER_CPU, PACKETS, SWITCHES, Sample, compared, hint},
     server::{Contender, Durability, Product, Server, free_port, is_worth_another_port},
     tls::Tls,
     workload::{Sequence, VALUE},
@@ -24,6 +24,8 @@ const METRICS: &[Metric] = &[
     compared("p99 ms", 2),
     compared("p99.9 ms", 2),
     compared("server CPU us/op", 2),
+    SWITCHES,
+    PACKETS,
     hint("generator CPU %", 0),
     OTHER_CPU,
 ];
@@ -231,8 +233,8 @@ impl Case for Load {
         };
 
         let others = Others::watch([server.pid()]);
-        let cpu = || (CpuTime::of(server.pid()), CpuTime::of(std::process::id()));
-        let before = cpu();
+        let usage = count_usage(vec![server.pid()]);
+        let own_start = CpuTime::of(std::process::id());
         let tally = match commands.is_finite {
             true => generator.run(
                 &mut Sequence::of(commands.requests[0].0, self.keys),
@@ -241,7 +243,8 @@ impl Case for Load {
             )?,
             false => generator.run(&mut workload, pacing, Until::Elapsed(seconds))?,
         };
-        let after = cpu();
+        let own_cpu = CpuTime::of(std::process::id()).since(own_start);
+        let [cpu_us, switches, packets] = usage().per(tally.operations);
         let other_percent = others.percent();
         let rest = generator.drain()?;
         if let Some(listeners) = listeners {
@@ -253,15 +256,15 @@ impl Case for Load {
             }
         }
 
-        let server_cpu = after.0.since(before.0).as_secs_f64();
-        let own_cpu = after.1.since(before.1).as_secs_f64();
         Ok(vec![
             tally.per_second(),
             tally.milliseconds_at(0.5),
             tally.milliseconds_at(0.99),
             tally.milliseconds_at(0.999),
-            server_cpu * 1e6 / tally.operations as f64,
-            100.0 * own_cpu / tally.elapsed.as_secs_f64(),
+            cpu_us,
+            switches,
+            packets,
+            100.0 * own_cpu.div_duration_f64(tally.elapsed),
             other_percent,
         ])
     }

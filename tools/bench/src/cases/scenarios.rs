@@ -10,8 +10,8 @@ use crate::{
     error::{Error, Result},
     generator::{Generator, Pacing, Until},
     group::Group,
-    proc::Others,
-    report::{Metric, OTHER_CPU, Sample, compared},
+    proc::{Others, count_usage},
+    report::{Metric, OTHER_CPU, PACKETS, SWITCHES, Sample, compared},
     server::{Contender, Durability, Launcher, Product},
     workload::{
         Expected::{self, Answer, Integer},
@@ -24,6 +24,8 @@ const METRICS: &[Metric] = &[
     compared("p50 ms", 3),
     compared("p99 ms", 3),
     compared("CPU us/op", 2),
+    SWITCHES,
+    PACKETS,
     OTHER_CPU,
 ];
 /// Applications wait for each reply.
@@ -185,15 +187,17 @@ impl Case for Scenario {
         generator.drain()?;
 
         let others = Others::watch(group.pids());
-        let cpu = group.count_cpu();
+        let usage = count_usage(group.pids());
         let mut tally = generator.run(&mut workload, PACING, Until::Elapsed(seconds))?;
         tally.merge(&generator.drain()?);
-        let cpu = cpu().as_secs_f64();
+        let [cpu_us, switches, packets] = usage().per(tally.operations);
         Ok(vec![
             tally.per_second(),
             tally.milliseconds_at(0.5),
             tally.milliseconds_at(0.99),
-            cpu * 1e6 / tally.operations as f64,
+            cpu_us,
+            switches,
+            packets,
             others.percent(),
         ])
     }

@@ -39,7 +39,6 @@ const PIPELINE: usize = 30;
 
 // How the names of the server's threads begin.
 const WORKER: &str = "worker-";
-const FORWARDED: &str = "forwarded-";
 const APPLY: &str = "apply-";
 const CLUSTER: &str = "cluster";
 /// Tokio's blocking pool. A log stream takes turns on its threads, so it is one serial job across all of them.
@@ -128,7 +127,7 @@ fn seconds(threads: &[Thread], name: &str) -> f64 {
 
 /// Returns the busiest thread of no known job, such as the one that syncs the WAL. It may be the next limit.
 fn busiest_other(nodes: &[Vec<Thread>]) -> Option<&Thread> {
-    let known = [WORKER, FORWARDED, APPLY, CLUSTER, POOL];
+    let known = [WORKER, APPLY, CLUSTER, POOL];
     let is_other = |thread: &&Thread| !known.iter().any(|it| thread.name.starts_with(it));
     nodes
         .iter()
@@ -145,6 +144,7 @@ mod tests {
         let thread = |&(name, seconds): &(&str, u64)| Thread {
             name: name.into(),
             cpu: Duration::from_secs(seconds),
+            switches: 0,
         };
         threads.iter().map(thread).collect()
     }

@@ -11,21 +11,23 @@ use crate::{
     error::Result,
     generator::{Generator, Pacing, Until},
     group::{COPIES, Group},
-    proc::Others,
-    report::{Metric, OTHER_CPU, Sample, compared},
+    proc::{Others, count_usage},
+    report::{Metric, OTHER_CPU, PACKETS, SWITCHES, Sample, compared},
     server::{Contender, Durability, Product},
     sockets::Traffic,
     workload::{Incompressible, Sequence},
 };
 
 const METRICS: &[Metric] = &[
+    compared("ops/s", 0),
     compared("ops/CPU s", 0),
     compared("CPU us/op", 2),
-    compared("ops/s", 0),
-    compared("p50 ms", 2),
-    compared("p99 ms", 2),
+    SWITCHES,
+    PACKETS,
     compared("node-to-node B/op", 0),
     compared("with headers B/op", 0),
+    compared("p50 ms", 2),
+    compared("p99 ms", 2),
     OTHER_CPU,
 ];
 /// Number of keys, unless `--keys` is smaller.
@@ -176,8 +178,10 @@ pub fn entries() -> Vec<Entry> {
         }
     }
     entries.extend([
+        by_sentinel_with("cluster-sentinel-get-c1", Commands::Get, 1, 1),
         by_sentinel("cluster-sentinel-get-p1", Commands::Get, 1),
         by_sentinel("cluster-sentinel-get-p30", Commands::Get, 30),
+        by_sentinel_with("cluster-sentinel-set-c1", Commands::Set, 1, 1),
         by_sentinel("cluster-sentinel-set-p1", Commands::Set, 1),
         by_sentinel("cluster-sentinel-set-p30", Commands::Set, 30),
         by_sentinel("cluster-sentinel-mget-p1", Commands::Mget, 1),
@@ -199,10 +203,19 @@ pub fn entries() -> Vec<Entry> {
 
 /// Clients that know one address, beside a Redis master with asynchronous replicas.
 fn by_sentinel(name: &'static str, commands: Commands, pipeline: usize) -> Entry {
+    by_sentinel_with(name, commands, CONNECTIONS, pipeline)
+}
+
+fn by_sentinel_with(
+    name: &'static str,
+    commands: Commands,
+    connections: usize,
+    pipeline: usize,
+) -> Entry {
     let what = commands.label();
     let description = format!(
         "{what} at the address that Sentinel gives and at another node, logs synced each second, \
-         {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers"
+         connections: {connections}, pipeline {pipeline}; CPU of all servers"
     );
     Entry::new(name, description, move |settings| {
         let at = |entrance, manner| Side {
@@ -219,6 +232,7 @@ fn by_sentinel(name: &'static str, commands: Commands, pipeline: usize) -> Entry
         ];
         Cluster {
             sides: peers.chain(ours).collect(),
+            connections,
             pipeline,
             groups: Vec::new(),
         }
@@ -237,6 +251,7 @@ fn through_any_shard(name: &'static str, commands: Commands) -> Entry {
             Side::redis(commands, "no WAIT"),
             Side::sharded(settings, commands, "at any node"),
         ],
+        connections: CONNECTIONS,
         pipeline: 1,
         groups: Vec::new(),
     })
@@ -256,6 +271,7 @@ fn by_slot(name: &'static str, commands: Commands, pipeline: usize) -> Entry {
     };
     Entry::new(name, description, move |settings| Cluster {
         sides: vec![redis, Side::sharded(settings, commands, "at the leader")],
+        connections: CONNECTIONS,
         pipeline,
         groups: Vec::new(),
     })
@@ -272,6 +288,7 @@ fn entry(name: &'static str, pipeline: usize, sides: fn(&Settings, usize) -> Vec
     );
     Entry::new(name, description, move |settings| Cluster {
         sides: sides(settings, pipeline),
+        connections: CONNECTIONS,
         pipeline,
         groups: Vec::new(),
     })
@@ -339,6 +356,7 @@ fn get_majority(settings: &Settings, _: usize) -> Vec<Side> {
 
 struct Cluster {
     sides: Vec<Side>,
+    connections: usize,
     pipeline: usize,
     /// All servers run for the whole case, as their rounds interleave. Sides with the same product
     /// and number of nodes share a group.
@@ -388,7 +406,7 @@ impl Case for Cluster {
             unreachable!("every side has its servers since the case was prepared")
         };
         let ports = side.entrance.ports(group)?;
-        let mut generator = Generator::connect_to(&ports, CONNECTIONS, side.greeting)?;
+        let mut generator = Generator::connect_to(&ports, self.connections, side.greeting)?;
         let mut workload = side.commands.workload(group, keys(settings))?;
         let pipeline = side.commands.requests(self.pipeline);
         let pacing = Pacing::Closed { pipeline };
@@ -398,26 +416,31 @@ impl Case for Cluster {
         group.settle(VALUE)?;
 
         let others = Others::watch(group.pids());
-        let (cpu, before) = (group.count_cpu(), group.traffic());
+        let (usage, before) = (count_usage(group.pids()), group.traffic());
         let tally = generator.run(&mut *workload, pacing, Until::Elapsed(seconds))?;
         let rest = generator.drain()?;
         group.settle(VALUE)?;
-        let (cpu, after) = (cpu().as_secs_f64(), group.traffic());
+        let (usage, after) = (usage(), group.traffic());
         let other_percent = others.percent();
 
-        let operations = (tally.operations + rest.operations) as f64;
+        let operations = tally.operations + rest.operations;
+        let [cpu_us, switches, packets] = usage.per(operations);
         let traffic = before.zip(after).map(|(before, after)| after.since(before));
         let per_operation = |bytes: fn(Traffic) -> u64| {
-            traffic.map_or(f64::NAN, |traffic| bytes(traffic) as f64 / operations)
+            traffic.map_or(f64::NAN, |traffic| {
+                bytes(traffic) as f64 / operations as f64
+            })
         };
         Ok(vec![
-            operations / cpu,
-            cpu * 1e6 / operations,
             tally.per_second(),
-            tally.milliseconds_at(0.5),
-            tally.milliseconds_at(0.99),
+            1e6 / cpu_us,
+            cpu_us,
+            switches,
+            packets,
             per_operation(|traffic| traffic.bytes),
             per_operation(Traffic::wire_bytes),
+            tally.milliseconds_at(0.5),
+            tally.milliseconds_at(0.99),
             other_percent,
         ])
     }

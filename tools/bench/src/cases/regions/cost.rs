@@ -10,14 +10,16 @@ use crate::{
     cases::{Case, Entry, Settings},
     error::Result,
     generator::{Pacing, Until},
-    proc::Others,
-    report::{Metric, OTHER_CPU, Sample, compared, hint},
+    proc::{Others, count_usage},
+    report::{Metric, OTHER_CPU, PACKETS, SWITCHES, Sample, compared, hint},
     workload::Workload,
 };
 
 const METRICS: &[Metric] = &[
     compared("ops/s", 0),
     compared("primary CPU us/op", 2),
+    SWITCHES,
+    PACKETS,
     compared("p99 ms", 2),
     hint("standby CPU us/op", 2),
     OTHER_CPU,
@@ -81,15 +83,20 @@ impl Case for Cost {
         let length = Duration::from_secs_f64(settings.seconds);
         write_for(length / 8)?;
         let others = Others::watch(pair.pids());
-        let primary_cpu = pair.primary.group.count_cpu();
-        let standby_cpu = pair.standby.as_ref().map(|side| side.group.count_cpu());
+        let primary = count_usage(pair.primary.group.pids());
+        let standby = pair
+            .standby
+            .as_ref()
+            .map(|side| count_usage(side.group.pids()));
         let (tally, operations) = write_for(length)?;
-        let per_write = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
+        let [cpu_us, switches, packets] = primary().per(operations);
         let sample = vec![
             tally.per_second(),
-            per_write(primary_cpu()),
+            cpu_us,
+            switches,
+            packets,
             tally.milliseconds_at(0.99),
-            standby_cpu.map_or(f64::NAN, |cpu| per_write(cpu())),
+            standby.map_or(f64::NAN, |usage| usage().per(operations)[0]),
             others.percent(),
         ];
         pair.compare()?;

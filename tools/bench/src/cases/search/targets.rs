@@ -9,6 +9,7 @@ use crate::{
     error::{Context, Result},
     generator::{Generator, Pacing, Until},
     group::{COPIES, Group},
+    proc::count_usage,
     server::{Contender, Durability, Launcher, Product},
     workload::{Listed, VALUE, Workload},
 };
@@ -131,11 +132,11 @@ impl Target {
             Pacing::Closed { pipeline: 1 },
             Until::Exhausted,
         )?;
-        let used = self.group.count_cpu();
+        let used = count_usage(self.group.pids());
         let mut tally = generator.run(workload, Pacing::Closed { pipeline: PIPELINE }, until)?;
         tally.merge(&generator.drain()?);
         self.group.settle(VALUE)?;
-        Ok(micros(used()) / tally.operations as f64)
+        Ok(micros(used().cpu) / tally.operations as f64)
     }
 
     /// The same for requests that are each sent once.
@@ -145,10 +146,10 @@ impl Target {
 
     /// Returns the CPU microseconds of each node until it has indexed all of the writes.
     pub fn load(&self, writes: &[Request]) -> Result<f64> {
-        let used = self.group.count_cpu();
+        let used = count_usage(self.group.pids());
         self.cost_of(writes)?;
         self.group.wait_until_idle()?;
-        Ok(micros(used()) / self.nodes())
+        Ok(micros(used().cpu) / self.nodes())
     }
 }
 

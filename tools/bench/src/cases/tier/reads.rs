@@ -17,13 +17,18 @@ use crate::{
     generator::{Generator, Until},
     group::Group,
     interrupt,
-    proc::on_cpus,
-    report::{Metric, Sample, compared},
+    proc::{count_usage, on_cpus},
+    report::{Metric, PACKETS, SWITCHES, Sample, compared},
     server::Product,
     workload::Random,
 };
 
-const METRICS: &[Metric] = &[compared("reads/s", 0), compared("CPU us/op", 2)];
+const METRICS: &[Metric] = &[
+    compared("reads/s", 0),
+    compared("CPU us/op", 2),
+    SWITCHES,
+    PACKETS,
+];
 const DEPTH: usize = 32;
 /// So few that the first reads, which bring them into memory, do not show in the result.
 const HOT_KEYS: u64 = 100;
@@ -106,7 +111,8 @@ impl Reads {
         let requests = Random::get(HOT_KEYS, self.dataset.value_len);
         let hot = Self::read_keys(settings, group, *port, requests)?;
         let per_second = 1.0 / (1.0 / file[0] + 1.0 / hot[0]);
-        Ok(vec![per_second, file[1] + hot[1]])
+        let costs = (1..METRICS.len()).map(|column| file[column] + hot[column]);
+        Ok(std::iter::once(per_second).chain(costs).collect())
     }
 
     fn read_keys(
@@ -116,7 +122,7 @@ impl Reads {
         mut requests: Random,
     ) -> Result<Sample> {
         let mut generator = Generator::connect(port, DEPTH)?;
-        let (mut tally, cpu) = (generator.drain()?, group.count_cpu());
+        let (mut tally, usage) = (generator.drain()?, count_usage(group.pids()));
         while tally.elapsed.as_secs_f64() < settings.seconds {
             group
                 .servers()
@@ -126,8 +132,8 @@ impl Reads {
             tally.merge(&generator.run(&mut requests, UNPIPELINED, until)?);
             tally.merge(&generator.drain()?);
         }
-        let cpu_us = cpu().as_secs_f64() * 1e6;
-        Ok(vec![tally.per_second(), cpu_us / tally.operations as f64])
+        let [cpu_us, switches, packets] = usage().per(tally.operations);
+        Ok(vec![tally.per_second(), cpu_us, switches, packets])
     }
 
     fn read_file(&self, settings: &Settings, directory: &Path) -> Result<Sample> {
@@ -144,7 +150,9 @@ impl Reads {
             (text.trim_end_matches('%').parse()).map_err(|_| Error::Fio(report.clone()))
         };
         let (per_second, cpu_percent) = (field(8)?, field(88)? + field(89)?);
-        Ok(vec![per_second, cpu_percent * 1e4 / per_second])
+        let (read_kib, switches) = (field(6)?, field(90)?);
+        let cpu_us = cpu_percent * 1e4 / per_second;
+        Ok(vec![per_second, cpu_us, switches * 4.0 / read_kib, 0.0])
     }
 }
 
