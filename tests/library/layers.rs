@@ -50,6 +50,7 @@ const LAYERS: &[&str] = &[
     "aside",
     "lasting",
     "wakeups",
+    "strand",
     "working_memory",
     "lock",
     "clock",

@@ -32,6 +32,8 @@ pub mod seams;
 #[doc(hidden)]
 pub mod simd;
 #[doc(hidden)]
+pub mod strand;
+#[doc(hidden)]
 pub mod system;
 #[doc(hidden)]
 pub mod text;

@@ -21,10 +21,12 @@ pub mod place {
     pub const TABLE: u8 = 3;
     /// An entry of such a table that contains further locks itself.
     pub const ENTRY: u8 = 4;
-    /// Leaf locks: no other lock but the next is taken while one of these is held. Most locks are of this kind.
+    /// Leaf locks: no other lock but the next two is taken while one of these is held. Most locks are of this kind.
     pub const LAST: u8 = 5;
     /// The log file. Messages are logged while any other lock is held.
     pub const LOG_FILE: u8 = 6;
+    /// The ready tasks of a strand, which are woken under any other lock.
+    pub const RUN_QUEUE: u8 = 7;
 }
 
 /// A `parking_lot::Mutex` with a place in the lock order.

@@ -50,7 +50,7 @@ pub fn become_worker() {
     IS_WORKER.set(true);
 }
 
-/// Returns whether this thread has declared that.
+/// Returns whether this thread has declared that. The tasks of a strand must not rely on others, as they may leave the thread.
 pub fn is_worker() -> bool {
-    IS_WORKER.get()
+    IS_WORKER.get() && !crate::strand::is_inside()
 }

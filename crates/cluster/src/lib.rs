@@ -16,7 +16,7 @@ pub mod transport;
 
 use coterie_base::{aside, clock, lasting, lock, seams, system, wakeups};
 use coterie_config::{config, tls};
-use coterie_disk::{tier, wal};
+use coterie_disk::wal;
 use coterie_store::{order, store};
 
 #[cfg(test)]

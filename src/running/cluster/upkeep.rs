@@ -89,7 +89,9 @@ impl Upkeep {
         self.keep("search", search::search);
         self.keep("secrets", secrets::renew);
         self.keep("life", keep_life);
-        self.keep("messages", |it| messages::deliver(it.cluster.node()));
+        let cluster = self.cluster.clone();
+        let delivery = lasting("messages", move || messages::deliver(cluster.node()));
+        self.replication.transport.spawn(delivery);
         self.keep("detours", steer_messages);
     }
 

@@ -8,7 +8,6 @@ use coterie_protocol::internal::{Reason, Refusal};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 
 use super::error::Ended;
-use crate::seams::{OwnedReadHalf, OwnedWriteHalf};
 use crate::tls::{Certificates, Failure};
 
 /// The receiving half of a connection, with or without TLS.
@@ -25,12 +24,12 @@ const ADVICE: &str = "'tls-cluster' must be the same on all nodes";
 /// Performs this node's side of the TLS handshake if there are certificates. Returns the halves to use from then on.
 pub(super) async fn wrap(
     certificates: Option<&Certificates>,
-    (read, write): (OwnedReadHalf, OwnedWriteHalf),
+    (read, write): (ReadHalf, WriteHalf),
     side: Side,
     peer: IpAddr,
 ) -> io::Result<(ReadHalf, WriteHalf)> {
     let Some(certificates) = certificates else {
-        return Ok((Box::new(read), Box::new(write)));
+        return Ok((read, write));
     };
     let stream = tokio::io::join(BufReader::with_capacity(READ_BYTES, read), write);
     let stream = match side {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use coterie_base::strand::Socket;
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Purpose, Side, Transcript, clock_offset_ms,
 };
@@ -140,7 +141,7 @@ async fn encrypt(
 ) -> Result<(ReadHalf, WriteHalf), Ended> {
     stream.set_nodelay(true)?;
     let certificates = shared.options.certificates.as_deref();
-    let wrapped = encryption::wrap(certificates, stream.into_split(), side, address.ip());
+    let wrapped = encryption::wrap(certificates, split(stream), side, address.ip());
     let wrapped = timeout(shared.handshake_timeout(), wrapped).await;
     let halves = wrapped
         .map_err(|_| Ended::Handshake)?
@@ -149,6 +150,16 @@ async fn encrypt(
         shared.refusing(address, refusal);
     }
     halves
+}
+
+fn split(stream: TcpStream) -> (ReadHalf, WriteHalf) {
+    #[cfg(feature = "testing")]
+    let stream = match stream {
+        TcpStream::Real(stream) => stream,
+        TcpStream::Simulated(read, write) => return (read, write),
+    };
+    let (read, write) = tokio::io::split(Socket::new(stream));
+    (Box::new(read), Box::new(write))
 }
 
 /// Runs one side's steps within the time limit. If they end in a refusal, tells the peer.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
+use coterie_base::strand;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
@@ -440,7 +441,7 @@ pub(super) fn take(shared: &Arc<Shared>, stream: TcpStream, address: SocketAddr,
         clients: room.clients.clone(),
     };
     let shared = shared.clone();
-    tokio::spawn(async move { serve(&shared, stream, address, permits).await });
+    strand::spawn(async move { serve(&shared, stream, address, permits).await });
 }
 
 /// Permit for one connection. It is taken from the limit of nodes until the handshake shows a client, so that clients

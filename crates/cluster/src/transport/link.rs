@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use crate::lock::Mutex;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use coterie_base::strand;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
 use coterie_protocol::internal::{Capability, Refusal, Service};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
 use super::activity::Activity;
@@ -362,21 +363,19 @@ impl Link {
         *self.last_error.lock() = None;
         tracing::info!(peer = %self.peer, address = %self.address(), version = opened.peer.version, "link up");
         // A separate task, so that a panic in the handler ends the connection and not the link.
-        let running = tokio::spawn({
-            let (link, shared, session) = (self.clone(), shared.clone(), session.clone());
-            async move {
-                let _closing = Closing(&link, &session);
-                link.session.store(Some(session.clone()));
-                if link.removed.load(Relaxed) {
-                    return Ended::Here;
-                }
-                shared.handler().link_changed(link.peer, true);
-                session.run(&shared, opened, &link.traffic).await
-            }
+        let ((end, ended), link, inside) = (oneshot::channel(), self.clone(), shared.clone());
+        strand::spawn(async move {
+            let _closing = Closing(&link, &session);
+            link.session.store(Some(session.clone()));
+            let _ = end.send(if link.removed.load(Relaxed) {
+                Ended::Here
+            } else {
+                inside.handler().link_changed(link.peer, true);
+                session.run(&inside, opened, &link.traffic).await
+            });
         });
-        let ended = running
-            .await
-            .unwrap_or_else(|panic| Ended::Io(std::io::Error::other(panic)));
+        let panicked = |_| Ended::Io(std::io::Error::other("the connection's task panicked"));
+        let ended = ended.await.unwrap_or_else(panicked);
         shared.handler().link_changed(self.peer, false);
         ended
     }

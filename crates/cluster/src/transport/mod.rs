@@ -1,7 +1,7 @@
 //! Transport between nodes: lasting connections (links), calls with replies, and signed datagrams.
 //!
-//! The wire format is documented in [`coterie_protocol::internal`]. Everything runs on one thread, `cluster`, with its
-//! own runtime, so that a node that is busy with clients still answers its peers at once.
+//! The wire format is documented in [`coterie_protocol::internal`]. The transport has a thread of its own, `cluster`,
+//! so that a node that is busy with clients still answers its peers. `threads.rs` tells when a worker stands in for it.
 
 mod account;
 mod activity;
@@ -26,6 +26,7 @@ pub mod simulated;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod tolerance;
 mod traffic;
 mod whereabouts;
@@ -41,10 +42,11 @@ use std::time::{Duration, Instant};
 use crate::lock::{RwLock, place};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use coterie_base::strand::Strand;
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -70,8 +72,6 @@ use crate::lasting::lasting;
 /// Id of a call, unique among all that its node makes until it stops.
 pub type CallId = u64;
 
-/// Time limit for sending the queued frames when the transport stops.
-const FLUSH: Duration = Duration::from_millis(250);
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 /// Number of retries to find a port that is free for both TCP and UDP.
@@ -273,6 +273,7 @@ pub enum StartError {
 pub struct Transport {
     shared: Arc<Shared>,
     runtime: Handle,
+    strand: Option<Arc<Strand>>,
     listening: SocketAddr,
     stop: CancellationToken,
     /// Cancelled when the thread ends, even by a panic.
@@ -301,16 +302,20 @@ impl Transport {
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let advertised = options.advertise.or(listening.first().map(reachable));
         let advertised = advertised.unwrap_or(nowhere);
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (runtime, strand) = threads::runtime_with_strand()?;
         let datagrams = Datagrams::new(&open, options.source)?;
         let shared = Shared::new(options, advertised, handler, datagrams);
         {
             let _inside = runtime.enter();
+            let (watched, activity) = (strand.clone(), shared.activity.clone());
+            runtime.spawn(lasting("watch-links", move || {
+                threads::watch(watched.clone(), activity.clone())
+            }));
             let room = inbound::Room::new(&shared.options);
             for (tcp, udp) in open {
                 let listener = Arc::new(tokio::net::TcpListener::from_std(tcp)?);
                 let (inside, room) = (shared.clone(), room.clone());
-                runtime.spawn(lasting("accept-nodes", move || {
+                strand.spawn(lasting("accept-nodes", move || {
                     inbound::listen(inside.clone(), listener.clone(), room.clone())
                 }));
                 let socket = Arc::new(tokio::net::UdpSocket::from_std(udp)?);
@@ -325,13 +330,14 @@ impl Transport {
         let transport = Arc::new(Transport {
             shared: shared.clone(),
             runtime: runtime.handle().clone(),
+            strand: Some(strand),
             listening: listening.first().copied().unwrap_or(nowhere),
             stop: stop.clone(),
             stopped: stopped.clone(),
         });
         std::thread::Builder::new()
             .name("cluster".into())
-            .spawn(move || run(runtime, &shared, &stop, stopped))?;
+            .spawn(move || threads::run(runtime, &shared, &stop, stopped))?;
         Ok(transport)
     }
 
@@ -405,7 +411,7 @@ impl Transport {
                 let link = Arc::new(Link::new(node, address, &self.shared));
                 place.insert(link.clone());
                 let shared = self.shared.clone();
-                self.runtime.spawn(lasting("link", move || {
+                self.spawn(lasting("link", move || {
                     link.clone().maintain(shared.clone())
                 }));
             }
@@ -496,33 +502,6 @@ impl Drop for Transport {
     fn drop(&mut self) {
         self.stop.cancel();
     }
-}
-
-/// Main function of the thread `cluster`.
-fn run(runtime: Runtime, shared: &Shared, stop: &CancellationToken, stopped: CancellationToken) {
-    crate::tier::allow_ring();
-    let _stopped = stopped.drop_guard();
-    runtime.block_on(async {
-        stop.cancelled().await;
-        let sessions: Vec<_> = (shared.links.read().values())
-            .filter_map(|link| link.session())
-            .collect();
-        let inbound = shared.inbound.all();
-        shared.close_all();
-        let flushed = async {
-            let waiting = || {
-                sessions.iter().any(|session| session.output.waiting() > 0)
-                    || inbound.iter().any(|inbound| inbound.bytes_waiting() > 0)
-            };
-            while waiting() {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-        };
-        let _ = tokio::time::timeout(FLUSH, flushed).await;
-    });
-    drop(runtime);
-    shared.datagrams.close();
-    let _handler = shared.handler.write().take();
 }
 
 /// Opens sockets for TCP and UDP at each of these addresses. Port 0 stands for the port of the first address.

@@ -34,6 +34,7 @@ impl Transport {
         Arc::new(Transport {
             shared: Shared::new(options, listening, handler, datagrams),
             runtime: Handle::current(),
+            strand: None,
             listening,
             stop,
             stopped,

@@ -113,7 +113,9 @@ impl Intakes {
                 deferred: Vec::new(),
                 announce_at: Instant::now(),
             };
-            tokio::spawn(run(I::new(source), messages));
+            replication
+                .transport
+                .spawn(Box::pin(run(I::new(source), messages)));
             (queue, current)
         });
         if queue.is_closed() {

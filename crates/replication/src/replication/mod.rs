@@ -434,13 +434,12 @@ impl Replication {
         if let Some(peer) = self.peers.get_or_add(id) {
             streams.push(id);
             peer.set_link(self.transport.link(id));
-            let runtime = self.transport.runtime();
             let (replication, to) = (self.clone(), peer.clone());
-            runtime.spawn(lasting("log-stream", move || {
+            self.transport.spawn(lasting("log-stream", move || {
                 ordered::send_log(replication.clone(), to.clone())
             }));
             let replication = self.clone();
-            runtime.spawn(lasting("merging-stream", move || {
+            self.transport.spawn(lasting("merging-stream", move || {
                 merging::send_log(replication.clone(), peer.clone())
             }));
         }

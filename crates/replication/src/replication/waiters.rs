@@ -6,10 +6,11 @@ mod schedules;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use crate::lock::{Mutex, place};
+use coterie_base::strand::executor_number;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -41,7 +42,7 @@ pub struct Waiters {
 #[derive(Default)]
 struct Waiting {
     next: u64,
-    /// By the number of the thread.
+    /// By the number of the thread or strand.
     lines: Vec<Line>,
 }
 
@@ -69,13 +70,6 @@ struct Waiter {
 }
 
 type Wakers = SmallVec<[Waker; 16]>;
-
-/// The number of this thread among those that wait.
-fn thread_number() -> usize {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    thread_local!(static NUMBER: usize = NEXT.fetch_add(1, Ordering::Relaxed));
-    NUMBER.with(|number| *number)
-}
 
 impl Line {
     fn find(&self, number: u64) -> Option<usize> {
@@ -198,7 +192,7 @@ impl Waiters {
         self.activity.keep_awake();
         let mut entry = Entry {
             waiters: self,
-            line: thread_number(),
+            line: executor_number(),
             number: None,
         };
         poll_fn(|context| entry.poll(&awaited, deadline, context)).await

@@ -52,6 +52,9 @@ impl Server {
         let accepting = Worker::start("accept".to_owned())?;
         let workers = Arc::new(Workers::start(node.config.load().thread_count())?);
         node.threads.store(workers.count(), Relaxed);
+        if let Some(links) = node.replication().and_then(|it| it.transport.strand()) {
+            links.set_workers(&workers.hosts());
+        }
         Ok(Server {
             acceptors: JoinSet::new(),
             accepting,

@@ -80,6 +80,9 @@ impl Drop for Wakeup<'_> {
         self.0.engine.waited_keys().wake();
         if let Some(replication) = self.0.replication() {
             replication.peers.wake_links();
+            if let Some(links) = replication.transport.strand() {
+                links.resume();
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::lock::Mutex;
+use coterie_base::strand::Host;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ pub struct Workers {
 
 /// A thread with a runtime of its own.
 pub struct Worker {
-    handle: Handle,
+    host: Host,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -51,6 +52,10 @@ impl Workers {
         self.workers.len()
     }
 
+    pub(super) fn hosts(&self) -> Vec<Host> {
+        self.workers.iter().map(|it| it.host.clone()).collect()
+    }
+
     /// Runs a task on the next thread in turn; if threads may be blocked, on the first that answers.
     pub async fn spawn(
         &self,
@@ -62,17 +67,18 @@ impl Workers {
             false => None,
         };
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.workers.len();
-        let in_turn = &self.workers[turn].handle;
+        let in_turn = &self.workers[turn].host.runtime;
         free.as_ref().unwrap_or(in_turn).spawn(task);
     }
 
     async fn free_one(&self) -> Option<Handle> {
         let (answer, mut answers) = mpsc::channel(self.workers.len() + SPARES_MAX);
         for worker in self.workers.iter().chain(self.spares.lock().iter()) {
-            let (answer, handle) = (answer.clone(), worker.handle.clone());
+            let (answer, handle) = (answer.clone(), worker.host.runtime.clone());
             // An answer that comes too late is ignored.
             worker
-                .handle
+                .host
+                .runtime
                 .spawn(async move { drop(answer.try_send(handle)) });
         }
         if let Ok(Some(first)) = timeout(ANSWERS_WITHIN, answers.recv()).await {
@@ -84,7 +90,7 @@ impl Workers {
         }
         match Worker::start(format!("spare-{}", spares.len())) {
             Ok(worker) => {
-                let handle = worker.handle.clone();
+                let handle = worker.host.runtime.clone();
                 spares.push(worker);
                 Some(handle)
             }
@@ -120,15 +126,13 @@ impl Worker {
         let thread = thread::Builder::new().name(name).spawn(move || {
             // Created on the new thread: a runtime can't be dropped within another one, and this function may be called
             // within one.
-            let runtime = Builder::new_current_thread()
-                .enable_all()
-                .event_interval(EVENT_INTERVAL)
-                .build();
-            let runtime = match runtime {
-                Ok(runtime) => runtime,
-                Err(error) => return drop(started.send(Err(error))),
-            };
-            if started.send(Ok(runtime.handle().clone())).is_ok() {
+            let mut builder = Builder::new_current_thread();
+            let (runtime, host) =
+                match Host::build(builder.enable_all().event_interval(EVENT_INTERVAL)) {
+                    Ok(built) => built,
+                    Err(error) => return drop(started.send(Err(error))),
+                };
+            if started.send(Ok(host)).is_ok() {
                 prepare();
                 crate::tier::allow_ring();
                 crate::allocator::arena::join();
@@ -136,17 +140,13 @@ impl Worker {
                 let _ = runtime.block_on(stopped);
             }
         })?;
-        let handle = start.recv().map_err(io::Error::other)??;
-        Ok(Worker {
-            handle,
-            stop,
-            thread,
-        })
+        let host = start.recv().map_err(io::Error::other)??;
+        Ok(Worker { host, stop, thread })
     }
 
     /// Returns the worker's runtime.
     pub fn handle(&self) -> &Handle {
-        &self.handle
+        &self.host.runtime
     }
 
     /// Ends all tasks at their next await point, and then the thread.

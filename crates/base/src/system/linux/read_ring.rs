@@ -4,7 +4,8 @@
 //! that task, which runs after all tasks that are ready, and submits their reads with one system call. The thread's event
 //! loop reports completions. The ring for sockets can't be shared, as it relies on nothing staying in flight.
 
-use std::cell::OnceCell;
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem::{forget, take};
@@ -15,7 +16,7 @@ use std::task::{Context, Poll, ready};
 use io_uring::{IoUring, opcode, types};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::system::uncached::{Buffer, OpenFile, PendingRead};
@@ -26,7 +27,8 @@ const DEPTH: usize = 128;
 const QUEUED_MAX: usize = 16 << 10;
 
 thread_local! {
-    static QUEUE: OnceCell<Option<mpsc::Sender<Request>>> = const { OnceCell::new() };
+    /// By runtime. The reads of a strand complete on its home thread, since this one may be held up by then.
+    static QUEUES: RefCell<HashMap<runtime::Id, Option<mpsc::Sender<Request>>>> = RefCell::default();
 }
 
 /// Returns `None` if this thread has no ring. One whose task has ended for any reason is not used again.
@@ -38,7 +40,13 @@ pub(super) fn start_read(file: Arc<OpenFile>, offset: u64, length: usize) -> Opt
         length,
         reply,
     };
-    QUEUE.with(|queue| queue.get_or_init(spawn).as_ref()?.try_send(request).ok())?;
+    let runtime = Handle::try_current().ok()?;
+    QUEUES.with_borrow_mut(|queues| {
+        let queue = queues
+            .entry(runtime.id())
+            .or_insert_with(|| spawn(&runtime));
+        queue.as_ref()?.try_send(request).ok()
+    })?;
     Some(Box::pin(async move {
         outcome
             .await
@@ -46,8 +54,7 @@ pub(super) fn start_read(file: Arc<OpenFile>, offset: u64, length: usize) -> Opt
     }))
 }
 
-fn spawn() -> Option<mpsc::Sender<Request>> {
-    let runtime = Handle::try_current().ok()?;
+fn spawn(runtime: &Handle) -> Option<mpsc::Sender<Request>> {
     let (queue, requests) = mpsc::channel(QUEUED_MAX);
     let mut ring = Ring::open(requests)
         .inspect_err(|error| tracing::info!(%error, "io_uring is not available for cold values"))

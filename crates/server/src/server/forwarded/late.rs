@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use coterie_base::strand;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -41,7 +42,7 @@ impl LateTasks {
         let told = known.unwrap_or_else(|| {
             let told = Arc::new(from);
             self.told = Arc::downgrade(&told);
-            tokio::spawn(tell(
+            strand::spawn(tell(
                 self.told.clone(),
                 self.node.clone(),
                 self.room.clone(),
@@ -50,7 +51,7 @@ impl LateTasks {
         });
         // Started before it has room: it may hold a thread that the others need to make room.
         let (give, room) = oneshot::channel();
-        tokio::spawn(async move {
+        strand::spawn(async move {
             answer.await;
             drop((room, told));
         });

@@ -1,4 +1,4 @@
-//! Executes requests that other nodes forward. A node's [batches](batch) are spread over [threads] by their clients. Its
+//! Executes requests that other nodes forward. A node's [batches](batch) are spread over [strands] by their clients. Its
 //! single requests keep the order in which it sends them, and only [late ones](lanes) are passed.
 
 mod batch;
@@ -6,7 +6,7 @@ mod lanes;
 mod late;
 mod replies;
 mod request;
-mod threads;
+mod strands;
 
 use crate::seams::has_threads;
 use std::collections::HashMap;
@@ -18,10 +18,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::strand::{self, Strand};
 use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
 
 use crate::executor::admission::permissions;
 use crate::executor::attempt::Outcome;
@@ -42,9 +42,8 @@ use crate::transport::{CallId, Inbound, Service};
 use batch::ForwardedBatch;
 use lanes::Lanes;
 use late::{LateTasks, unless_late};
-use replies::{Replies, Reply};
+use replies::{Replies, Reply, Sending};
 use request::{Executed, Forwarded};
-use threads::Threads;
 
 /// Maximum number of calls that wait in one queue. Beyond it, their node is disconnected.
 const QUEUED_REQUESTS_MAX: usize = 65_536;
@@ -57,7 +56,8 @@ type Queue = (NodeId, Option<usize>);
 /// Tasks that execute forwarded requests, one for each queue.
 #[derive(Default)]
 pub struct Executors {
-    queues: Mutex<(HashMap<Queue, mpsc::Sender<Received>>, Threads)>,
+    queues: Mutex<HashMap<Queue, mpsc::Sender<Received>>>,
+    strands: OnceLock<Option<Arc<[Arc<Strand>]>>>,
     thread_count: OnceLock<usize>,
     places: Arc<Places>,
 }
@@ -80,7 +80,9 @@ impl Executors {
             from.node(),
             queue_of(&body).map(|it| usize::from(it) % count),
         );
-        let (senders, threads) = &mut *self.queues.lock();
+        let strands = self.strands.get_or_init(|| strands::start(node, count));
+        let senders = &mut *self.queues.lock();
+        let worker = queue.1.unwrap_or(senders.len() % count);
         if (senders.get(&queue)).is_some_and(mpsc::Sender::is_closed) {
             tracing::error!(peer = %from.node(), "the task that executes a node's requests panicked and is restarted");
             senders.remove(&queue);
@@ -89,9 +91,11 @@ impl Executors {
         }
         let sender = senders.entry(queue).or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS_MAX);
-            threads
-                .next(count)
-                .spawn(run(node.clone(), receiver, self.places.clone()));
+            let task = run(node.clone(), receiver, self.places.clone());
+            match strands {
+                Some(strands) => strands[worker].spawn(Box::pin(task)),
+                None => strand::spawn(task),
+            }
             sender
         });
         let received = Received {
@@ -258,7 +262,7 @@ impl Dispatcher<'_> {
             Verb::Try => return Some((Some(id), inner)),
             Verb::Await => {
                 let (places, node) = (self.places.clone(), self.node.clone());
-                tokio::spawn(async move {
+                strand::spawn(async move {
                     let is_connected = || from.is_open() && !is_lost(&node, from.node());
                     let answer = places.wait(id, &inner, is_connected).await;
                     from.reply(call, &answer.encode());
@@ -345,7 +349,7 @@ impl Dispatcher<'_> {
             Executed::Replied => {}
             Executed::Deferred(pending) => {
                 let node = self.node.clone();
-                tokio::spawn(async move {
+                strand::spawn(async move {
                     let reply = pending.wait(&node).await;
                     to.0.reply_when_writable(to.1, &reply).await;
                 });
@@ -399,7 +403,7 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
     let Some((answer, peer)) = called else {
         return from.reply(call, &Answer::Gone.encode());
     };
-    tokio::spawn(async move {
+    strand::spawn(async move {
         let answer = peer.unless_lost(answer).await.and_then(Result::ok);
         let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
         let answer = answer.unwrap_or_else(unknown);
@@ -470,12 +474,12 @@ fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
 /// partition must wait for them.
 #[derive(Default)]
 struct Comparing {
-    reads: Vec<(PartitionId, JoinHandle<()>)>,
+    reads: Vec<(PartitionId, Sending)>,
 }
 
 impl Comparing {
     async fn wait_for(&mut self, node: &Node, request: &OwnedRequest) {
-        self.reads.retain(|(_, read)| !read.is_finished());
+        self.reads.retain(|(_, read)| !read.is_closed());
         if self.reads.is_empty() {
             return;
         }
@@ -487,12 +491,12 @@ impl Comparing {
         }
         let key = command.spec.keys.of(request.request()).next();
         let partition = key.map(|key| node.engine.store().partition_of(key));
-        let is_before = |read: &mut (PartitionId, JoinHandle<()>)| {
+        let is_before = |read: &mut (PartitionId, Sending)| {
             partition.is_none_or(|partition| read.0 == partition)
         };
-        for (_, read) in self.reads.extract_if(.., is_before) {
+        for (_, mut read) in self.reads.extract_if(.., is_before) {
             // A read that panicked has no reply. The write is executed all the same.
-            let _ = read.await;
+            read.closed().await;
         }
     }
 }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::strand;
 use coterie_protocol::internal::batch::put_ends;
 use coterie_replication::replication::ordered::early_replies::EarlyReplies;
 use coterie_replication::replication::{Barrier, Peer, Replication};
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::executor::commit;
@@ -22,6 +23,9 @@ const TOGETHER_MAX: usize = 128;
 const TOGETHER_FOR: Duration = Duration::from_millis(20);
 /// Size of the largest early reply. The log stream waits behind it.
 const EARLY_BYTES_MAX: usize = 8 << 10;
+
+/// Closed once the task of a reply has ended.
+pub(super) type Sending = oneshot::Sender<()>;
 
 /// A reply that is written, and the call that it answers.
 pub(super) struct Reply {
@@ -42,7 +46,7 @@ impl Reply {
         }
         if !from.try_reply(call, &out) {
             let memory = self.outstanding.memory;
-            tokio::spawn(async move {
+            strand::spawn(async move {
                 from.reply_when_writable(call, &out).await;
                 drop(memory);
             });
@@ -50,8 +54,13 @@ impl Reply {
     }
 
     /// Has a task of its own complete the reply and send it.
-    fn send_when_final(self, node: Arc<Node>) -> JoinHandle<()> {
-        tokio::spawn(async move { self.complete(&node).await })
+    fn send_when_final(self, node: Arc<Node>) -> Sending {
+        let (sending, running) = oneshot::channel();
+        strand::spawn(async move {
+            self.complete(&node).await;
+            drop(running);
+        });
+        sending
     }
 
     /// Waits until its conditions are met, and sends it.
@@ -71,7 +80,7 @@ pub(super) struct Replies(Vec<Reply>);
 
 impl Replies {
     /// Takes a reply. Returns its task if it has one of its own; otherwise it may wait for [`Replies::flush`].
-    pub fn add(&mut self, node: &Arc<Node>, reply: Reply) -> Option<JoinHandle<()>> {
+    pub fn add(&mut self, node: &Arc<Node>, reply: Reply) -> Option<Sending> {
         node.announce(reply.out.len());
         let outstanding = &reply.outstanding;
         if outstanding.is_empty() {
@@ -148,7 +157,7 @@ fn send_when_committed(node: &Arc<Node>, replies: Vec<Reply>) {
         return;
     };
     let (node, replication) = (node.clone(), replication.clone());
-    tokio::spawn(async move {
+    strand::spawn(async move {
         let mut all = Barrier::default();
         replies
             .iter()
