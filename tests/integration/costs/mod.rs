@@ -3,6 +3,7 @@
 mod cache;
 mod coverage;
 mod exceptions;
+mod hand_offs;
 mod limits;
 mod meter;
 mod multipliers;

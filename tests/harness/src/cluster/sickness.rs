@@ -32,10 +32,32 @@ impl Cluster {
 
     /// Returns the names of a node's threads.
     pub fn threads(&self, index: usize) -> Vec<String> {
+        self.thread_wakeups(index)
+            .into_iter()
+            .map(|it| it.0)
+            .collect()
+    }
+
+    /// Returns the name of each thread of a node, and how often it has waited.
+    pub fn thread_wakeups(&self, index: usize) -> Vec<(String, u64)> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));
-        let name = |it: fs::DirEntry| fs::read_to_string(it.path().join("comm")).ok();
-        let names = threads.expect("it runs").flatten().filter_map(name);
-        names.map(|it| it.trim_end().to_owned()).collect()
+        let read = |thread: fs::DirEntry| {
+            let status = fs::read_to_string(thread.path().join("status")).ok()?;
+            let field = |name| {
+                status
+                    .lines()
+                    .find_map(|it| Some(it.strip_prefix(name)?.trim()))
+            };
+            Some((
+                field("Name:")?.to_owned(),
+                field("voluntary_ctxt_switches:")?.parse().ok()?,
+            ))
+        };
+        threads
+            .expect("it runs")
+            .flatten()
+            .filter_map(read)
+            .collect()
     }
 
     /// Has each sync of a node's log take this much longer.

@@ -1,0 +1,128 @@
+//! Counts the messages between nodes and the hand-offs between threads, for each kind of request of a single client.
+
+use coterie_harness::{Authority, Cluster, Connection, Link, Setup, encode_command};
+
+/// Number of repetitions that are counted together.
+const WINDOW: u64 = 10;
+
+/// Lines are sent together, and `|` waits for their replies. Each kind has its messages and hand-offs at the leader, and then
+/// through the follower.
+const KINDS: &[(&str, [[u64; 2]; 2])] = &[
+    ("SET k v", [[2, 0], [5, 0]]),
+    // A leader without clients answers on the thread of its links, which is no hand-off, but is counted as one.
+    ("GET k", [[0, 0], [2, 1]]),
+    ("SET a 1; SET b 2; INCR c", [[2, 0], [5, 0]]),
+    ("SET k v; GET k", [[2, 0], [5, 0]]),
+    ("GET k; SET k v", [[2, 0], [7, 0]]),
+    (
+        "EVAL redis.call('INCR',KEYS[1])return(redis.call('LPUSH',KEYS[2],1)) 2 c queue",
+        [[2, 0], [5, 0]],
+    ),
+    (
+        "MULTI; SADD queues q; LPUSH queue 1; EXEC",
+        [[2, 0], [5, 0]],
+    ),
+    ("WATCH k | MULTI; SET k v; EXEC", [[2, 0], [7, 0]]),
+    ("LPUSH jobs 1 | BRPOP jobs 0", [[4, 0], [10, 0]]),
+    ("RPOP empty", [[0, 0], [2, 0]]),
+];
+
+/// A third node would add its batches by the clock.
+fn setup() -> Setup {
+    let setup = Setup::new(2, Link::Loopback).flag("layout", "single");
+    setup.flag("threads", "1").flag("partitions", "4")
+}
+
+fn send(client: &mut Connection, requests: &str) {
+    for pipeline in requests.split(" | ") {
+        let lines = Vec::from_iter(pipeline.split("; ").map(|it| Vec::from_iter(it.split(' '))));
+        let replies = client.pipeline(&lines);
+        assert!(!replies.iter().any(|it| it.is_error("")), "{replies:?}");
+    }
+}
+
+fn messages(client: &mut Connection) -> u64 {
+    let text = client.run("DEBUG COSTS").text();
+    let count = text
+        .lines()
+        .find_map(|it| it.strip_prefix("total_net_repl_input_messages:"));
+    count.unwrap().parse().unwrap()
+}
+
+/// Heartbeats and a busy machine only add to the counts, so one window that keeps to them is proof.
+fn check(setup: Setup, kinds: &[(&str, [[u64; 2]; 2])]) {
+    let cluster = Cluster::start(setup);
+    let leader = cluster.only_leader();
+    let mut observers = [0, 1].map(|it| cluster.client(it));
+    let mut counts = || -> [u64; 2] {
+        let threads = (0..2).flat_map(|it| cluster.thread_wakeups(it));
+        let others = threads.filter(|(name, _)| !name.starts_with("worker-"));
+        [
+            observers.iter_mut().map(messages).sum(),
+            others.map(|it| it.1).sum(),
+        ]
+    };
+    for (requests, limits) in kinds {
+        for (node, limit) in [leader, 1 - leader].into_iter().zip(limits) {
+            let (mut client, mut lowest) = (cluster.client(node), [u64::MAX; 2]);
+            let is_kept = (0..2000).any(|_| {
+                let before = counts();
+                (0..WINDOW).for_each(|_| send(&mut client, requests));
+                let after = counts();
+                // The count of a thread that has ended is gone.
+                let each =
+                    |it: usize| after[it].wrapping_sub(before[it]).saturating_add(2) / WINDOW;
+                lowest = [0, 1].map(|it| lowest[it].min(each(it)));
+                lowest[0] <= limit[0] && lowest[1] <= limit[1]
+            });
+            assert!(is_kept, "{requests}: {lowest:?} instead of {limit:?}");
+        }
+    }
+}
+
+#[test]
+fn requests_stay_on_the_workers() {
+    check(setup(), KINDS);
+}
+
+#[test]
+fn tls_between_nodes_adds_nothing() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let flags = identity.flags().into_iter();
+    let setup = flags.fold(setup(), |setup, (name, value)| setup.flag(name, value));
+    check(setup.flag("tls-cluster", "yes"), &KINDS[..2]);
+}
+
+#[test]
+fn a_script_that_blocks_a_worker_holds_up_no_other_commit() {
+    for threads in ["1", "8"] {
+        let setup = Setup::new(3, Link::Loopback).flag("layout", "single");
+        let cluster = Cluster::start(
+            setup
+                .flag("threads", threads)
+                .flag("lua-time-limit", "600000"),
+        );
+        let leader = cluster.only_leader();
+        // Consecutive clients take turns on the leader's workers.
+        let mut writers = [(); 8].map(|()| cluster.client((leader + 1) % 3));
+        let mut blocker = cluster.client(leader);
+        // Its worker comes to own the links.
+        (0..500).for_each(|_| blocker.expect_ok("SET {a} 1"));
+        let script = [
+            "EVAL",
+            "redis.log(redis.LOG_WARNING, 'spinning') while true do end",
+            "1",
+            "{a}",
+        ];
+        blocker.send(&encode_command(&script)).unwrap();
+        cluster.wait_for_log(leader, &["spinning"]);
+        for (index, writer) in writers.iter_mut().enumerate() {
+            assert_eq!(writer.run("INCR {b}").integer(), Some(index as i64 + 1));
+        }
+        cluster.client(leader).expect_ok("SCRIPT KILL");
+        assert!(blocker.read().is_error(""));
+        assert_eq!(blocker.run("INCR {b}").integer(), Some(9));
+        assert_eq!(cluster.only_leader(), leader);
+    }
+}
