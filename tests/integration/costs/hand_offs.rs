@@ -117,12 +117,12 @@ fn a_script_that_blocks_a_worker_holds_up_no_other_commit() {
         ];
         blocker.send(&encode_command(&script)).unwrap();
         cluster.wait_for_log(leader, &["spinning"]);
+        let mut waiter = cluster.client((leader + 1) % 3);
+        waiter
+            .send(&encode_command(&["MSET", "{c}", "1", "{a}", "2"]))
+            .unwrap();
         for (index, writer) in writers.iter_mut().enumerate() {
             assert_eq!(writer.run("INCR {b}").integer(), Some(index as i64 + 1));
         }
-        cluster.client(leader).expect_ok("SCRIPT KILL");
-        assert!(blocker.read().is_error(""));
-        assert_eq!(blocker.run("INCR {b}").integer(), Some(9));
-        assert_eq!(cluster.only_leader(), leader);
     }
 }

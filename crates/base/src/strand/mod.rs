@@ -1,6 +1,6 @@
 //! Strands: sets of tasks that run one at a time, on whichever thread saves a context switch.
 //!
-//! A strand has a *home* thread, which no script blocks. Its tasks use the timers and the blocking pool of that thread's runtime
+//! A strand has a *home* thread, which serves no clients. Its tasks use the timers and the blocking pool of that thread's runtime
 //! wherever they run, so they can always go on there. `docs/internals/threads.md` describes the strands of a node.
 
 mod placement;
@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 
 use futures_util::future::BoxFuture;
+use tokio::task::coop::has_budget_remaining;
 
 use crate::lock::{Condvar, Mutex, place};
 use placement::Runner;
@@ -183,7 +184,12 @@ impl Strand {
             .home
             .get()
             .expect("it has a home before it has workers");
-        let is_allowed = |state: &State| !state.is_reserved || std::ptr::eq(runner, &**home);
+        let is_allowed = |state: &State| {
+            // Without budget, the later tasks would be polled in vain, and lose their places.
+            has_budget_remaining()
+                && (std::ptr::eq(runner, &**home)
+                    || !state.is_reserved && runner.is_available.load(SeqCst))
+        };
         let _runtime = home.host.runtime.enter();
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.is_running, true) {

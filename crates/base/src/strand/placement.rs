@@ -4,11 +4,14 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+use std::thread::{self, ThreadId};
 
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::{Strand, THREAD};
+use super::Strand;
+
+thread_local!(static THREAD: ThreadId = thread::current().id());
 
 /// Number of consecutive checks at which a worker must have been the only one to use a strand, to become its owner.
 const OWNS_AFTER: u8 = 2;
@@ -49,11 +52,11 @@ impl Host {
 /// The task by which one thread runs a strand.
 pub(super) struct Runner {
     pub host: Host,
-    thread: OnceLock<usize>,
+    thread: OnceLock<ThreadId>,
     waker: AtomicWaker,
     /// Whether it was woken to see if its thread is held up, and has not run since.
     is_probed: AtomicBool,
-    is_available: AtomicBool,
+    pub is_available: AtomicBool,
     /// Whether its thread has woken a task since the last check, and at how many checks in a row no other worker had.
     has_used: AtomicBool,
     sole_uses: AtomicU8,

@@ -13,7 +13,7 @@ use coterie_protocol::{PartitionId, Request};
 use tokio::time::Instant;
 
 use super::replies::Reply;
-use super::request::{Executed, Forwarded, is_too_old, may_take_long, stays_locked};
+use super::request::{Executed, Forwarded, first_locked, is_too_old, may_take_long, stays_locked};
 use crate::acl::Account;
 use crate::executor::admission::permissions;
 use crate::executor::attempt::{Context, Outcome};
@@ -263,7 +263,7 @@ impl Cursor {
 
 impl FrontEnd for Cursor {
     /// Gives the session the id and the user of the next request.
-    fn begin(&mut self, cx: Context<'_>, _: Request<'_>, prepared: Prepared) -> Next {
+    fn begin(&mut self, cx: Context<'_>, request: Request<'_>, prepared: Prepared) -> Next {
         let Context { session, out, .. } = cx;
         let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
         let reads_clock = index.is_multiple_of(PREFETCH_KEYS) || spec.is_some_and(may_take_long);
@@ -282,7 +282,9 @@ impl FrontEnd for Cursor {
         session.origin.user = self.user.as_ref().filter(|_| !is_data).cloned();
         session.request.operation = self.next_id(cx.node);
         session.last_write = None;
-        if self.unlocked != Some(partition) && stays_locked(cx.node, partition) {
+        if self.unlocked != Some(partition) && stays_locked(cx.node, partition)
+            || spec.is_some_and(|it| first_locked(cx.node, it.keys.of(request).skip(1)).is_some())
+        {
             return Next::Stop;
         }
         self.unlocked = Some(partition);

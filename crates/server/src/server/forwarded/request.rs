@@ -195,11 +195,9 @@ impl Forwarded {
         })
     }
 
-    /// Returns its partition if that [stays locked](stays_locked).
+    /// Returns the first of its partitions that [stays locked](stays_locked).
     fn locked_partition(&self, node: &Node) -> Option<PartitionId> {
-        let store = node.engine.store();
-        let id = store.partition_of(self.spec()?.keys.of(self.request.request()).next()?);
-        stays_locked(node, id).then_some(id)
+        first_locked(node, self.spec()?.keys.of(self.request.request()))
     }
 
     /// Returns the end of a long command in its partitions.
@@ -334,6 +332,14 @@ pub(super) fn is_too_old(node: &Node, sent_ms: u64, bytes: usize) -> bool {
 /// Returns whether a partition stays locked by something that is not known as a long command, such as a script.
 pub(super) fn stays_locked(node: &Node, id: PartitionId) -> bool {
     has_threads() && !node.long_commands.holds(id) && node.engine.store().lock_briefly(id).is_none()
+}
+
+pub(super) fn first_locked<'k>(
+    node: &Node,
+    keys: impl Iterator<Item = &'k [u8]>,
+) -> Option<PartitionId> {
+    let mut partitions = keys.map(|key| node.engine.store().partition_of(key));
+    partitions.find(|id| stays_locked(node, *id))
 }
 
 fn executed(outcome: Outcome) -> Result<Executed, Delay> {
