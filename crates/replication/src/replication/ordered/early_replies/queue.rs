@@ -82,7 +82,8 @@ impl ReplyQueue {
         let released = index
             .filter(|_| is_released == 1)
             .and_then(|it| state.sent.remove(it));
-        state.bytes -= released.as_ref().map_or(0, |it| it.1.replies.encoded.len());
+        let bytes = released.as_ref().map_or(0, |it| it.1.replies.encoded.len());
+        state.bytes = state.bytes.saturating_sub(bytes);
         drop(state);
         if index.is_some() && released.is_none() {
             self.fall_back();
