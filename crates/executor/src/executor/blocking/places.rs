@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::strand;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -198,7 +199,7 @@ impl Places {
             touched: Mutex::new(just_parked()),
         };
         self.0.lock().insert(id, Arc::new(place));
-        tokio::spawn(keep(self.clone(), id));
+        strand::spawn(keep(self.clone(), id));
         id
     }
 
