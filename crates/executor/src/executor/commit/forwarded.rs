@@ -192,8 +192,14 @@ impl Collector {
                 Some((request.at, request.withheld, request.writes, batch))
             });
             let (at, withheld, kind, reply) = if let Some((at, withheld, writes, batch)) = batched {
+                // A further answer may be large, and needs a reservation.
+                let part_bytes = if batch.must_ask() {
+                    SMALL_BYTES
+                } else {
+                    PART_BYTES
+                };
                 // The replies to single requests would arrive during a pause, and nothing would count them.
-                if collected.bytes >= PART_BYTES
+                if collected.bytes >= part_bytes
                     && collected.delivery != Delivery::AtOnce
                     && self.singles.as_slice().is_empty()
                 {

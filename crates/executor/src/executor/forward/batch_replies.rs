@@ -104,6 +104,11 @@ impl BatchReplies {
         }
     }
 
+    /// Returns whether the leader has to be sent the rest of the batch for the next reply.
+    pub fn must_ask(&self) -> bool {
+        self.next > 0 && self.ends.as_slice().is_empty() && self.retried.is_empty()
+    }
+
     pub fn holds_ids(&self) -> bool {
         self.batch.ids.is_some()
     }
@@ -119,9 +124,7 @@ impl BatchReplies {
         origin: &Origin,
         deadline: &mut Instant,
     ) -> Vec<u8> {
-        let sends_rest =
-            self.next > 0 && self.ends.as_slice().is_empty() && self.retried.is_empty();
-        if sends_rest || self.batch.call.is_some() {
+        if self.must_ask() || self.batch.call.is_some() {
             Box::pin(self.receive(node, deadline)).await;
         }
         let request = &self.batch.requests[self.next];

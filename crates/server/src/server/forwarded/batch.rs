@@ -41,6 +41,8 @@ use crate::wakeups::without_wakeups;
 /// with a new time limit.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const ANSWERED_AFTER: Duration = Duration::from_millis(50);
+/// Size of the replies that the batches in one queue divide among them.
+const QUEUED_REPLY_BYTES: usize = 8 << 20;
 
 /// A batch, and what has become of it so far.
 pub(super) struct ForwardedBatch {
@@ -110,6 +112,12 @@ impl ForwardedBatch {
             out: Vec::with_capacity(bytes.min(4096)),
             cursor,
         }
+    }
+
+    /// Shrinks its answer while many other calls wait, since their origin has reserved no memory for first answers.
+    pub fn share_with(&mut self, queued: usize) {
+        let share = (QUEUED_REPLY_BYTES / (queued + 1)).max(SMALL_BYTES);
+        self.cursor.reply_limit = self.cursor.reply_limit.min(share);
     }
 
     /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.

@@ -166,7 +166,8 @@ impl Dispatcher<'_> {
                 )
             });
             if queue_of(&body).is_some() {
-                self.execute_batch(client, body, (from, call)).await;
+                self.execute_batch(client, body, (from, call), requests.len())
+                    .await;
                 continue;
             }
             let Ok((head, arguments)) = wire::read_execution(&body) else {
@@ -203,6 +204,7 @@ impl Dispatcher<'_> {
         client: &Arc<Client>,
         body: Bytes,
         to: (Arc<Inbound>, CallId),
+        queued: usize,
     ) {
         let (node, from, bytes) = (self.node, to.0.clone(), body.len());
         let partitions = node.engine.store().layout().count();
@@ -216,6 +218,7 @@ impl Dispatcher<'_> {
         let mut session = session_of(node, client, &call.head.execute);
         session.payload = std::mem::take(&mut self.payload);
         let mut batch = Box::new(ForwardedBatch::new(node, (call, bytes), session, to));
+        batch.share_with(queued);
         let stop = batch.run_here(node);
         self.spent += batch.age();
         match stop {
