@@ -143,9 +143,10 @@ fn a_new_index_evicts_only_the_keys_that_it_has_no_room_for() {
         client.info("search_indexing") == 0
             && client.info("evicted_keys") > 0
             && client.info("search_used_memory_indexes") < 40 << 20
+            && total(client, "*") < 700
     });
     let left = total(client, "*");
-    assert!((100..700).contains(&left), "{left} documents are left");
+    assert!(left >= 100, "{left} documents are left");
     let lower = client.info("used_memory") - client.info("search_used_memory_indexes") / 4;
     let lower = lower.to_string();
     let mut pipeline = vec![vec!["SET", "other", "1"]; 200];
