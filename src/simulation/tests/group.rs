@@ -60,7 +60,7 @@ fn a_stalled_election_is_noticed() {
 
 #[test]
 fn planted_logs_sections_apart() {
-    is_found_by(torn_tail, Flaw::LogsSectionsApart, 7, &["torn"]);
+    is_found_by(torn_tail, Flaw::LogsSectionsApart, 0, &["torn"]);
 }
 
 #[test]
