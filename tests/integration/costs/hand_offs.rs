@@ -1,30 +1,26 @@
 //! Counts the messages between nodes and the hand-offs between threads, for each kind of request of a single client.
 
-use coterie_harness::{Authority, Cluster, Connection, Link, Setup, encode_command};
+use coterie_harness::{Authority, Cluster, Connection, Link, Setup, encode_command, wait_until};
 
-/// Number of repetitions that are counted together.
-const WINDOW: u64 = 10;
+/// Number of repetitions that are counted together. They have to fit between two timers.
+const WINDOW: u64 = 4;
 
-/// Lines are sent together, and `|` waits for their replies. Each kind has its messages and hand-offs at the leader, and then
-/// through the follower.
-const KINDS: &[(&str, [[u64; 2]; 2])] = &[
-    ("SET k v", [[2, 0], [5, 0]]),
-    // A leader without clients answers on the thread of its links, which is no hand-off, but is counted as one.
-    ("GET k", [[0, 0], [2, 1]]),
-    ("SET a 1; SET b 2; INCR c", [[2, 0], [5, 0]]),
-    ("SET k v; GET k", [[2, 0], [5, 0]]),
-    ("GET k; SET k v", [[2, 0], [7, 0]]),
+/// Lines are sent together, and `|` waits for their replies. Each kind has its number of messages at the leader, and through the
+/// follower. None has a hand-off.
+const KINDS: &[(&str, [u64; 2])] = &[
+    ("SET k v", [2, 5]),
+    ("GET k", [0, 2]),
+    ("SET a 1; SET b 2; INCR c", [2, 5]),
+    ("SET k v; GET k", [2, 5]),
+    ("GET k; SET k v", [2, 7]),
     (
         "EVAL redis.call('INCR',KEYS[1])return(redis.call('LPUSH',KEYS[2],1)) 2 c queue",
-        [[2, 0], [5, 0]],
+        [2, 5],
     ),
-    (
-        "MULTI; SADD queues q; LPUSH queue 1; EXEC",
-        [[2, 0], [5, 0]],
-    ),
-    ("WATCH k | MULTI; SET k v; EXEC", [[2, 0], [7, 0]]),
-    ("LPUSH jobs 1 | BRPOP jobs 0", [[4, 0], [10, 0]]),
-    ("RPOP empty", [[0, 0], [2, 0]]),
+    ("MULTI; SADD queues q; LPUSH queue 1; EXEC", [2, 5]),
+    ("WATCH k | MULTI; SET k v; EXEC", [2, 7]),
+    ("LPUSH jobs 1 | BRPOP jobs 0", [4, 10]),
+    ("RPOP empty", [0, 2]),
 ];
 
 /// A third node would add its batches by the clock.
@@ -49,39 +45,47 @@ fn messages(client: &mut Connection) -> u64 {
     count.unwrap().parse().unwrap()
 }
 
+/// Returns how often the threads of a node have run, apart from the one that has run most often.
+fn hand_offs(before: &[(String, u64)], after: &[(String, u64)]) -> u64 {
+    // If a thread has ended, this is too high, and the window does not count.
+    let runs = before
+        .iter()
+        .zip(after)
+        .map(|(one, other)| one.1.abs_diff(other.1));
+    runs.clone().sum::<u64>() - runs.max().unwrap()
+}
+
 /// Heartbeats and a busy machine only add to the counts, so one window that keeps to them is proof.
-fn check(setup: Setup, kinds: &[(&str, [[u64; 2]; 2])]) {
+fn check(setup: Setup, kinds: &[(&str, [u64; 2])]) {
     let cluster = Cluster::start(setup);
     let leader = cluster.only_leader();
     let mut observers = [0, 1].map(|it| cluster.client(it));
-    let mut counts = || -> [u64; 2] {
-        let threads = (0..2).flat_map(|it| cluster.thread_wakeups(it));
-        let others = threads.filter(|(name, _)| !name.starts_with("worker-"));
-        [
-            observers.iter_mut().map(messages).sum(),
-            others.map(|it| it.1).sum(),
-        ]
-    };
+    let threads = || [0, 1].map(|it| cluster.thread_wakeups(it));
     for (requests, limits) in kinds {
         for (node, limit) in [leader, 1 - leader].into_iter().zip(limits) {
-            let (mut client, mut lowest) = (cluster.client(node), [u64::MAX; 2]);
-            let is_kept = (0..2000).any(|_| {
-                let before = counts();
-                (0..WINDOW).for_each(|_| send(&mut client, requests));
-                let after = counts();
-                // The count of a thread that has ended is gone.
-                let each =
-                    |it: usize| after[it].wrapping_sub(before[it]).saturating_add(2) / WINDOW;
-                lowest = [0, 1].map(|it| lowest[it].min(each(it)));
-                lowest[0] <= limit[0] && lowest[1] <= limit[1]
+            let mut client = cluster.client(node);
+            let mut window = || (0..WINDOW).for_each(|_| send(&mut client, requests));
+            let mut received = || observers.iter_mut().map(messages).sum::<u64>();
+            wait_until(&format!("{requests} takes {limit} messages"), || {
+                let before = received();
+                window();
+                // The last acknowledgement and receipt may be under way.
+                (received() - before + 2) / WINDOW <= *limit
             });
-            assert!(is_kept, "{requests}: {lowest:?} instead of {limit:?}");
+            // Without pauses, since an idle worker gives the links up.
+            let stays = (0..10_000).any(|_| {
+                let before = threads();
+                window();
+                (before.iter().zip(threads()))
+                    .all(|(before, after)| hand_offs(before, &after) < WINDOW - 1)
+            });
+            assert!(stays, "{requests} passes between threads");
         }
     }
 }
 
 #[test]
-fn requests_stay_on_the_workers() {
+fn a_request_takes_one_thread_on_each_node() {
     check(setup(), KINDS);
 }
 

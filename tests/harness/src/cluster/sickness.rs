@@ -38,20 +38,13 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the name of each thread of a node, and how often it has waited.
+    /// Returns the name of each thread of a node, and how often it was given a processor.
     pub fn thread_wakeups(&self, index: usize) -> Vec<(String, u64)> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));
         let read = |thread: fs::DirEntry| {
-            let status = fs::read_to_string(thread.path().join("status")).ok()?;
-            let field = |name| {
-                status
-                    .lines()
-                    .find_map(|it| Some(it.strip_prefix(name)?.trim()))
-            };
-            Some((
-                field("Name:")?.to_owned(),
-                field("voluntary_ctxt_switches:")?.parse().ok()?,
-            ))
+            let file = |name| fs::read_to_string(thread.path().join(name)).ok();
+            let count = file("schedstat")?.split_whitespace().nth(2)?.parse().ok()?;
+            Some((file("comm")?.trim_end().to_owned(), count))
         };
         threads
             .expect("it runs")
