@@ -40,7 +40,7 @@ pub enum Leader {
     Nobody,
 }
 
-/// Who leads a partition. Timers read this for all partitions, so it is kept in an array of its own.
+/// The leadership of a partition. Timers read this for all partitions, so it is kept in an array of its own.
 #[derive(Default)]
 struct Leadership {
     /// The latest term that has begun.
