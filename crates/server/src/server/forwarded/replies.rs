@@ -101,8 +101,10 @@ impl Replies {
         let Some(replication) = node.replication().filter(|_| !self.0.is_empty()) else {
             return;
         };
-        // The lines for monitors take the connection of the calls, and have to arrive first.
+        // The lines for monitors take the connection of the calls, and have to arrive first. An invalidation leaves at the
+        // commit, and would otherwise hit the reads that follow its write.
         if !node.has_remote_monitors()
+            && node.messages.is_empty()
             && let Some(origin) = replication.peers.find(self.0[0].to.0.node())
             && replication.takes_early_replies(&origin)
         {
