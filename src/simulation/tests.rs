@@ -336,7 +336,7 @@ fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
         Flaw::ForgetsOperation,
-        4,
+        2,
         &["surplus: ledger"],
     );
 }
@@ -344,19 +344,19 @@ fn transactions_reveal_injected_bugs() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 10, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 19, &["forgotten"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_worse_copy_leads() {
-    is_found(Flaw::WorseCopyLeads, 18, &["lost"]);
+    is_found(Flaw::WorseCopyLeads, 5, &["lost"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, 5, &["lost", "unequal"]);
+    is_found(Flaw::StartWithoutChanges, 9, &["lost", "unequal"]);
 }
 
 #[test]
@@ -368,13 +368,13 @@ fn planted_counts_copy_apart() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, 3, &["lost", "miscounted"]);
+    is_found(Flaw::IgnoresHigherTerm, 6, &["lost", "miscounted"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_filled_without_pieces() {
-    is_found(Flaw::FilledWithoutPieces, 4, &["lost", "unequal"]);
+    is_found(Flaw::FilledWithoutPieces, 1, &["lost", "unequal"]);
 }
 
 #[test]
@@ -402,7 +402,7 @@ fn planted_forgets_operation() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, 30, &["lost"]);
+    is_found(Flaw::HidesLostTail, 81, &["lost"]);
 }
 
 #[test]
@@ -424,7 +424,7 @@ fn planted_follower_writes() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_new_set_decides_alone() {
-    is_found(Flaw::NewSetDecidesAlone, 4, &["forgotten", "miscounted"]);
+    is_found(Flaw::NewSetDecidesAlone, 9, &["forgotten", "miscounted"]);
 }
 
 #[test]
@@ -436,7 +436,7 @@ fn planted_keeps_leading() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_follower_expires() {
-    is_found(Flaw::FollowerExpires, 1, &["unequal"]);
+    is_found(Flaw::FollowerExpires, 6, &["unequal"]);
 }
 
 #[test]

@@ -113,13 +113,13 @@ fn injected_bugs_are_found() {
             "contradictory",
         ),
         (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
-        (stalled_intents, Flaw::QueriesPastIntents, 0, "stale"),
-        (random_faults, Flaw::QueriesDuringBackfill, 65, "stale"),
+        (stalled_intents, Flaw::QueriesPastIntents, 1, "stale"),
+        (random_faults, Flaw::QueriesDuringBackfill, 230, "stale"),
         (random_faults, Flaw::ReusesReadIndex, 5, "stale: Query"),
         (standby, Flaw::QueriesDuringCopy, 0, "stale"),
         (eventual, Flaw::MergesWithoutMarks, 0, "unequal"),
-        (random_faults, Flaw::SkipsColdValues, 17, "diverged"),
-        (random_faults, Flaw::TrustsSavedIndex, 11, "diverged"),
+        (random_faults, Flaw::SkipsColdValues, 8, "diverged"),
+        (random_faults, Flaw::TrustsSavedIndex, 4, "diverged"),
     ];
     std::thread::scope(|scope| {
         for (run, flaw, seed, verdict) in bugs {
