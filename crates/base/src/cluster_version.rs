@@ -21,6 +21,7 @@ const FORMATS: &[(u16, &str)] = &[
     (14, "8.8.0"),
     (15, "8.8.0"),
     (16, "8.8.0"),
+    (18, "8.8.0"),
 ];
 
 /// A version of Coterie that this build knows. Version 0.1.N has data format N.

@@ -84,6 +84,8 @@ capabilities! {
     CompactRecords = 16,
     /// Replies to forwarded requests in the log stream.
     EarlyReplies = 17,
+    /// The record of data format 14, in which a follower logs a batch of changes.
+    BatchRecords = 18,
 }
 
 impl Capability {
