@@ -15,7 +15,7 @@ mod times;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
-use super::records::{COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
+use super::records::{BATCH, COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
 use super::sections::{self, Section};
 use super::{Engine, MANY};
 use crate::order::State;
@@ -143,7 +143,8 @@ fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 pub struct Change<'a> {
     /// The partition.
     pub partition: PartitionId,
-    /// End of the record in the log.
+    /// End of the record in the log. It also tells transactions apart, so those of a follower's batch have ascending
+    /// offsets within their record instead. No read can begin at those.
     pub end: LogOffset,
     /// The next item of the partition's history. Empty if the history breaks off: the node's copy was emptied or replaced, so
     /// its earlier records may be changes that were never chosen.
@@ -208,8 +209,13 @@ impl Engine {
         let is_wanted = |id: PartitionId| wanted.get(id.index()) == Some(&true);
         let (mut changes, mut read, mut outcome) = (Vec::new(), 0, Ok(()));
         let next = self.log.tail(from)?.read_up_to(until, |record| {
-            outcome = sections::of(record).try_for_each(|section| {
-                let record = &section.map_err(|_| HistoryError::Malformed)?;
+            outcome = sections::by_transaction(record).try_for_each(|section| {
+                let (index, mut section) = section.map_err(|_| HistoryError::Malformed)?;
+                if record.kind == BATCH {
+                    section.end =
+                        LogOffset::from_u64(record.offset.to_u64() + 1 + u64::from(index));
+                }
+                let record = &section;
                 if record.partition == MANY && !matches!(record.kind, LAYOUT | PRIOR_VOTES) {
                     self.share_out(record, &is_wanted, &mut changes)?;
                 } else if is_wanted(record.partition) {

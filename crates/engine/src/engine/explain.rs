@@ -3,7 +3,7 @@
 use coterie_protocol::Actor;
 
 use super::StartBody;
-use super::records::{PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
+use super::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
 use super::sections::{self};
 use crate::order::{Position, State};
 use crate::store::effect::AsEffect;
@@ -27,7 +27,7 @@ pub struct Contents<'a> {
 /// Decodes a record; `None` if it is malformed, or its kind has no readable form.
 pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
     let mut it = Contents::default();
-    if record.kind == SECTIONS {
+    if matches!(record.kind, SECTIONS | BATCH) {
         it.sections = sections_of(record)?;
         it.summary = format!("sections={}", it.sections.len());
         return Some(it);
@@ -80,7 +80,9 @@ pub fn transaction_phase(effect: &impl AsEffect) -> Option<&'static str> {
 
 fn sections_of<'a>(record: &Record<'a>) -> Option<Vec<Record<'a>>> {
     let records = sections::of(record).map(|section| {
-        let section = section.ok().filter(|it| it.kind != SECTIONS)?;
+        let section = section
+            .ok()
+            .filter(|it| !matches!(it.kind, SECTIONS | BATCH))?;
         Some(Record {
             offset: record.offset,
             version: section.version,

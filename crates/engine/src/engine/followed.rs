@@ -274,7 +274,7 @@ impl Engine {
 }
 
 /// Advances a copy to a change if that is its next one. Returns its position before.
-pub(super) fn take(guard: &mut PartitionGuard<'_>, change: &Change) -> Option<Position> {
+pub(super) fn take(guard: &mut Partition, change: &Change) -> Option<Position> {
     let before = guard.copy().map(PartitionCopy::position);
     let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
     before.filter(|_| is_next)

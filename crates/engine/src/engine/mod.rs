@@ -1,6 +1,7 @@
 //! Executes transactions: locks partitions, applies effects, appends their record to the log. Also maintains state and
 //! log: recovery, checkpoints, expiry, eviction, the disk tier.
 
+mod appliers;
 mod backlog;
 pub mod backup;
 mod birth_pins;
@@ -17,6 +18,7 @@ mod expiry;
 pub mod explain;
 mod filling;
 mod followed;
+mod followed_batch;
 mod group;
 #[cfg(test)]
 mod group_tests;
@@ -28,7 +30,6 @@ mod modes;
 mod modes_tests;
 mod moved;
 mod ordered;
-mod parallel;
 mod past;
 mod precopy;
 pub mod preloading;
@@ -207,7 +208,7 @@ pub struct Engine {
     working_memory: Arc<MemoryPool>,
     interruptions: Arc<spool::Interruptions>,
     backlogs: backlog::Backlogs,
-    appliers: parallel::Appliers,
+    appliers: appliers::Appliers,
     precopier: OnceLock<Weak<dyn Precopier>>,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,

@@ -54,8 +54,10 @@ pub const REPLAYED: u8 = 18;
 pub const REWOUND: u8 = 19;
 /// Kind of a record with the votes of a group's replica from before a term (`prior_votes.rs`).
 pub const PRIOR_VOTES: u8 = 20;
+/// Kind of a record with several transactions of another leader, as sections of kind [`FOLLOWED`] (`sections.rs`).
+pub const BATCH: u8 = 21;
 
-/// Returns the header of a record that concerns the whole node, and changes no key.
+/// Returns the header of a record that concerns no single partition.
 pub(super) fn node_header(kind: u8) -> RecordHeader {
     RecordHeader {
         version: Version::ZERO,
@@ -97,7 +99,7 @@ pub(super) struct Shipped<'a> {
 
 impl<'a> Payload<'a> {
     /// Decodes the payload of a record whose header has this kind and database. The caller deals with [`LAYOUT`],
-    /// [`PRIOR_VOTES`] and [`SECTIONS`] first, which concern no single partition.
+    /// [`PRIOR_VOTES`], [`SECTIONS`] and [`BATCH`] first, which concern no single partition.
     #[inline]
     pub fn decode(kind: u8, database: DatabaseId, bytes: &'a [u8]) -> Result<Self, Problem> {
         let decoded = match kind {

@@ -174,7 +174,7 @@ pub(super) fn open(
         interruptions: Arc::default(),
         working_memory,
         backlogs: Default::default(),
-        appliers: super::parallel::Appliers::new(options.threads),
+        appliers: super::appliers::Appliers::new(options.threads),
         precopier: Default::default(),
         prior_votes: Default::default(),
         discarded_files: Default::default(),

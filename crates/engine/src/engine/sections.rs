@@ -3,10 +3,13 @@
 //! The payload of a [`SECTIONS`] record is a list of ordinary records, at most one for each partition and in ascending order:
 //! kind `u8`, partition `u16`, database `u16`, version `u64`, length `u32`, payload. Numbers are little-endian. All of them
 //! end where the outer record does.
+//!
+//! A follower's record of a batch has the sections of several transactions in a row. Those of one have the same end in the
+//! leader's log.
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::records::{Payload, SECTIONS};
+use super::records::{BATCH, Payload, SECTIONS};
 use super::recovery::Problem;
 use super::{Engine, MANY};
 use crate::store::effect::MalformedEffect;
@@ -82,12 +85,20 @@ pub fn decode(
     payload: &[u8],
     end: LogOffset,
 ) -> impl Iterator<Item = Result<Section<'_>, MalformedEffect>> + Clone {
+    decode_as(SECTIONS, payload, end)
+}
+
+fn decode_as(
+    kind: u8,
+    payload: &[u8],
+    end: LogOffset,
+) -> impl Iterator<Item = Result<Section<'_>, MalformedEffect>> + Clone {
     let (mut rest, mut last) = (payload, None);
     std::iter::from_fn(move || {
         let bytes = Some(std::mem::take(&mut rest)).filter(|bytes| !bytes.is_empty())?;
         match Section::split(bytes, end) {
             // Readers lock the partitions in this order.
-            Some((section, after)) if last < Some(section.partition) => {
+            Some((section, after)) if kind == BATCH || last < Some(section.partition) => {
                 (rest, last) = (after, Some(section.partition));
                 Some(Ok(section))
             }
@@ -111,10 +122,29 @@ pub fn of<'a>(
         payload: record.payload,
     };
     let (only, several) = match record.kind {
-        SECTIONS => (None, record.payload),
+        SECTIONS | BATCH => (None, record.payload),
         _ => (Some(Ok(whole)), &[][..]),
     };
-    only.into_iter().chain(decode(several, whole.end))
+    only.into_iter()
+        .chain(decode_as(record.kind, several, whole.end))
+}
+
+/// Like [`of`], with the index of each section's transaction. Only a batch has more than one.
+pub(super) fn by_transaction<'a>(
+    record: &Record<'a>,
+) -> impl Iterator<Item = Result<(u32, Section<'a>), MalformedEffect>> + use<'a> {
+    let (is_batch, mut index, mut last_end) = (record.kind == BATCH, 0, None);
+    of(record).map(move |section| {
+        let section = section?;
+        if is_batch && let Ok(Payload::Followed(shipped, _)) = section.decoded() {
+            index += u32::from(
+                last_end
+                    .replace(shipped.end)
+                    .is_some_and(|it| it != shipped.end),
+            );
+        }
+        Ok((index, section))
+    })
 }
 
 impl Engine {

@@ -81,11 +81,7 @@ impl<'a> Prefetch<'a> {
         element: Option<&'a [u8]>,
     ) -> PartitionId {
         let partition = self.store.partition_of(key);
-        let state = &self.store.partitions[partition.index()];
-        let start = std::ptr::from_ref(state).cast::<u8>();
-        for line in 0..size_of_val(state) / 64 {
-            prefetch_line(start.wrapping_add(line * 64));
-        }
+        self.store.prefetch_partition(partition);
         self.last_key = None;
         self.push(Target {
             place: (partition, database),
@@ -168,16 +164,23 @@ impl<'a> Prefetch<'a> {
 impl Partition {
     /// Prefetches the buckets and the entries of keys, for a caller that has the lock.
     pub fn prefetch_keys<'k>(&self, database: DatabaseId, keys: impl Iterator<Item = &'k [u8]>) {
-        let Some(table) = self.keyspace(database).map(Keyspace::table) else {
-            return;
-        };
-        let hashes: SmallVec<[u64; PREFETCH_KEYS]> = keys.map(|key| self.hash(key)).collect();
+        Partition::prefetch_locked(keys.map(|key| (self, database, key)));
+    }
+
+    /// The same for keys of several partitions.
+    #[doc(hidden)]
+    pub fn prefetch_locked<'p, 'k>(
+        keys: impl Iterator<Item = (&'p Partition, DatabaseId, &'k [u8])>,
+    ) {
+        let hashes: SmallVec<[_; PREFETCH_KEYS]> = keys
+            .filter_map(|(it, database, key)| Some((it.keyspace(database)?.table(), it.hash(key))))
+            .collect();
         let (mut buckets, mut entries) = (Burst::default(), Burst::default());
-        for &hash in &hashes {
+        for &(table, hash) in &hashes {
             buckets.add(table.bucket_address(hash));
         }
         buckets.load([0]);
-        for &hash in &hashes {
+        for &(table, hash) in &hashes {
             entries.add_entry(table, hash);
         }
         entries.load(ENTRY_LINES);
@@ -185,6 +188,17 @@ impl Partition {
 }
 
 impl Store {
+    /// Prefetches the lock and the state of a partition.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch_partition(&self, id: PartitionId) {
+        let state = &self.partitions[id.index()];
+        let start = std::ptr::from_ref(state).cast::<u8>();
+        for line in 0..size_of_val(state) / 64 {
+            prefetch_line(start.wrapping_add(line * 64));
+        }
+    }
+
     fn prefetch_all(&self, targets: &mut Targets) {
         self.step(targets, [0], |keys, same, burst| {
             burst.add(keys.bucket_address(same[0].hash));

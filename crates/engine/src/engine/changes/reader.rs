@@ -127,9 +127,12 @@ impl Decoder {
             self.give_up(Missing::Lost);
         }
         self.pass_boundary(end);
-        let mut is_ordinary = self.reorder.is_idle();
-        for section in sections::of(record) {
-            let section = section?;
+        let (mut is_ordinary, mut transaction) = (true, 0);
+        for section in sections::by_transaction(record) {
+            let (index, section) = section?;
+            if std::mem::replace(&mut transaction, index) != index {
+                self.end_transaction(end, is_ordinary);
+            }
             is_ordinary &= matches!(section.kind, EFFECTS | FOLLOWED | COORDINATED | RECEIVED);
             if (section.partition, section.kind) != (MANY, EFFECTS) {
                 self.decode_section(&section);
@@ -143,10 +146,15 @@ impl Decoder {
                 });
             }
         }
-        if is_ordinary {
+        self.end_transaction(end, is_ordinary);
+        Ok(())
+    }
+
+    /// Delivers the decoded sections, unless other partitions may still add to them.
+    fn end_transaction(&mut self, end: LogOffset, is_ordinary: bool) {
+        if is_ordinary && self.reorder.is_idle() {
             let sections = self.sections.drain(..).collect();
-            self.deliver(ChangeRecord { end, sections });
-            return Ok(());
+            return self.deliver(ChangeRecord { end, sections });
         }
         self.sections
             .drain(..)
@@ -157,7 +165,6 @@ impl Decoder {
         if let Some(position) = self.reorder.overflow() {
             self.give_up(Missing::Before(position));
         }
-        Ok(())
     }
 
     fn pass_boundary(&mut self, end: LogOffset) {

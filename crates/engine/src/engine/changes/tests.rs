@@ -12,6 +12,7 @@ use crate::engine::{Engine, ExpiryCycle, Scope, Transaction};
 use crate::store::Half;
 use crate::store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 
+mod batches;
 mod replicas;
 
 const NOW_MS: u64 = 1_700_000_000_000;

@@ -191,7 +191,7 @@ impl Follower {
             }
             *mark = Some(engine.log().appended());
         }
-        let (applied, logged) = self.apply_offloaded(body).await;
+        let (applied, logged) = self.apply_together(body).await;
         *mark = (*mark).max(logged);
         let (mut ahead, mut pauses) = (Batch::new(body)?.skip(applied), 0);
         let (mut window, mut changes) = (Window::default(), applied as u64);

@@ -12,14 +12,14 @@ use crate::store::PastChange;
 use crate::store::effect::encode_expiry;
 use crate::store::events::EventClasses;
 
-const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
+pub(super) const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
 const SECOND: Term = FIRST.next_grouped(Actor(2));
 
-fn at(term: Term, step: u32) -> Position {
+pub(super) fn at(term: Term, step: u32) -> Position {
     Position::new(term, LogOffset::new(1, 64 * step))
 }
 
-fn encoded(key: &str) -> Vec<u8> {
+pub(super) fn encoded(key: &str) -> Vec<u8> {
     let mut effects = Vec::new();
     put(key, b"", Some(NOW_MS + 1)).encode(&mut effects);
     effects
@@ -43,7 +43,7 @@ fn join(engine: &Engine, id: PartitionId, term: Term, past: Vec<PastChange>) {
     engine.join_term(id, &start, at(term, 1).end).unwrap();
 }
 
-fn follower(directory: &Path) -> Arc<Engine> {
+pub(super) fn follower(directory: &Path) -> Arc<Engine> {
     let engine = retaining(directory);
     engine.set_ordered(false);
     BOTH.into_iter()
@@ -51,7 +51,7 @@ fn follower(directory: &Path) -> Arc<Engine> {
     engine
 }
 
-fn follow(engine: &Engine, position: Position, key: &str, now_ms: u64) {
+pub(super) fn follow(engine: &Engine, position: Position, key: &str, now_ms: u64) {
     follow_effects(engine, position, key, now_ms, &encoded(key));
 }
 

@@ -1,4 +1,4 @@
-//! Applies the changes of a busy leader on another thread than the one that renews leases.
+//! Applies the changes of a batch together, and those of a large one on another thread than the one that renews leases.
 //!
 //! The stream waits meanwhile, so its records are logged in order. Votes and the starts of other leaders go on, and fence a
 //! replica under its lock. The thread stops at the first change that is not taken, so it leaves no gap behind a fence.
@@ -19,11 +19,16 @@ pub(super) const BYTES_MIN: usize = 8 * 1024;
 impl Follower {
     /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader. Returns their
     /// number, and the end of their records in the own log.
-    pub(super) async fn apply_offloaded(&self, body: &Bytes) -> (usize, Option<LogOffset>) {
-        if body.len() < BYTES_MIN || !self.filled.is_empty() || self.must_pause() {
+    pub(super) async fn apply_together(&self, body: &Bytes) -> (usize, Option<LogOffset>) {
+        let engine = &self.source.replication.engine;
+        if !self.filled.is_empty() || self.must_pause() {
             return (0, None);
         }
-        let (engine, body) = (self.source.replication.engine.clone(), body.clone());
+        if body.len() < BYTES_MIN {
+            let (count, logged) = engine.follow_in_parallel(&leading_changes(body)).unzip();
+            return (count.unwrap_or(0), logged);
+        }
+        let (engine, body) = (engine.clone(), body.clone());
         aside(move || apply_leading(&engine, &body)).await
     }
 }
