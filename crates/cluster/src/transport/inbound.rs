@@ -156,6 +156,17 @@ impl Inbound {
         self.queue(Kind::Push, service as u8, 0, body)
     }
 
+    /// Like [`push`](Self::push). With `may_wait`, the message leaves with the next other one, at the latest with a pong.
+    #[doc(hidden)]
+    pub fn push_or_delay(&self, service: Service, body: &[u8], may_wait: bool) -> bool {
+        match may_wait {
+            true => {
+                self.close_if_rejected(self.output.push_delayed(service as u8, body), body.len())
+            }
+            false => self.push(service, body),
+        }
+    }
+
     fn queue(&self, kind: Kind, service: u8, call: CallId, body: &[u8]) -> bool {
         let queued = self.output.push_beside_largest(kind, service, call, body);
         self.close_if_rejected(queued, body.len())

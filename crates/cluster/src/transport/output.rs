@@ -11,6 +11,8 @@ use super::error::SendError;
 
 /// Capacity up to which a buffer is reused, in bytes. A larger one is freed once it is sent.
 const KEPT_CAPACITY: usize = 1 << 20;
+/// Number of waiting bytes from which no frame is delayed.
+const DELAYED_BYTES_MAX: usize = 8 << 10;
 
 /// Send queue of one connection.
 pub(super) struct Output {
@@ -97,6 +99,18 @@ impl Output {
         body: &[u8],
     ) -> Result<(), SendError> {
         self.append(Some(Bound::LimitBesideLargest), kind, service, call, body)
+    }
+
+    /// Queues a push that leaves with the next other frame, unless the queue is crowded.
+    pub(super) fn push_delayed(&self, service: u8, body: &[u8]) -> Result<(), SendError> {
+        let mut queue = self.queue.lock();
+        if queue.closed || queue.waiting() + body.len() >= DELAYED_BYTES_MAX {
+            drop(queue);
+            return self.push_beside_largest(Kind::Push, service, 0, body);
+        }
+        queue.is_wakeup_owed |= queue.bytes.is_empty();
+        frame::encode(Kind::Push, service, 0, body, &mut queue.bytes);
+        Ok(())
     }
 
     /// Queues a reply if the queue [is writable](Self::is_writable). The rest of the limit stays free for frames

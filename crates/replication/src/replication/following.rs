@@ -12,6 +12,8 @@ use crate::wal::LogOffset;
 #[derive(Default)]
 pub struct Following {
     end: AtomicU64,
+    /// The end of the last batch whose acknowledgement it may delay.
+    delayed_end: AtomicU64,
     /// Number of batches that it has acknowledged.
     answers: AtomicU64,
     /// Bytes that it was sent and has not acknowledged.
@@ -38,6 +40,15 @@ impl Following {
     pub fn acknowledge(&self, offset: LogOffset) -> bool {
         let offset = offset.to_u64();
         self.end.fetch_max(offset, Ordering::AcqRel) < offset
+    }
+
+    /// Returns how far it probably has the log, although it may not have said so yet.
+    pub(super) fn delayed_end(&self) -> LogOffset {
+        LogOffset::from_u64(self.delayed_end.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_delayed_end(&self, end: LogOffset) {
+        self.delayed_end.store(end.to_u64(), Ordering::Relaxed);
     }
 
     /// Returns the number of batches that it has acknowledged.

@@ -193,6 +193,8 @@ pub(super) struct Taken {
     /// Part of the own log that has to be safe first.
     pub local: Local,
     pub acknowledgement: (Service, Vec<u8>),
+    /// Whether that may wait for the next message to its sender.
+    pub may_delay: bool,
 }
 
 /// The stream of one sender.
@@ -279,9 +281,11 @@ impl Source {
         for batch in self.taken.drain(..) {
             batch.local.reached(engine.log()).await;
             engine.note_received(self.half, batch.actor, batch.end);
-            batch
-                .from
-                .push(batch.acknowledgement.0, &batch.acknowledgement.1);
+            batch.from.push_or_delay(
+                batch.acknowledgement.0,
+                &batch.acknowledgement.1,
+                batch.may_delay,
+            );
         }
         self.deferred.drain(..).for_each(|work| work());
     }

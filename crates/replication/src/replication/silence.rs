@@ -10,7 +10,7 @@ use super::Replication;
 use super::peers::NodeSet;
 
 /// How often it is looked at who has fallen silent, and who has waited too long.
-const SILENCE_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const SILENCE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node that has not looked for so long may count as silent for others. They leave one out after three to four ticks of
 /// 20 ms without an answer.
@@ -41,6 +41,10 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         for peer in replication.peers.all().iter().skip(1) {
             peer.look();
             peer.ordered.replies.expire(looked_at);
+            if peer.ordered.replies.has_unconfirmed() {
+                // Its stream has no timer to request delayed acknowledgements.
+                peer.ordered.notify();
+            }
             let is_live = peer.is_live();
             let was_live = live.insert(peer.index, is_live) == Some(true);
             if !replication.is_late_leader(peer) {

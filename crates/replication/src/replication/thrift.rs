@@ -4,7 +4,7 @@
 //! A majority of three needs one peer, so the one that acknowledges second is *spare*. Only speed depends on this: a spare
 //! peer gets every change at most a [`PAUSE`] later, and is spare no more once it is the first.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::barrier::Condition;
@@ -16,6 +16,8 @@ use crate::wal::LogOffset;
 pub(super) const PAUSE: Duration = Duration::from_millis(4);
 /// How long no peer is spare after a reply has needed one, in nanoseconds.
 const NEEDED_NS: u64 = 100_000_000;
+/// Number of ticks for which no acknowledgement is delayed after a wait for one.
+const AWAITED_TICKS: u8 = 5;
 
 /// See the module.
 #[derive(Default)]
@@ -23,6 +25,7 @@ pub(super) struct Thrift {
     /// Spare peers among the first 64.
     spare: AtomicU64,
     needed_until_ns: AtomicU64,
+    awaited_ticks: AtomicU8,
 }
 
 impl Thrift {
@@ -34,8 +37,8 @@ impl Thrift {
     pub fn acknowledged(&self, peers: &Peers, peer: &Peer, offset: LogOffset) {
         let was_faster = |other: &Peer| {
             other.index != peer.index
-                && !self.is_spare(other)
-                && other.ordered.acknowledged() >= offset
+                && (!self.is_spare(other) && other.ordered.acknowledged() >= offset
+                    || other.ordered.delayed_end() >= offset)
                 && other.lacks.is_empty()
         };
         if !peers.load().iter().skip(1).any(|other| was_faster(other)) {
@@ -45,8 +48,25 @@ impl Thrift {
         }
     }
 
-    /// Ends all pauses if a reply is about to wait for a spare peer.
+    /// Returns whether anything at this node has waited for acknowledgements lately.
+    pub fn is_awaited(&self) -> bool {
+        self.awaited_ticks.load(Relaxed) > 0
+    }
+
+    /// Lets a tick pass at which nothing waits.
+    pub fn count_down(&self) {
+        let _at_zero = self
+            .awaited_ticks
+            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+    }
+
+    /// Before a wait: has delayed acknowledgements requested, and ends all pauses if it needs a spare peer.
     pub fn require(&self, peers: &Peers, conditions: &[Condition]) {
+        if self.awaited_ticks.load(Relaxed) != AWAITED_TICKS
+            && self.awaited_ticks.swap(AWAITED_TICKS, Relaxed) == 0
+        {
+            peers.load().iter().for_each(|peer| peer.ordered.notify());
+        }
         let spare = NodeSet::from(self.spare.load(Relaxed));
         let needs_one = |Condition { quorum, .. }: &Condition| {
             (quorum.members & !spare).count_ones() < quorum.need.into()

@@ -223,8 +223,9 @@ impl Waiters {
             .collect();
         let is_awaited = waiting.lines.iter().any(|line| !line.all.is_empty());
         drop(waiting);
-        if is_awaited {
-            self.activity.keep_awake();
+        match is_awaited {
+            true => self.activity.keep_awake(),
+            false => self.thrift.count_down(),
         }
         expired.into_iter().for_each(Waker::wake);
     }

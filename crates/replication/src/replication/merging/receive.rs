@@ -141,6 +141,7 @@ impl Receiver {
             *mark = (*mark).max(Some(stored));
         }
         Ok(Taken {
+            may_delay: false,
             from: from.clone(),
             actor,
             end,

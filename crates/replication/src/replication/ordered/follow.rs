@@ -162,8 +162,9 @@ impl Follower {
             replication.take_read_index(&leader, ReadIndex::decode(index)?);
             return Ok(());
         }
+        let may_delay = batch.may_delay;
         if let Some(replies) = batch.take_early_replies() {
-            return self.take_early_replies(from, &body.slice_ref(replies));
+            return self.take_early_replies(from, &body.slice_ref(replies), may_delay);
         }
         let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
         if about.gap {
@@ -272,6 +273,7 @@ impl Follower {
             end,
             local,
             acknowledgement,
+            may_delay: may_delay && news.is_empty(),
         };
         self.source.took(taken).await;
         Ok(())

@@ -5,6 +5,7 @@
 //! under the lock of its partition, and sent behind all records that were there by then. So the peer sees each key at one
 //! moment, and every later change of it after that.
 
+mod delayed_acknowledgements;
 mod filling;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -31,6 +32,7 @@ use crate::replication::peers::Peer;
 use crate::replication::thrift::PAUSE;
 use crate::transport::{Link, Service};
 use crate::wal::{LogOffset, TailError};
+use delayed_acknowledgements::Delay;
 use filling::Filling;
 
 /// Number of batches under way: as many may wait there from an earlier connection.
@@ -121,6 +123,7 @@ async fn open(
         paused_until: None,
         read_request: 0,
         read_index_at: None,
+        delay: Delay::default(),
     };
     let batches = Batches {
         replication: replication.clone(),
@@ -162,6 +165,7 @@ struct Sending<'a> {
     read_request: u64,
     /// Until it is answered: how far the log has to be sent first.
     read_index_at: Option<LogOffset>,
+    delay: Delay,
 }
 
 impl Sending<'_> {
@@ -220,6 +224,8 @@ impl Sending<'_> {
                 self.send_steps(reader.position()).await?;
                 self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
                 batches.replayed.clone_from(self.resync.active());
+            } else if self.must_end_delay() {
+                self.end_delay().await?;
             } else if let Some(end) = self.pause() {
                 let _ = timeout_at(end, changed).await;
             } else if reader.position() < limit {
@@ -266,11 +272,12 @@ impl Sending<'_> {
         if self.sent_before.is_some() {
             return None;
         }
-        self.replication.next_early_replies(self.peer, sent, || {
-            let mut head = Vec::with_capacity(128);
-            wire::begin_batch(self.replication.routes().epoch, self.actor, &mut head);
-            head
-        })
+        self.replication
+            .next_early_replies(self.peer, (sent, self.delay.is_allowed), || {
+                let mut head = Vec::with_capacity(128);
+                wire::begin_batch(self.replication.routes().epoch, self.actor, &mut head);
+                head
+            })
     }
 
     /// Returns until when changes are collected for a peer that no reply waits for, or that is too far ahead of another.
@@ -370,6 +377,7 @@ impl Sending<'_> {
         about.gap = std::mem::take(&mut self.gap);
         about.everywhere = self.replication.engine.everywhere();
         wire::end_batch(end, about, body);
+        self.offer_delay(body, end);
     }
 
     /// Sends a batch. Only one that helps the peer catch up is compressed, since commits wait for the others.

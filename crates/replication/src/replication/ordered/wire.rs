@@ -5,7 +5,7 @@
 //!
 //! | part | content |
 //! | --- | --- |
-//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up), tag 6, offset `u64` that all nodes have |
+//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up, 8 the answer may be delayed), tag 6, offset `u64` that all nodes have |
 //! | change, tag 0 | end `u64`, version `u64`, partition `u16`, database `u16`, effects as `u32` and bytes |
 //! | start, tag 1 | end `u64`, partition `u16`, body as `u32` and bytes |
 //! | filling begins, tag 2 | partition `u16`, term `u64` |
@@ -241,6 +241,11 @@ pub fn end_batch(end: LogOffset, about: About, out: &mut [u8]) {
     out[20..28].copy_from_slice(&about.everywhere.to_u64().to_le_bytes());
 }
 
+/// Lets the receiver of a complete batch delay its acknowledgement or receipt. Older versions ignore this.
+pub(super) fn allow_delay(out: &mut [u8]) {
+    out[18] |= 8;
+}
+
 /// Properties of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct About {
@@ -352,6 +357,8 @@ pub struct Batch<'a> {
     pub end: LogOffset,
     /// Its properties.
     pub about: About,
+    /// See [`allow_delay`].
+    pub(super) may_delay: bool,
     items: Reader<'a>,
 }
 
@@ -389,6 +396,7 @@ impl<'a> Batch<'a> {
                 caught_up: flags & 4 != 0,
                 everywhere: items.offset()?,
             },
+            may_delay: flags & 8 != 0,
             items,
         })
     }

@@ -14,7 +14,9 @@ use tokio::time::Instant;
 use super::EarlyReplies;
 use crate::replication::Replication;
 use crate::replication::barrier::{Barrier, Condition};
+use crate::replication::ordered::wire;
 use crate::replication::peers::{OWN, Peer};
+use crate::replication::silence::SILENCE_INTERVAL;
 use crate::replication::wire::Reader;
 
 /// Limits of the messages without a receipt. The window of the stream does not count them.
@@ -51,6 +53,10 @@ struct Entry {
 impl ReplyQueue {
     pub fn has_unsent(&self) -> bool {
         !self.0.lock().unsent.is_empty()
+    }
+
+    pub fn has_unconfirmed(&self) -> bool {
+        !self.0.lock().sent.is_empty()
     }
 
     /// Notes that no receipt of an earlier stream will come.
@@ -153,7 +159,7 @@ impl Replication {
     pub(in crate::replication::ordered) fn next_early_replies(
         &self,
         origin: &Peer,
-        sent: LogOffset,
+        (sent, may_delay): (LogOffset, bool),
         head: impl FnOnce() -> Vec<u8>,
     ) -> Option<Vec<u8>> {
         let queue = &origin.ordered.replies;
@@ -161,7 +167,7 @@ impl Replication {
             plant!(ReplyOvertakesLog, return true);
             it.replies.end <= sent
         };
-        let entry = queue.0.lock().unsent.pop_front_if(is_due)?;
+        let mut entry = queue.0.lock().unsent.pop_front_if(is_due)?;
         let EarlyReplies {
             terms,
             end,
@@ -180,6 +186,10 @@ impl Replication {
         let (mut body, mut state) = (head(), queue.0.lock());
         let number = state.last_sent + 1;
         entry.replies.encode(number, &mut body);
+        if may_delay {
+            wire::allow_delay(&mut body);
+            entry.late_at += SILENCE_INTERVAL;
+        }
         state.last_sent = number;
         state.sent.push_back((number, entry));
         Some(body)

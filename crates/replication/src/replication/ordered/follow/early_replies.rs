@@ -17,6 +17,7 @@ impl Follower {
         &mut self,
         from: &Arc<Inbound>,
         body: &Bytes,
+        may_delay: bool,
     ) -> Result<(), Malformed> {
         let received = Received::decode(body)?;
         if !received.terms.iter().all(|it| self.is_in_sync(*it)) {
@@ -27,7 +28,7 @@ impl Follower {
         let release = move || {
             let receipt = received.receipt(true);
             transport.complete_calls(from.node(), received.replies);
-            from.push(Service::Order, &receipt);
+            from.push_or_delay(Service::Order, &receipt, may_delay);
         };
         plant!(ReleasesBeforeSync, {
             release();
