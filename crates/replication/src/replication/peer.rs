@@ -81,6 +81,8 @@ pub struct Peer {
     strict_hearing: Mutex<Hearing>,
     /// Told when it has fallen out of reach.
     lost: Notify,
+    /// Told at each [look](Self::look).
+    looked: Notify,
     changed: Notify,
 }
 
@@ -113,6 +115,7 @@ impl Peer {
             hearing: Mutex::default(),
             strict_hearing: Mutex::default(),
             lost: Notify::new(),
+            looked: Notify::new(),
             changed: Notify::new(),
         }
     }
@@ -216,6 +219,18 @@ impl Peer {
         drop(hearing);
         if is_lost {
             self.lost.notify_waiters();
+        }
+        self.looked.notify_waiters();
+    }
+
+    /// Waits for its answer until the next [look](Self::look), which is at most 20 ms away while a call is open. Most answers
+    /// so need no timer, which would cost two system calls.
+    #[doc(hidden)]
+    pub async fn before_next_look<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            answer = answer => Some(answer),
+            () = self.looked.notified() => None,
         }
     }
 

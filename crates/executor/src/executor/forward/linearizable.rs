@@ -67,6 +67,11 @@ pub(super) async fn await_answer(
 ) -> Option<Bytes> {
     // Requests of one pipeline that were sent together are all late at the same time.
     let mut next_look = sent_at + LOOK_EVERY;
+    if Instant::now() < next_look
+        && let Some(answer) = peer.before_next_look(&mut answer).await
+    {
+        return answer.ok();
+    }
     loop {
         tokio::select! {
             biased;

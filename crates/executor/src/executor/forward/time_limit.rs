@@ -47,6 +47,9 @@ pub(crate) async fn answer_within<T>(
     answer: impl Future<Output = T>,
 ) -> Option<T> {
     let (mut answer, mut deadline) = (pin!(answer), Instant::now() + limit);
+    if let Some(answer) = peer.before_next_look(&mut answer).await {
+        return Some(answer);
+    }
     let mut look_at = deadline;
     loop {
         if let Ok(answer) = timeout_at(look_at, &mut answer).await {
