@@ -27,6 +27,8 @@ pub enum Expected {
     Integer,
     /// Any reply but an error.
     Answer,
+    /// The same for the second half of an operation, which has counted already.
+    Uncounted,
     /// `QUEUED`: the command is a part of a transaction, and does not count on its own.
     Queued,
     /// `OK` to a write that counts only once a [`Confirmation`](Expected::Confirmation) follows.
@@ -40,7 +42,7 @@ impl Expected {
         match (self, reply) {
             (Expected::Ok | Expected::Unconfirmed, Reply::Status(text)) => *text == b"OK",
             (Expected::Integer, Reply::Integer(_)) => true,
-            (Expected::Answer, reply) => !matches!(reply, Reply::Error(_)),
+            (Expected::Answer | Expected::Uncounted, reply) => !matches!(reply, Reply::Error(_)),
             (Expected::Queued, Reply::Status(text)) => *text == b"QUEUED",
             (Expected::Confirmation(_), Reply::Integer(replicas)) => *replicas > 0,
             (Expected::Bulk(len), Reply::Bulk(bytes)) => bytes.len() == len,
@@ -59,7 +61,7 @@ impl Expected {
             | Expected::Containing(..)
             | Expected::Integer
             | Expected::Answer => 1,
-            Expected::Unconfirmed | Expected::Queued => 0,
+            Expected::Unconfirmed | Expected::Queued | Expected::Uncounted => 0,
             Expected::Confirmation(writes) => writes,
         }
     }

@@ -5,7 +5,8 @@ use std::iter::repeat_n;
 use crate::{
     error::Result,
     group::Group,
-    workload::{Expected, Random, Template, Turns, Words},
+    resp::write_command,
+    workload::{Expected, Random, Template, Turns, Words, Workload},
 };
 
 /// A job as Sidekiq encodes it.
@@ -36,6 +37,28 @@ pub fn push_script(group: &Group) -> Result<Turns> {
         return redis.call('LPUSH', KEYS[2], ARGV[2])";
     let push = evalsha(group, SCRIPT, &[b"queues", QUEUE], &[b"default", JOB])?;
     Ok(trimmed(QUEUE, &[(push, Expected::Integer)]))
+}
+
+/// Every tenth connection pushes jobs, and the others wait for them. A job counts as one operation.
+#[derive(Default)]
+pub struct Workers {
+    is_producer: bool,
+}
+
+impl Workload for Workers {
+    fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
+        let (words, expected): (Words, _) = match self.is_producer {
+            true => (&[b"LPUSH", QUEUE, JOB], Expected::Integer),
+            // A round ends when the workers have timed out.
+            false => (&[b"BRPOP", QUEUE, b"0.1"], Expected::Uncounted),
+        };
+        write_command(out, words);
+        Some(expected)
+    }
+
+    fn turn_to(&mut self, connection: usize) {
+        self.is_producer = connection.is_multiple_of(10);
+    }
 }
 
 pub fn add_job(group: &Group) -> Result<Turns> {

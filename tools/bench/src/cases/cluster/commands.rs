@@ -27,6 +27,7 @@ pub enum Commands {
     AddJob,
     PushScript,
     PushMulti,
+    Workers,
     Limiter,
 }
 
@@ -41,6 +42,7 @@ impl Commands {
             Commands::AddJob => "A script that adds a job as BullMQ does (9 keys, 8 calls)",
             Commands::PushScript => "A script of SADD and LPUSH",
             Commands::PushMulti => "MULTI of SADD and LPUSH",
+            Commands::Workers => "LPUSH, with nine workers in BRPOP for each producer,",
             Commands::Limiter => "A rate limiter's script",
         }
     }
@@ -74,6 +76,7 @@ impl Commands {
             Commands::AddJob => Box::new(applications::add_job(group)?),
             Commands::PushScript => Box::new(applications::push_script(group)?),
             Commands::PushMulti => Box::new(applications::push_multi()),
+            Commands::Workers => Box::<applications::Workers>::default(),
             Commands::Limiter => Box::new(applications::limiter(group)?),
             Commands::SetWait(every) => {
                 let set = Random::new(Template::set(VALUE), keys, Expected::Unconfirmed);

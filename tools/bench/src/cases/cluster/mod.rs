@@ -189,6 +189,7 @@ pub fn entries() -> Vec<Entry> {
         by_sentinel("cluster-sentinel-add-job-p1", Commands::AddJob, 1),
         by_sentinel("cluster-sentinel-push-script-p1", Commands::PushScript, 1),
         by_sentinel("cluster-sentinel-push-multi-p1", Commands::PushMulti, 1),
+        by_sentinel("cluster-sentinel-workers-p1", Commands::Workers, 1),
         by_sentinel("cluster-sentinel-limiter-p1", Commands::Limiter, 1),
         through_any_shard("sharded-mset-p1", Commands::Mset),
         through_any_shard("sharded-add-job-p1", Commands::AddJob),
