@@ -61,6 +61,14 @@ fn processes_fail() {
 }
 
 #[test]
+fn scripts_block_one_of_eight_workers() {
+    survive(
+        "script,kill",
+        "--nodes 3 --set threads=8 --set layout=single",
+    );
+}
+
+#[test]
 fn disks_and_other_resources_fail() {
     survive(
         "starve,slow-disk,full-disk,no-descriptors,clock",

@@ -92,6 +92,8 @@ pub enum Fault {
     Restarts,
     /// A node runs a tenth of the time
     Starve,
+    /// Scripts block a worker of a leader, again and again
+    Script,
     /// All nodes are killed at once
     KillAll,
     /// All nodes are stopped at once
@@ -185,6 +187,7 @@ impl Fault {
                 | Freeze
                 | Restarts
                 | Starve
+                | Script
                 | SlowDisk
                 | FullDisk
                 | NoDescriptors

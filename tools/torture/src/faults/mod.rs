@@ -123,6 +123,7 @@ impl<'a, 'r> Round<'a, 'r> {
             CatchUp => self.interrupt_catching_up()?,
             Flap => return self.flap(lasts),
             Starve => return self.starve(lasts),
+            Script => return self.block_workers(lasts),
             Restarts => return self.restart_often(),
             Kill | KillAll | Stop | StopAll => {
                 let nodes = self.victims(if matches!(fault, Kill | Stop) {
@@ -223,6 +224,24 @@ impl<'a, 'r> Round<'a, 'r> {
                 self.cluster.node(node).signal(signal)?;
                 pause(time)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Has each node in turn take a long script. At the leader of its key, that blocks the worker of its connection.
+    fn block_workers(&mut self, lasts: u64) -> Result {
+        const SPIN: &str = "local function now() local time = redis.call('TIME') return time[1] * 1000 + time[2] / 1000 end \
+            local last = now() + ARGV[1] while now() < last do end";
+        let nodes = self.victims(usize::MAX);
+        for &node in nodes
+            .iter()
+            .cycle()
+            .take(nodes.len().max(lasts as usize / 150))
+        {
+            let line = format!("EVAL `{SPIN}` 1 spinning {}", self.some_time(500));
+            self.cluster.wait_for("a long script to run", |cluster| {
+                cluster.ask(node, &line).map(drop)
+            })?;
         }
         Ok(())
     }
