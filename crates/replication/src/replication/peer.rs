@@ -223,8 +223,8 @@ impl Peer {
         self.looked.notify_waiters();
     }
 
-    /// Waits for its answer until the next [look](Self::look), which is at most 20 ms away while a call is open. Most answers
-    /// so need no timer, which would cost two system calls.
+    /// Waits for something until the next [look](Self::look), which is at most 20 ms away while this node is awake. That saves
+    /// a timer, which would cost two system calls.
     #[doc(hidden)]
     pub async fn before_next_look<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         tokio::select! {

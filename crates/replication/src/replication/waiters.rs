@@ -217,15 +217,20 @@ impl Waiters {
     pub fn expire(&self, now: Instant) {
         let waiting = self.waiting.lock();
         let all = waiting.lines.iter().flat_map(|line| &line.all);
+        if !all
+            .clone()
+            .any(|it| matches!(it.awaited, Awaited::Marks(_)))
+        {
+            self.thrift.count_down();
+        }
         let expired: Wakers = all
             .filter(|waiter| waiter.deadline <= now)
             .map(|waiter| waiter.waker.clone())
             .collect();
         let is_awaited = waiting.lines.iter().any(|line| !line.all.is_empty());
         drop(waiting);
-        match is_awaited {
-            true => self.activity.keep_awake(),
-            false => self.thrift.count_down(),
+        if is_awaited {
+            self.activity.keep_awake();
         }
         expired.into_iter().for_each(Waker::wake);
     }

@@ -234,6 +234,8 @@ impl Sending<'_> {
                 if let Ok(false) = timeout_at(at, grown(&log, limit)).await {
                     return Err(Ended::Stopped);
                 }
+            } else if self.only_follows() {
+                self.peer.before_next_look(changed).await;
             } else {
                 crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
@@ -243,6 +245,14 @@ impl Sending<'_> {
                 }
             }
         }
+    }
+
+    /// Returns whether the log grows only by other nodes' changes, which are not worth a wakeup each. A new term notifies the peer.
+    fn only_follows(&self) -> bool {
+        let store = self.replication.engine.store();
+        !store.ids().any(|id| store.promised(id).1)
+            && !store.is_merging()
+            && !self.replication.waiters.thrift.is_awaited()
     }
 
     /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
