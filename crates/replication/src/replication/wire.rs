@@ -27,6 +27,7 @@ use crate::wal::LogOffset;
 pub struct Malformed;
 
 /// Reads a body from its start.
+#[derive(Clone)]
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -76,6 +77,10 @@ impl<'a> Reader<'a> {
     /// A length and that many bytes.
     pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
         let length = self.u32()? as usize;
+        self.take(length)
+    }
+
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
         let (bytes, rest) = self.0.split_at_checked(length).ok_or(Malformed)?;
         self.0 = rest;
         Ok(bytes)

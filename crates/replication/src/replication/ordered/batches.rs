@@ -64,7 +64,10 @@ impl Batches {
     fn read(&mut self, limit: LogOffset) -> Result<[Option<Unsent>; 2], Ended> {
         // Loaded after the limit: see `merging::send`.
         let routes = self.replication.routes();
-        let mut body = Vec::with_capacity(4096);
+        let unread = limit
+            .to_u64()
+            .saturating_sub(self.reader.position().to_u64());
+        let mut body = Vec::with_capacity(unread.min(BATCH_BYTES as u64) as usize + 1024);
         wire::begin_batch(routes.epoch, self.actor, &mut body);
         let (head, mut about) = (body.len(), About::default());
         let is_sent = |kind: u8, partition: PartitionId| {

@@ -192,11 +192,12 @@ impl Follower {
             }
             *mark = Some(engine.log().appended());
         }
-        let (applied, logged) = self.apply_together(body).await;
-        *mark = (*mark).max(logged);
-        let (mut ahead, mut pauses) = (Batch::new(body)?.skip(applied), 0);
-        let (mut window, mut changes) = (Window::default(), applied as u64);
-        for (index, item) in batch.skip(applied).enumerate() {
+        let applied = self.apply_together(body).await;
+        *mark = (*mark).max(applied.logged);
+        batch.skip_bytes(applied.bytes)?;
+        let (mut ahead, mut pauses) = (batch.clone(), 0);
+        let (mut window, mut changes) = (Window::default(), applied.count as u64);
+        for (index, item) in batch.enumerate() {
             let item = item?;
             changes += u64::from(matches!(item, Item::Change { .. }));
             if self.must_pause() && pause::adds_data(item) {
@@ -204,7 +205,8 @@ impl Follower {
             }
             if window.advance() {
                 self.source.wait_for_memory().await;
-                let next = preload::next_window(engine, preload::items(body).skip(applied + index));
+                let next =
+                    preload::next_window(engine, preload::items(body).skip(applied.count + index));
                 window.load(engine, next).await;
             }
             if index % PREFETCH_KEYS == 0 {

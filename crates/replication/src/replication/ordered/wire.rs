@@ -224,6 +224,8 @@ impl Item<'_> {
 
 /// Tag of the last field of a batch's head. Versions without that field refuse it as an unknown item.
 const EVERYWHERE: u8 = 6;
+/// Size of a change without its effects.
+pub(super) const CHANGE_HEAD_BYTES: usize = 25;
 
 /// Begins a batch. [`end_batch`] completes its head.
 pub fn begin_batch(epoch: Epoch, actor: Actor, out: &mut Vec<u8>) {
@@ -348,6 +350,7 @@ pub(super) fn set_payload_length(front: &mut [u8], bytes: usize) {
 }
 
 /// A batch, read from its start.
+#[derive(Clone)]
 pub struct Batch<'a> {
     /// Epoch of the sender.
     pub epoch: Epoch,
@@ -376,6 +379,11 @@ impl<'a> Batch<'a> {
     /// Takes the early replies, if it consists of those.
     pub(super) fn take_early_replies(&mut self) -> Option<&'a [u8]> {
         self.items.rest_after(super::early_replies::TAG)
+    }
+
+    /// Passes over items of this size.
+    pub(super) fn skip_bytes(&mut self, bytes: usize) -> Result<(), Malformed> {
+        self.items.take(bytes).map(drop)
     }
 
     /// Reads the head of a batch.

@@ -9,35 +9,68 @@ use super::Follower;
 use crate::aside::aside;
 use crate::engine::preloading::Window;
 use crate::engine::{Change, Engine, MANY};
-use crate::replication::ordered::wire::{Batch, Item};
+use crate::replication::ordered::wire::{Batch, CHANGE_HEAD_BYTES, Item};
+use crate::replication::outflow::BATCH_BYTES;
 use crate::store::PREFETCH_KEYS;
 use crate::wal::LogOffset;
 
 /// Size of a batch from which applying it costs much more than two switches of threads.
 pub(super) const BYTES_MIN: usize = 8 * 1024;
 
-impl Follower {
-    /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader. Returns their
-    /// number, and the end of their records in the own log.
-    pub(super) async fn apply_together(&self, body: &Bytes) -> (usize, Option<LogOffset>) {
-        let engine = &self.source.replication.engine;
-        if !self.filled.is_empty() || self.must_pause() {
-            return (0, None);
+/// The changes at the start of a batch that are taken in.
+#[derive(Default)]
+pub(super) struct Applied {
+    pub count: usize,
+    /// The size of their items.
+    pub bytes: usize,
+    /// The end of their records in the own log.
+    pub logged: Option<LogOffset>,
+}
+
+impl Applied {
+    fn of(changes: &[(Change, &[u8])], (count, logged): (usize, Option<LogOffset>)) -> Self {
+        let bytes = changes[..count]
+            .iter()
+            .map(|it| CHANGE_HEAD_BYTES + it.1.len())
+            .sum();
+        Applied {
+            count,
+            bytes,
+            logged,
         }
-        if body.len() < BYTES_MIN {
-            let (count, logged) = engine.follow_in_parallel(&leading_changes(body)).unzip();
-            return (count.unwrap_or(0), logged);
-        }
-        let (engine, body) = (engine.clone(), body.clone());
-        aside(move || apply_leading(&engine, &body)).await
     }
 }
 
-fn apply_leading(engine: &Engine, body: &[u8]) -> (usize, Option<LogOffset>) {
+impl Follower {
+    /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader.
+    pub(super) async fn apply_together(&self, body: &Bytes) -> Applied {
+        let engine = &self.source.replication.engine;
+        if !self.filled.is_empty() || self.must_pause() {
+            return Applied::default();
+        }
+        if body.len() < BYTES_MIN {
+            let changes = leading_changes(body);
+            let (count, logged) = engine.follow_in_parallel(&changes).unzip();
+            return Applied::of(&changes, (count.unwrap_or(0), logged));
+        }
+        let (engine, body) = (engine.clone(), body.clone());
+        aside(move || {
+            let changes = leading_changes(&body);
+            Applied::of(&changes, apply_leading(&engine, &changes, body.len()))
+        })
+        .await
+    }
+}
+
+/// Applies the changes of a batch of this many bytes. Returns their number, and the end of their records in the own log.
+fn apply_leading(
+    engine: &Engine,
+    changes: &[(Change, &[u8])],
+    bytes: usize,
+) -> (usize, Option<LogOffset>) {
     crate::allocator::arena::join();
-    let (changes, log) = (leading_changes(body), engine.log());
     let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
-    let (first, mut logged) = engine.follow_in_parallel(&changes).unzip();
+    let (first, mut logged) = engine.follow_in_parallel(changes).unzip();
     let mut window = Window::default();
     for (index, &(change, effects)) in changes.iter().enumerate().skip(first.unwrap_or(0)) {
         if window.advance() {
@@ -55,7 +88,7 @@ fn apply_leading(engine: &Engine, body: &[u8]) -> (usize, Option<LogOffset>) {
             );
         }
         let (end, is_taken) = match change.partition {
-            _ if log.room(body.len()).is_err() => (None, false),
+            _ if engine.log().room(bytes).is_err() => (None, false),
             MANY => match engine.follow_short_sections(change, effects) {
                 // The caller takes the record in again, which skips the sections that are here by then.
                 Ok(Ok(followed)) => (followed.logged, followed.skipped.is_empty()),
@@ -80,7 +113,8 @@ fn leading_changes(body: &[u8]) -> Vec<(Change, &[u8])> {
         return Vec::new();
     };
     let (from, everywhere) = (batch.actor, batch.about.everywhere);
-    Vec::from_iter(batch.map_while(|item| match item {
+    let mut changes = Vec::with_capacity(body.len().min(BATCH_BYTES) / (4 * CHANGE_HEAD_BYTES));
+    changes.extend(batch.map_while(|item| match item {
         Ok(Item::Change {
             end,
             version,
@@ -99,5 +133,6 @@ fn leading_changes(body: &[u8]) -> Vec<(Change, &[u8])> {
             effects,
         )),
         _ => None,
-    }))
+    }));
+    changes
 }
