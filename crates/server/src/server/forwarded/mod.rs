@@ -2,6 +2,7 @@
 //! single requests keep the order in which it sends them, and only [late ones](lanes) are passed.
 
 mod batch;
+mod incoming;
 mod lanes;
 mod late;
 mod replies;
@@ -40,6 +41,7 @@ use crate::replication::wire::{self, ExecuteHead};
 use crate::server::turns::Wakeup;
 use crate::transport::{CallId, Inbound, Service};
 use batch::ForwardedBatch;
+use incoming::{Incoming, Received};
 use lanes::Lanes;
 use late::{LateTasks, unless_late};
 use replies::{Replies, Reply, Sending};
@@ -60,12 +62,6 @@ pub struct Executors {
     strands: OnceLock<Option<Arc<[Arc<Strand>]>>>,
     thread_count: OnceLock<usize>,
     places: Arc<Places>,
-}
-
-struct Received {
-    from: Arc<Inbound>,
-    call: CallId,
-    body: Bytes,
 }
 
 impl Executors {
@@ -122,7 +118,7 @@ async fn run(node: Arc<Node>, requests: mpsc::Receiver<Received>, places: Arc<Pl
         payload: Vec::new(),
         spent: Duration::ZERO,
     };
-    let mut executing = pin!(dispatcher.run(requests));
+    let mut executing = pin!(dispatcher.run(Incoming::new(requests)));
     // Replies don't wait for whatever the dispatcher waits for.
     poll_fn(|context| {
         // Changes and their early replies leave together.
@@ -149,9 +145,9 @@ struct Dispatcher<'e> {
 }
 
 impl Dispatcher<'_> {
-    async fn run(mut self, mut requests: mpsc::Receiver<Received>) {
+    async fn run(mut self, mut requests: Incoming) {
         let (node, mut client) = (self.node, None::<(SocketAddr, Arc<Client>)>);
-        while let Some(Received { from, call, body }) = requests.recv().await {
+        while let Some(Received { from, call, body }) = requests.next(node).await {
             // Small requests may have large replies, so pausing the reader alone does not bound them.
             if !from.room_for_replies().await || !from.is_open() {
                 continue;
@@ -166,7 +162,7 @@ impl Dispatcher<'_> {
                 )
             });
             if queue_of(&body).is_some() {
-                self.execute_batch(client, body, (from, call), requests.len())
+                self.execute_batch(client, body, (from, call), requests.queued())
                     .await;
                 continue;
             }
