@@ -1,6 +1,6 @@
 //! Tracks how far one peer has followed the changes that have one order.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
@@ -14,6 +14,7 @@ pub struct Following {
     end: AtomicU64,
     /// The end of the last batch whose acknowledgement it may delay.
     delayed_end: AtomicU64,
+    is_complete: AtomicBool,
     /// Number of batches that it has acknowledged.
     answers: AtomicU64,
     /// Bytes that it was sent and has not acknowledged.
@@ -40,6 +41,16 @@ impl Following {
     pub fn acknowledge(&self, offset: LogOffset) -> bool {
         let offset = offset.to_u64();
         self.end.fetch_max(offset, Ordering::AcqRel) < offset
+    }
+
+    /// Returns whether it needs nothing beyond what it has acknowledged, because this node only follows others.
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_complete(&self, is_complete: bool) {
+        self.is_complete.store(is_complete, Ordering::Relaxed);
     }
 
     /// Returns how far it probably has the log, although it may not have said so yet.

@@ -89,6 +89,7 @@ impl Replication {
             if Instant::now() >= deadline {
                 break;
             }
+            self.waiters.thrift.require(&self.peers, &[]);
             tokio::time::sleep(LOOK_EVERY).await;
         }
         false

@@ -235,7 +235,9 @@ impl Sending<'_> {
                     return Err(Ended::Stopped);
                 }
             } else if self.only_follows() {
+                self.peer.ordered.set_complete(self.in_flight.is_empty());
                 self.peer.before_next_look(changed).await;
+                self.peer.ordered.set_complete(false);
             } else {
                 crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
