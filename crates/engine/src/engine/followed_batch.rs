@@ -3,7 +3,7 @@
 //! All of its partitions stay locked until it is logged, so nobody can tell this from taking the changes in one by one.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coterie_disk::wal::LogOffset;
 use coterie_protocol::Version;
@@ -28,7 +28,7 @@ const BATCH_BYTES_MAX: usize = 512 * 1024;
 const CHANGE_BYTES_MAX: usize = 2048;
 /// Most that a change takes in the log besides its effects: a header and its origin.
 const OVERHEAD_BYTES_MAX: usize = 64;
-/// Longest wait for a partition while others are locked.
+/// Longest wait for all the locks of a batch.
 const LOCKED_WITHIN: Duration = Duration::from_millis(2);
 
 /// A change of one partition.
@@ -79,7 +79,7 @@ impl Engine {
             .log
             .has_room(bytes)
             .then(|| self.lock_batch(&steps))??;
-        let steps = taken_at_once(&locked, &steps);
+        let steps = taken_at_once(&locked, &steps, pool.is_some());
         let last = steps.last()?.part.change.end;
 
         self.apply_batch(pool, &mut locked, steps);
@@ -146,11 +146,16 @@ impl Engine {
                 self.store.prefetch_partition(id);
             }
         }
-        let mut indices = vec![None; is_named.len()];
+        let (mut indices, mut waits_since) = (vec![None; is_named.len()], None);
         let mut guards = Vec::with_capacity(steps.len().min(is_named.len()));
         for id in self.store.ids().filter(|id| is_named[id.index()]) {
             indices[id.index()] = Some(guards.len() as u16);
-            guards.push(self.store.lock_within(id, LOCKED_WITHIN)?);
+            let wait = || {
+                let since = *waits_since.get_or_insert_with(Instant::now);
+                self.store
+                    .lock_within(id, LOCKED_WITHIN.checked_sub(since.elapsed())?)
+            };
+            guards.push(self.store.try_lock(id).or_else(wait)?);
         }
         Some(Locked { guards, indices })
     }
@@ -228,7 +233,11 @@ impl Engine {
 }
 
 /// Returns the steps before the first record that a copy does not take, or with which the locks would be held for long.
-fn taken_at_once<'s, 'a>(locked: &Locked<'_>, steps: &'s [Step<'a>]) -> &'s [Step<'a>] {
+fn taken_at_once<'s, 'a>(
+    locked: &Locked<'_>,
+    steps: &'s [Step<'a>],
+    is_parallel: bool,
+) -> &'s [Step<'a>] {
     let mut effects = 0;
     let refused = steps.iter().find(|step| {
         let (guard, part) = (&locked.guards[index_of(&locked.indices, step)], &step.part);
@@ -239,6 +248,8 @@ fn taken_at_once<'s, 'a>(locked: &Locked<'_>, steps: &'s [Step<'a>]) -> &'s [Ste
             || effects > EFFECTS_MAX
             || guard.may_have_stubs()
             || part.takes_long(guard)
+// An earlier step may make it long, and a small batch holds up the links.
+|| part.checked.may_take_long && !is_parallel
     });
     let end = refused.map_or(LogOffset::MAX, |it| it.part.change.end);
     &steps[..steps.partition_point(|it| it.part.change.end < end)]
