@@ -55,32 +55,68 @@ fn hand_offs(before: &[(String, u64)], after: &[(String, u64)]) -> u64 {
     runs.clone().sum::<u64>() - runs.max().unwrap()
 }
 
-/// Heartbeats and a busy machine only add to the counts, so one window that keeps to them is proof.
+/// Checks the messages and hand-offs of some work. Heartbeats and a busy machine only add to the counts, so one window that keeps
+/// to them is proof.
+fn check_work(cluster: &Cluster, (name, limit): (&str, u64), mut work: impl FnMut()) {
+    let mut observers = [0, 1].map(|it| cluster.client(it));
+    let threads = || [0, 1].map(|it| cluster.thread_wakeups(it));
+    let mut window = || (0..WINDOW).for_each(|_| work());
+    let mut received = || observers.iter_mut().map(messages).sum::<u64>();
+    wait_until(&format!("{name} takes {limit} messages"), || {
+        // A write at the leader takes two messages, and fetches the acknowledgements that are delayed or under way.
+        let mut leader = cluster.client(cluster.only_leader());
+        let mut settle = || leader.expect_ok("SET settled 1");
+        settle();
+        let before = received();
+        window();
+        settle();
+        (received() - before - 2) / WINDOW <= limit
+    });
+    // Without pauses, since an idle worker gives the links up.
+    let stays = (0..10_000).any(|_| {
+        let before = threads();
+        window();
+        (before.iter().zip(threads())).all(|(before, after)| hand_offs(before, &after) < WINDOW - 1)
+    });
+    assert!(stays, "{name} passes between threads");
+}
+
 fn check(setup: Setup, kinds: &[(&str, [u64; 2])]) {
     let cluster = Cluster::start(setup);
     let leader = cluster.only_leader();
-    let mut observers = [0, 1].map(|it| cluster.client(it));
-    let threads = || [0, 1].map(|it| cluster.thread_wakeups(it));
     for (requests, limits) in kinds {
-        for (node, limit) in [leader, 1 - leader].into_iter().zip(limits) {
+        for (node, limit) in [leader, 1 - leader].into_iter().zip(*limits) {
             let mut client = cluster.client(node);
-            let mut window = || (0..WINDOW).for_each(|_| send(&mut client, requests));
-            let mut received = || observers.iter_mut().map(messages).sum::<u64>();
-            wait_until(&format!("{requests} takes {limit} messages"), || {
-                let before = received();
-                window();
-                // The last acknowledgement and receipt may be under way.
-                (received() - before + 2) / WINDOW <= *limit
-            });
-            // Without pauses, since an idle worker gives the links up.
-            let stays = (0..10_000).any(|_| {
-                let before = threads();
-                window();
-                (before.iter().zip(threads()))
-                    .all(|(before, after)| hand_offs(before, &after) < WINDOW - 1)
-            });
-            assert!(stays, "{requests} passes between threads");
+            check_work(&cluster, (requests, limit), || send(&mut client, requests));
         }
+    }
+}
+
+#[test]
+fn a_job_for_blocked_clients_takes_one_thread_on_each_node() {
+    let cluster = Cluster::start(setup());
+    let (leader, pop) = (
+        cluster.only_leader(),
+        encode_command(&["BRPOP", "jobs", "0"]),
+    );
+    for (node, limit) in [(leader, 2), (1 - leader, 13)] {
+        let [mut producer, workers @ ..] = [(); 3].map(|()| cluster.client(node));
+        let (mut workers, mut observer) = (workers, cluster.client(node));
+        wait_until("nobody is blocked", || {
+            cluster.client(leader).info("blocked_clients") == 0
+        });
+        for (count, worker) in (1..).zip(&mut workers) {
+            worker.send(&pop).unwrap();
+            wait_until("it is blocked", || {
+                observer.info("blocked_clients") == count
+            });
+        }
+        check_work(&cluster, ("a job", limit), || {
+            send(&mut producer, "LPUSH jobs 1");
+            assert!(!workers[0].read().is_error(""));
+            workers[0].send(&pop).unwrap();
+            workers.rotate_left(1);
+        });
     }
 }
 

@@ -12,10 +12,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::strand;
+use coterie_base::{clock, strand};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Patience;
 use super::attempt::{Attempt, Resumed};
@@ -171,6 +172,8 @@ struct Place {
     /// Key that the place has its turn for.
     turn: Mutex<Option<Vec<u8>>>,
     touched: Mutex<Instant>,
+    /// Ends the task that watches it, whose timer would wake another thread.
+    _kept: oneshot::Sender<()>,
 }
 
 /// Places of other nodes' clients, by number.
@@ -192,14 +195,16 @@ impl Places {
 
     fn add(self: &Arc<Self>, waiting: Waiting, timeout: Option<Duration>) -> u64 {
         let id = waiting.waiter().id.0;
+        let (_kept, left) = oneshot::channel();
         let place = Place {
             waiting,
             timeout,
             turn: Mutex::default(),
             touched: Mutex::new(just_parked()),
+            _kept,
         };
         self.0.lock().insert(id, Arc::new(place));
-        strand::spawn(keep(self.clone(), id));
+        strand::spawn(keep(self.clone(), id, left));
         id
     }
 
@@ -322,7 +327,7 @@ impl Places {
             if is_lost() {
                 return self.leave(id);
             }
-            tokio::time::sleep(TURN_CHECK).await;
+            clock::next_tick(TURN_CHECK).await;
         }
     }
 }
@@ -334,7 +339,7 @@ fn just_parked() -> Instant {
 }
 
 /// Gives a place up once no request has been made about it for a while.
-async fn keep(places: Arc<Places>, id: u64) {
+async fn keep(places: Arc<Places>, id: u64, mut left: oneshot::Receiver<()>) {
     loop {
         let touched = places.0.lock().get(&id).map(|place| *place.touched.lock());
         let Some(until) = touched.map(|touched| touched + KEPT) else {
@@ -343,7 +348,9 @@ async fn keep(places: Arc<Places>, id: u64) {
         if Instant::now() >= until {
             return places.leave(id);
         }
-        sleep_until(until).await;
+        if timeout_at(until, &mut left).await.is_ok() {
+            return;
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_base::strand::{self, Strand};
+use coterie_base::wakeups::without_wakeups;
 use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
 use tokio::sync::{mpsc, oneshot};
@@ -123,7 +124,7 @@ async fn run(node: Arc<Node>, requests: mpsc::Receiver<Received>, places: Arc<Pl
     poll_fn(|context| {
         // Changes and their early replies leave together.
         let _wakeup = Wakeup::take_on(&node);
-        let done = executing.as_mut().poll(context);
+        let (done, _) = without_wakeups(|| executing.as_mut().poll(context));
         replies.lock().flush(&node);
         done
     })
