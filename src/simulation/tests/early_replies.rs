@@ -42,3 +42,10 @@ fn a_lagging_origin_gets_its_reply_after_the_commit() {
     sweep(run, few_seeds());
     is_found_by(run, Flaw::WaitsForOrigin, 0, &["disturbed"]);
 }
+
+#[test]
+fn a_read_at_the_leader_requests_delayed_acknowledgements() {
+    let run: Run =
+        |seed, flaw| in_a_layout(seed, flaw, World::run_read_after_delayed_acknowledgements);
+    sweep(run, few_seeds());
+}

@@ -89,6 +89,33 @@ impl World {
         self.finish()
     }
 
+    /// Writes in a row share acknowledgements, and a read at the leader gets them at once although the third node is cut off.
+    pub fn run_read_after_delayed_acknowledgements(mut self) -> Verdict {
+        let [leader, origin, third] = self.roles()?;
+        let mut delayed = 0;
+        for count in 2..12 {
+            self.pass(300)?;
+            self.network.path(leader, third).cut_until = self.now + 60;
+            for _ in 0..count {
+                self.place_order(origin, None);
+                self.pass(1)?;
+            }
+            self.pass(4)?;
+            let replication = &self.running(leader).replication;
+            let (end, peers) = (replication.engine.log().appended(), replication.peers.all());
+            delayed += u32::from(peers.iter().all(|it| it.ordered.acknowledged() < end));
+            let began = self.now;
+            self.ask_pipeline(leader, "EXISTS order{a}")?;
+            if self.now - began > 5 {
+                return Err(format!("disturbed: a read takes {} ms", self.now - began));
+            }
+        }
+        match delayed {
+            0 => Err("no acknowledgement is delayed".to_owned()),
+            _ => self.finish(),
+        }
+    }
+
     fn place_order(&mut self, machine: usize, level: Option<Quorum>) -> Outcome {
         let outcome = Outcome::default();
         let place = outcome.clone();
