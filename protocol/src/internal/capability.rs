@@ -86,8 +86,6 @@ capabilities! {
     EarlyReplies = 17,
     /// The record of data format 14, in which a follower logs a batch of changes.
     BatchRecords = 18,
-    /// The planner makes at most as many replica sets as there are nodes.
-    FewReplicaSets = 18,
 }
 
 impl Capability {

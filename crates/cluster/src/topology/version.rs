@@ -34,14 +34,11 @@ impl Finalized {
 }
 
 impl Topology {
-    pub(super) fn finalized(&self) -> Option<Finalized> {
-        Finalized::decode(self.common.get(Topic::Setting, NAME.as_bytes())?)
-    }
-
     /// Returns the protocol below which a member would misread the cluster's data, and is refused.
     #[doc(hidden)]
     pub fn required_protocol(&self) -> u16 {
-        match self.finalized() {
+        let entry = self.common.get(Topic::Setting, NAME.as_bytes());
+        match entry.and_then(Finalized::decode) {
             Some(finalized) => finalized.version.protocol(),
             // Earlier versions have recorded only the features that they use.
             None if self.common.region().is_some() => Capability::Regions.since(),

@@ -32,7 +32,6 @@ pub struct Link {
     silent_after: u32,
     retry: Notify,
     removed: AtomicBool,
-    is_watched: AtomicBool,
     traffic: Traffic,
     connects: AtomicU64,
     last_error: Mutex<Option<String>>,
@@ -78,7 +77,6 @@ impl Link {
             silent_after: ticks(options.silence, options.ping_interval),
             retry: Notify::new(),
             removed: AtomicBool::new(false),
-            is_watched: AtomicBool::new(true),
             traffic: Traffic::within(&shared.traffic),
             connects: AtomicU64::new(0),
             last_error: Mutex::default(),
@@ -121,12 +119,6 @@ impl Link {
     #[doc(hidden)]
     pub fn supports(&self, capability: Capability) -> bool {
         capability.is_in(self.protocol_version())
-    }
-
-    /// Sets whether a failure of the peer has to be noticed quickly even while nothing is sent to it.
-    #[doc(hidden)]
-    pub fn set_watched(&self, is_watched: bool) {
-        self.is_watched.store(is_watched, Relaxed);
     }
 
     /// Returns the number of connections so far.
@@ -379,9 +371,7 @@ impl Link {
                 Ended::Here
             } else {
                 inside.handler().link_changed(link.peer, true);
-                session
-                    .run(&inside, opened, &link.traffic, &link.is_watched)
-                    .await
+                session.run(&inside, opened, &link.traffic).await
             });
         });
         let panicked = |_| Ended::Io(std::io::Error::other("the connection's task panicked"));
@@ -451,10 +441,9 @@ pub(super) async fn call_once(
         .map_err(|ended| failed(&shared, address, ended))?;
     let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared));
     let pending = session.clone().call(service, &body, false)?;
-    let is_watched = AtomicBool::new(true);
     let result = crate::seams::select! {
         reply = pending.wait() => reply,
-        ended = session.run(&shared, opened, &traffic, &is_watched) => Err(failed(&shared, address, ended)),
+        ended = session.run(&shared, opened, &traffic) => Err(failed(&shared, address, ended)),
     };
     session.close();
     result

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
@@ -20,7 +20,7 @@ use super::output::Output;
 use super::round_trip::RoundTrip;
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::Traffic;
-use super::{CallId, Handler, IDLE_PERIOD, Shared};
+use super::{CallId, Handler, Shared};
 
 /// An idle link, on which nothing was sent and no reply is awaited, pings only once in this many ticks.
 const IDLE_TICKS: u32 = 5;
@@ -141,13 +141,7 @@ impl LinkSession {
     }
 
     /// Serves the connection until it breaks or is closed, and returns the reason.
-    pub(super) async fn run(
-        &self,
-        shared: &Shared,
-        opened: Opened,
-        traffic: &Traffic,
-        is_watched: &AtomicBool,
-    ) -> Ended {
+    pub(super) async fn run(&self, shared: &Shared, opened: Opened, traffic: &Traffic) -> Ended {
         let Opened {
             mut reader,
             mut writer,
@@ -162,7 +156,7 @@ impl LinkSession {
         ));
         let ended = crate::seams::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
-            ended = self.ping(shared, is_watched) => ended,
+            ended = self.ping(shared) => ended,
             ended = &mut writing => return ended,
         };
         if let Ended::Refusing(refusal) = &ended {
@@ -224,7 +218,7 @@ impl LinkSession {
     }
 
     /// Sends pings, and ends once nothing was received for too many ticks.
-    async fn ping(&self, shared: &Shared, is_watched: &AtomicBool) -> Ended {
+    async fn ping(&self, shared: &Shared) -> Ended {
         let interval = shared.options.ping_interval;
         let activity = &shared.activity;
         let mut timer = activity.ticks(interval);
@@ -239,11 +233,7 @@ impl LinkSession {
             }
             let is_awaited = has_sent || has_calls || self.silence.ticks() > 0;
             idle += 1;
-            let limit = match is_watched.load(Relaxed) {
-                true => IDLE_TICKS,
-                false => ticks(IDLE_PERIOD, interval),
-            };
-            if !is_awaited && !has_slept && idle < limit {
+            if !is_awaited && !has_slept && idle < IDLE_TICKS {
                 continue;
             }
             idle = 0;

@@ -43,8 +43,9 @@ impl Following {
         self.end.fetch_max(offset, Ordering::AcqRel) < offset
     }
 
-    /// Returns whether it needs nothing beyond what it has acknowledged, because it follows this node in no partition.
-    pub(super) fn is_complete(&self) -> bool {
+    /// Returns whether it needs nothing beyond what it has acknowledged, because this node only follows others.
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
         self.is_complete.load(Ordering::Relaxed)
     }
 

@@ -408,11 +408,6 @@ impl Replication {
         for id in topology.members.keys().filter(|id| **id != own) {
             self.start_stream(*id);
         }
-        let neighbors = self.routes().neighbors;
-        for peer in self.peers.all().iter() {
-            peer.link()
-                .inspect(|link| link.set_watched(peer.bit() & neighbors != 0));
-        }
     }
 
     /// Tells the engine which effects from before the cluster version all members read. A link that breaks changes nothing,

@@ -141,10 +141,8 @@ impl Mover {
         mut room: usize,
         live: &dyn Fn(NodeId) -> bool,
     ) -> Vec<Stage> {
-        let (mut stages, mut all) = (Vec::new(), Vec::from_iter(changes(topology)));
-        // Partitions that have lost a replica go before those that only move for balance.
-        all.sort_by_cached_key(|(_, placement, _)| placement.replicas.iter().copied().all(live));
-        for (partition, placement, change) in all {
+        let mut stages = Vec::new();
+        for (partition, placement, change) in changes(topology) {
             if change.step != Step::Planned {
                 continue;
             }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
 use tokio::time::timeout;
 
 use super::topology::view_for_client;
@@ -79,9 +78,6 @@ fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> 
     let mut entries = layout::entries(wanted);
     if replication.routes().topology.outgrown().is_some() {
         entries.extend(layout::outgrown_entries(None));
-    }
-    if node.engine.may_write(Capability::FewReplicaSets) {
-        entries.insert((Topic::Setting, layout::FEW_SETS.into()), b"yes"[..].into());
     }
     let redirect = node.config.load().redirect;
     if wanted == Layout::Auto && redirect == Redirect::Moved {

@@ -2,11 +2,8 @@
 //!
 //! Only a busy node asks, and its requests keep the peers awake. Any other node lets its leases expire and sends
 //! heartbeats, so its next read waits for a new lease. Between distant nodes that would take long, so leaders stay busy.
-//!
-//! Both go only to nodes that share a partition with this one (S2). The others get a heartbeat when its report has changed.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,7 +78,7 @@ pub async fn renew(replication: Arc<Replication>) {
         &replication.ordered.leases,
     );
     let (mut timer, mut heartbeats) = (activity.ticks(RENEW_EVERY), clock::ticks(IDLE_PERIOD));
-    let (mut reported, mut told) = (None, BTreeMap::new());
+    let mut reported = None;
     for tick in 0u64.. {
         let (is_wanted, is_heartbeat_due) = tokio::select! {
             biased;
@@ -91,10 +88,6 @@ pub async fn renew(replication: Arc<Replication>) {
         };
         let (report, health) = (replication.examine_topology(), replication.examine());
         let is_news = reported.replace((report, health.fitness)) != Some((report, health.fitness));
-        if is_news {
-            told.clear();
-        }
-        replication.tell_others(&mut told, health, report);
         let leads = replication.ordered.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
         // An older peer would take over the partitions of a leader that asks for no leases.
@@ -163,50 +156,10 @@ impl Replication {
             .expect("a vector takes everything")
     }
 
-    /// Returns the nodes that share a partition with this one, or have one that it still leads after a move.
-    fn neighbors(&self) -> NodeSet {
-        let (routes, led) = (self.routes(), self.ordered.leaders.led());
-        match routes.wants_group() && routes.neighbors != 0 {
-            true => routes.neighbors,
-            false => led.fold(routes.neighbors, |all, id| {
-                all | routes.route(id).all_holders()
-            }),
-        }
-    }
-
-    /// Sends a heartbeat to each other node, unless it has been `told` on its present connection.
-    fn tell_others(&self, told: &mut BTreeMap<usize, u64>, health: Health, report: TopologyReport) {
-        let neighbors = self.neighbors();
-        for peer in self
-            .peers
-            .all()
-            .iter()
-            .filter(|it| it.bit() & neighbors == 0)
-        {
-            if let Some(link) = peer
-                .link()
-                .filter(|it| it.is_up() && told.get(&peer.index) != Some(&it.connects()))
-            {
-                let message = self.renewal(now_ns(), health, report, true);
-                if link
-                    .send_in_background(Service::Order, &message[LEASE.len()..])
-                    .is_ok()
-                {
-                    told.insert(peer.index, link.connects());
-                }
-            }
-        }
-    }
-
-    /// Tells the neighbors what this node leads. Links lose nothing, so a heartbeat needs no answer.
+    /// Tells the peers what this node leads. Links lose nothing, so a heartbeat needs no answer.
     fn send_heartbeats(&self, health: Health, report: TopologyReport) {
         let message = self.renewal(now_ns(), health, report, true);
-        let (neighbors, peers) = (self.neighbors(), self.peers.all());
-        for link in peers
-            .iter()
-            .filter(|it| it.bit() & neighbors != 0)
-            .filter_map(|peer| peer.link())
-        {
+        for link in self.peers.all().iter().filter_map(|peer| peer.link()) {
             // A link that comes up again makes this node busy.
             let _ = link.send_in_background(Service::Order, &message[LEASE.len()..]);
         }
@@ -216,13 +169,7 @@ impl Replication {
         let asked = now_ns();
         let message = self.renewal(asked, health, report, false);
         let late_after = (LEASE_NS + self.lease_extension()) * 3 / 4;
-        let neighbors = self.neighbors() & !OWN;
-        for peer in self
-            .peers
-            .all()
-            .iter()
-            .filter(|it| it.bit() & neighbors != 0)
-        {
+        for peer in self.peers.all().iter().skip(1) {
             let sent = self.transport.send_datagram(peer.id, &message);
             let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > late_after;
             if (sent.is_err() || is_late)
