@@ -65,6 +65,20 @@ impl Engine {
     /// Takes in the first records of a batch, as far as they are short and their copies take them. Returns their number, and
     /// the end of the last one in the own log; `None` if they are better taken in one by one. Blocks.
     pub fn follow_in_parallel(&self, records: &[(Change, &[u8])]) -> Option<(usize, LogOffset)> {
+        self.follow_batch(records, self.appliers_for(records.len()))
+    }
+
+    /// The same without waiting for other threads.
+    #[doc(hidden)]
+    pub fn follow_short_batch(&self, records: &[(Change, &[u8])]) -> Option<(usize, LogOffset)> {
+        self.follow_batch(records, None)
+    }
+
+    fn follow_batch(
+        &self,
+        records: &[(Change, &[u8])],
+        pool: Option<&ThreadPool>,
+    ) -> Option<(usize, LogOffset)> {
         let bytes: usize = records.iter().map(|(_, effects)| effects.len()).sum();
         let is_suitable = records.len() > 1
             && bytes <= BATCH_BYTES_MAX.min(records.len() * CHANGE_BYTES_MAX)
@@ -72,8 +86,7 @@ impl Engine {
             && !self.store.may_have_stubs()
             && !self.long_commands.is_any()
             && !self.log.is_appending_large();
-        let pool = is_suitable.then(|| self.appliers_for(records.len()))?;
-        let steps = self.check_batch(pool, records)?;
+        let steps = is_suitable.then(|| self.check_batch(pool, records))??;
         let bytes = bytes + steps.len() * OVERHEAD_BYTES_MAX;
         let mut locked = self
             .log
@@ -248,8 +261,8 @@ fn taken_at_once<'s, 'a>(
             || effects > EFFECTS_MAX
             || guard.may_have_stubs()
             || part.takes_long(guard)
-// An earlier step may make it long, and a small batch holds up the links.
-|| part.checked.may_take_long && !is_parallel
+            // An earlier step may make it long. Only a parallel batch gains enough to be worth that risk.
+            || part.checked.may_take_long && !is_parallel
     });
     let end = refused.map_or(LogOffset::MAX, |it| it.part.change.end);
     &steps[..steps.partition_point(|it| it.part.change.end < end)]

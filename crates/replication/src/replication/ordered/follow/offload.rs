@@ -50,7 +50,7 @@ impl Follower {
         }
         if body.len() < BYTES_MIN {
             let changes = leading_changes(body);
-            let (count, logged) = engine.follow_in_parallel(&changes).unzip();
+            let (count, logged) = engine.follow_short_batch(&changes).unzip();
             return Applied::of(&changes, (count.unwrap_or(0), logged));
         }
         let (engine, body) = (engine.clone(), body.clone());
