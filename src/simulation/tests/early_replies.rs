@@ -1,14 +1,26 @@
 //! A write through a follower takes one round trip, and each rule of early replies is needed.
 
 use super::follower_reads::in_a_layout;
-use super::stretch::{ROUND_TRIP, sites};
-use super::{Flaw, Run, World, few_seeds, is_found_by, simulate, sweep};
+use super::stretch::{ROUND_TRIP, in_either_layout, sites};
+use super::{DEFAULT_TIMEOUT, Flaw, Run, World, few_seeds, is_found_by, simulate, sweep};
 
 #[test]
 fn a_write_through_a_follower_takes_one_round_trip() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, move || {
             sites(seed, 4, ROUND_TRIP).run_writes_through_followers(ROUND_TRIP)
+        })
+    };
+    sweep(run, few_seeds());
+}
+
+#[test]
+fn nodes_2_ms_apart_need_no_setting_for_one_round_trip() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, move || {
+            // A packet takes one step besides its delay.
+            let world = World::of(3, 4, 1, DEFAULT_TIMEOUT).stretched(1, 0);
+            in_either_layout(world, seed).run_writes_through_followers(4)
         })
     };
     sweep(run, few_seeds());

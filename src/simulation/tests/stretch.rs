@@ -15,7 +15,7 @@ fn percent_of_seeds(percent: u64) -> Range<u64> {
     start..start + ((end - start) * percent).div_ceil(100)
 }
 
-fn in_either_layout(world: World, seed: u64) -> World {
+pub(super) fn in_either_layout(world: World, seed: u64) -> World {
     match seed % 2 {
         0 => world.in_single_layout(),
         _ => world,
