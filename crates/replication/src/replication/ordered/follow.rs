@@ -153,6 +153,11 @@ impl Follower {
         let replication = self.source.replication.clone();
         let engine = &replication.engine;
         let mut batch = Batch::new(body)?;
+        if !from.is_open() && !self.follows(batch.actor) {
+            // Refusing the backlog of a dead leader change by change would delay the stream of its successor.
+            self.source.end();
+            return Ok(());
+        }
         if !replication.has_reached(batch.epoch) {
             self.source.acknowledge().await;
             replication.reached(batch.epoch).await;
@@ -279,6 +284,14 @@ impl Follower {
         };
         self.source.took(taken).await;
         Ok(())
+    }
+
+    /// Returns whether this node's last vote in any partition was for a leader.
+    fn follows(&self, leader: Actor) -> bool {
+        let store = self.source.replication.engine.store();
+        store
+            .ids()
+            .any(|id| store.promised(id).0.leader() == leader)
     }
 
     /// Takes in an item of a batch, on another thread if that takes long. Returns the end of its record in the own log.
