@@ -21,5 +21,6 @@ mod registers;
 mod siblings;
 mod sketches;
 mod stale_topology;
+mod stalled_thread;
 mod superseded;
 mod workload;

@@ -220,6 +220,12 @@ impl Peer {
         if is_lost {
             self.lost.notify_waiters();
         }
+        self.end_untimed_waits();
+    }
+
+    /// Ends the waits in [`before_next_look`](Self::before_next_look).
+    #[doc(hidden)]
+    pub fn end_untimed_waits(&self) {
         self.looked.notify_waiters();
     }
 

@@ -1,4 +1,4 @@
-//! Makes a running node sick: limits on its resources, and a slow disk.
+//! Makes a running node sick: limits on its resources, a slow disk, and stalled threads.
 
 use std::fs;
 use std::process::{Child, Command};
@@ -9,10 +9,10 @@ use rustix::process::Resource;
 use super::Cluster;
 use crate::programs::limit;
 
-/// Delays the syncs of a node's log until it is dropped.
-pub struct SlowDisk(Child);
+/// Delays system calls of a node's thread until it is dropped.
+pub struct SlowCalls(Child);
 
-impl Drop for SlowDisk {
+impl Drop for SlowCalls {
     fn drop(&mut self) {
         // The kernel lets the thread go on when its tracer has ended.
         let _ = self.0.kill();
@@ -54,26 +54,36 @@ impl Cluster {
     }
 
     /// Has each sync of a node's log take this much longer.
-    pub fn delay_syncs(&self, index: usize, delay: Duration) -> SlowDisk {
+    pub fn delay_syncs(&self, index: usize, delay: Duration) -> SlowCalls {
+        self.delay_calls((index, "wal-flush"), "fdatasync,msync", delay)
+    }
+
+    /// Has system calls of the thread with a name take this much longer. Commas separate the `calls`.
+    pub fn delay_calls(
+        &self,
+        (index, name): (usize, &str),
+        calls: &str,
+        delay: Duration,
+    ) -> SlowCalls {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));
         let read = |thread: &fs::DirEntry, name| {
             fs::read_to_string(thread.path().join(name)).unwrap_or_default()
         };
         let mut threads = threads.expect("it runs").flatten();
-        let flusher = threads.find(|thread| read(thread, "comm") == "wal-flush\n");
-        let flusher = flusher.expect("a thread that syncs the log");
+        let traced = threads.find(|thread| read(thread, "comm").trim_end() == name);
+        let traced = traced.expect("a thread has that name");
         let strace = Command::new("strace")
-            .args(["-qq", "--output=/dev/null", "--trace=fdatasync,msync"])
+            .args(["-qq", "--output=/dev/null", &format!("--trace={calls}")])
             .arg(format!(
-                "--inject=fdatasync,msync:delay_enter={}",
+                "--inject={calls}:delay_enter={}",
                 delay.as_micros()
             ))
             .arg("-p")
-            .arg(flusher.file_name())
+            .arg(traced.file_name())
             .spawn();
-        let slow = SlowDisk(strace.expect("strace is installed"));
+        let slow = SlowCalls(strace.expect("strace is installed"));
         self.eventually(
-            || match read(&flusher, "status").contains("TracerPid:\t0\n") {
+            || match read(&traced, "status").contains("TracerPid:\t0\n") {
                 true => Err("strace has not attached: this test needs root".to_owned()),
                 false => Ok(()),
             },
