@@ -122,6 +122,8 @@ impl Replication {
         request[1..].copy_from_slice(&state.sent.to_le_bytes());
         let is_sent = (self.ordered.followers.connection(leader.id))
             .filter(|it| Capability::ReadIndex.is_in(it.version()))
+            // Across a one-way network partition, the leader would take the request for a sign that it still reaches this node.
+            .filter(|_| leader.link().is_some_and(|it| it.is_responsive()))
             .is_some_and(|it| it.push(Service::Order, &request));
         if is_sent {
             state.open_since.get_or_insert_with(Instant::now);
