@@ -1,8 +1,12 @@
 //! A write through a follower takes one round trip, and each rule of early replies is needed.
 
+use coterie_config::config::Durability;
+
 use super::follower_reads::in_a_layout;
 use super::stretch::{ROUND_TRIP, in_either_layout, sites};
-use super::{DEFAULT_TIMEOUT, Flaw, Run, World, few_seeds, is_found_by, simulate, sweep};
+use super::{
+    DEFAULT_TIMEOUT, Flaw, Run, World, few_seeds, is_found_by, simulate, sweep, three_nodes,
+};
 
 #[test]
 fn a_write_through_a_follower_takes_one_round_trip() {
@@ -18,9 +22,9 @@ fn a_write_through_a_follower_takes_one_round_trip() {
 fn nodes_2_ms_apart_need_no_setting_for_one_round_trip() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, move || {
-            // A packet takes one step besides its delay.
-            let world = World::of(3, 4, 1, DEFAULT_TIMEOUT).stretched(1, 0);
-            in_either_layout(world, seed).run_writes_through_followers(4)
+            let world = three_nodes(DEFAULT_TIMEOUT).stretched(2, 0);
+            in_either_layout(world.with_durability(Durability::Everysec), seed)
+                .run_writes_through_followers(4)
         })
     };
     sweep(run, few_seeds());
@@ -57,7 +61,12 @@ fn a_lagging_origin_gets_its_reply_after_the_commit() {
 
 #[test]
 fn a_read_at_the_leader_requests_delayed_acknowledgements() {
-    let run: Run =
-        |seed, flaw| in_a_layout(seed, flaw, World::run_read_after_delayed_acknowledgements);
+    let run: Run = |seed, flaw| {
+        in_a_layout(seed, flaw, |world| {
+            world
+                .with_durability(Durability::Everysec)
+                .run_read_after_delayed_acknowledgements()
+        })
+    };
     sweep(run, few_seeds());
 }

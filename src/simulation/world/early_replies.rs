@@ -18,11 +18,7 @@ impl World {
         let [_, followers @ ..] = self.roles()?;
         self.pass(500)?;
         for origin in followers.repeat(5) {
-            let (began, outcome) = (self.now, self.place_order(origin, None));
-            self.pass_until(|| outcome.get().is_some())?;
-            if outcome.get() != Some(&true) || self.now - began >= round_trip * 3 / 2 {
-                return Err(format!("disturbed: a write takes {} ms", self.now - began));
-            }
+            self.expect_within(origin, &["SET", "order{a}", "1"], round_trip * 3 / 2)?;
         }
         self.finish()
     }
@@ -104,15 +100,29 @@ impl World {
             let replication = &self.running(leader).replication;
             let (end, peers) = (replication.engine.log().appended(), replication.peers.all());
             delayed += u32::from(peers.iter().all(|it| it.ordered.acknowledged() < end));
-            let began = self.now;
-            self.ask_pipeline(leader, "EXISTS order{a}")?;
-            if self.now - began > 5 {
-                return Err(format!("disturbed: a read takes {} ms", self.now - began));
-            }
+            self.expect_within(leader, &["EXISTS", "order{a}"], 3)?;
         }
         match delayed {
             0 => Err("no acknowledgement is delayed".to_owned()),
             _ => self.finish(),
+        }
+    }
+
+    /// Checks that a request succeeds in less than a time, from when its machine begins it.
+    fn expect_within(&mut self, machine: usize, words: &[&str], limit: Ms) -> Result<(), String> {
+        let (request, outcome) = (OwnedRequest::new(words), Arc::new(OnceLock::new()));
+        let place = outcome.clone();
+        self.send_client(machine, |it| async move {
+            let mut session = Session::of(Origin::of_caller(&it.node, ""));
+            let began = it.history.lock().now;
+            let reply = execute_one(&it.node, &mut session, &request).await;
+            place.get_or_init(|| (reply.bytes.starts_with(b"-"), it.history.lock().now - began));
+        });
+        self.pass_until(|| outcome.get().is_some())?;
+        match *outcome.get().expect("it has ended") {
+            (true, _) => Err(format!("disturbed: {words:?} fails")),
+            (_, time) if time >= limit => Err(format!("disturbed: {words:?} takes {time} ms")),
+            _ => Ok(()),
         }
     }
 
