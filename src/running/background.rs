@@ -110,7 +110,7 @@ impl MemoryPolls {
     }
 }
 
-/// Samples counters for their growth rates, and memory use for its peak.
+/// Samples counters for their growth rates, and memory use for its peak. Also checks deadlines for a stalled `cluster` thread.
 pub async fn sample(node: Arc<Node>) {
     let mut ticks = clock::ticks(rates::INTERVAL);
     let mut polls = MemoryPolls::default();
@@ -144,17 +144,7 @@ pub async fn sample(node: Arc<Node>) {
             node.replication().map(|it| &**it),
             &node.blocked.route_checks,
         );
-        start_timers_of_calls(&node);
-    }
-}
-
-/// Has calls to other nodes start their timers. The `cluster` thread does that sooner, but they must time out while it is stalled.
-fn start_timers_of_calls(node: &Node) {
-    let replication = node.replication();
-    if let Some(replication) = replication.filter(|it| it.transport.activity().is_busy()) {
-        for peer in replication.peers.all().iter() {
-            peer.end_untimed_waits();
-        }
+        node.replication().inspect(|it| it.check_deadlines());
     }
 }
 

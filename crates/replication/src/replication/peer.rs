@@ -224,8 +224,7 @@ impl Peer {
     }
 
     /// Ends the waits in [`before_next_look`](Self::before_next_look).
-    #[doc(hidden)]
-    pub fn end_untimed_waits(&self) {
+    pub(super) fn end_untimed_waits(&self) {
         self.looked.notify_waiters();
     }
 

@@ -67,6 +67,21 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         }
         // A long script may keep a worker from doing so.
         replication.engine.log().wake();
+        replication.waiters.count_down();
         replication.waiters.expire(Instant::now());
+    }
+}
+
+impl Replication {
+    /// Has waits for other nodes check their deadlines. [`watch_silence`] does so more often, but its thread may be stalled.
+    #[doc(hidden)]
+    pub fn check_deadlines(&self) {
+        if self.transport.activity().is_awake() {
+            self.peers
+                .all()
+                .iter()
+                .for_each(|it| it.end_untimed_waits());
+            self.waiters.expire(Instant::now());
+        }
     }
 }

@@ -213,16 +213,19 @@ impl Waiters {
         heralds.into_iter().for_each(Waker::wake);
     }
 
+    /// Lets a tick pass, after enough of which without a wait for acknowledgements these may be delayed.
+    pub(super) fn count_down(&self) {
+        let waiting = self.waiting.lock();
+        let mut all = waiting.lines.iter().flat_map(|line| &line.all);
+        if !all.any(|it| matches!(it.awaited, Awaited::Marks(_))) {
+            self.thrift.count_down();
+        }
+    }
+
     /// Wakes those who have waited too long.
     pub fn expire(&self, now: Instant) {
         let waiting = self.waiting.lock();
         let all = waiting.lines.iter().flat_map(|line| &line.all);
-        if !all
-            .clone()
-            .any(|it| matches!(it.awaited, Awaited::Marks(_)))
-        {
-            self.thrift.count_down();
-        }
         let expired: Wakers = all
             .filter(|waiter| waiter.deadline <= now)
             .map(|waiter| waiter.waker.clone())
