@@ -21,13 +21,21 @@ pub fn run(command: &mut Command, hint: &str) -> Output {
     output
 }
 
+fn tools() -> PathBuf {
+    build_directory().with_file_name("tmp")
+}
+
+/// Holds a lock until the file is dropped. Tests run side by side, also in several processes.
+fn lock(name: &str) -> File {
+    let file = File::create(tools().join(format!("{name}.lock"))).expect("a file below target/");
+    file.lock().expect("the lock");
+    file
+}
+
 /// Returns the directory of a tool. Has it installed there, unless that was done with the same `pins`.
 pub fn install_once(name: &str, pins: &str, install: impl FnOnce(&Path)) -> PathBuf {
-    let tools = build_directory().with_file_name("tmp");
-    // Tests run side by side, also in several processes.
-    let lock = File::create(tools.join(format!("{name}.lock"))).expect("a file below target/");
-    lock.lock().expect("the lock");
-    let directory = tools.join(name);
+    let _installing = lock(name);
+    let directory = tools().join(name);
     let done = directory.join("installed");
     if !fs::read_to_string(&done).is_ok_and(|found| found == pins) {
         // Removes what an interrupted or older installation left behind.
@@ -43,6 +51,8 @@ pub fn install_once(name: &str, pins: &str, install: impl FnOnce(&Path)) -> Path
 pub fn from_conda(variable: &str, program: &str, version: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| {
         let directory = install_once(program, version, |directory| {
+            // One run may replace the cached index of packages while another reads it.
+            let _alone = lock("micromamba");
             let mut create = Command::new("micromamba");
             create.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
             create.arg("--prefix").arg(directory.join("environment"));
