@@ -344,7 +344,7 @@ fn transactions_reveal_injected_bugs() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 19, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 30, &["forgotten"]);
 }
 
 #[test]
@@ -356,13 +356,13 @@ fn planted_worse_copy_leads() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, 9, &["lost", "unequal"]);
+    is_found(Flaw::StartWithoutChanges, 8, &["lost", "unequal"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_counts_copy_apart() {
-    is_found(Flaw::CountsCopyApart, 6, &["miscounted"]);
+    is_found(Flaw::CountsCopyApart, 1, &["miscounted"]);
 }
 
 #[test]
@@ -396,13 +396,13 @@ fn planted_promises_during_lease() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_forgets_operation() {
-    is_found(Flaw::ForgetsOperation, 8, &["surplus"]);
+    is_found(Flaw::ForgetsOperation, 4, &["surplus"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, 81, &["lost"]);
+    is_found(Flaw::HidesLostTail, 97, &["lost"]);
 }
 
 #[test]
