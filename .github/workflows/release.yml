@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages and the image for a tag such as v0.1.14.
+# Publishes the archives, the Debian packages and the image for a tag such as v0.1.15.
 name: Release
 
 on:

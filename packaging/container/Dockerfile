@@ -1,4 +1,4 @@
-# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.14 .
+# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.15 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .

@@ -30,7 +30,7 @@ spec:
             matchLabels: {app: coterie}
       containers:
         - name: coterie
-          image: coterie:0.1.14
+          image: coterie:0.1.15
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -22,6 +22,7 @@ const FORMATS: &[(u16, &str)] = &[
     (15, "8.8.0"),
     (16, "8.8.0"),
     (18, "8.8.0"),
+    (19, "8.8.0"),
 ];
 
 /// A version of Coterie that this build knows. Version 0.1.N has data format N.

@@ -68,7 +68,7 @@ capabilities! {
     TrackedReads = 12,
     /// A follower takes the bytes of a large change before its leader logs it.
     Precopy = 13,
-    /// The participant of a distributed transaction prepares with its first step.
+    /// The participant of a distributed transaction prepares with its first step. Versions from 19 refuse that.
     EarlyPrepare = 13,
     /// Module values, such as JSON documents, and definitions of indexes.
     Modules = 14,
@@ -86,6 +86,10 @@ capabilities! {
     EarlyReplies = 17,
     /// The record of data format 14, in which a follower logs a batch of changes.
     BatchRecords = 18,
+    /// The planner makes at most as many replica sets as there are nodes.
+    FewReplicaSets = 19,
+    /// The intents of data format 15, with which a distributed transaction commits in one synced round.
+    ParallelCommits = 19,
 }
 
 impl Capability {
