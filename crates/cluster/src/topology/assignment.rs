@@ -1,19 +1,20 @@
-//! Computes which nodes should hold each partition: balanced by weight, spread over zones, with as few moves as
-//! possible.
+//! Computes which nodes should hold each partition: balanced by weight, spread over zones, and in few replica sets.
 //!
 //! Each node's *share* of all replicas is proportional to its weight, as far as a partition's replicas can be in
-//! different nodes and zones. Every partition then gets its replicas by a minimum-cost flow from partitions over zones
-//! to nodes: how many each node and each zone gets of it is bounded by the share rounded down and up, which is always
-//! possible (the shares themselves are a fractional solution, and the bounds are integral), and a replica that stays
-//! where it is costs least. So no other assignment within these bounds moves fewer replicas. A second flow chooses each
-//! partition's preferred coordinator, and further ones the replica that takes over from it. The idea of computing a
-//! layout as a flow is Garage's (<https://garagehq.deuxfleurs.fr/_/pdf/>).
+//! different nodes and zones. An assignment is *balanced* if each node and each zone has its share, rounded down or up. Such a
+//! one is kept, and `copysets.rs` replaces any other. A minimum-cost flow then chooses each partition's preferred coordinator,
+//! and further ones the replica that takes over from it. The idea of computing a layout as a flow is Garage's
+//! (<https://garagehq.deuxfleurs.fr/_/pdf/>).
 
-use std::collections::BTreeMap;
+mod copysets;
+mod fewest_moves;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::NodeId;
 
 use super::flow::{Edge, Network, Vertex};
+use copysets::Set;
 
 /// Shares this close to a whole number count as one.
 const ROUNDING: f64 = 1e-6;
@@ -34,19 +35,39 @@ pub struct Candidate {
 pub struct Present {
     /// Its replicas, the preferred coordinator first.
     pub replicas: Vec<NodeId>,
-    /// Replicas of the last plan, if there is one. Preferred among assignments that move equally few replicas.
+    /// Replicas of the last plan, if there is one. A balanced plan is continued.
     pub planned: Vec<NodeId>,
+}
+
+impl Present {
+    fn meant(&self) -> &[NodeId] {
+        match self.planned.is_empty() {
+            true => &self.replicas,
+            false => &self.planned,
+        }
+    }
 }
 
 /// Returns the new replicas of each partition, the preferred coordinator first: `replicas` of them, or one on each
 /// candidate if there are fewer. Without candidates everything stays.
 pub fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) -> Vec<Vec<NodeId>> {
-    assign_led_from(None, candidates, present, replicas)
+    assign_with(Wishes::default(), candidates, present, replicas)
 }
 
-/// As [`assign`], with the first replica of each partition in a zone, if that has a candidate.
-pub(super) fn assign_led_from(
-    leader_zone: Option<&str>,
+/// What an assignment should have besides balance.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wishes<'a> {
+    /// The zone of each partition's first replica, if it has a candidate.
+    pub leader_zone: Option<&'a str>,
+    /// Whether the replica sets are merged even if there are more of them than nodes.
+    pub limits_sets: bool,
+}
+
+pub(super) fn assign_with(
+    Wishes {
+        leader_zone,
+        limits_sets,
+    }: Wishes<'_>,
     candidates: &[Candidate],
     present: &[Present],
     replicas: usize,
@@ -60,7 +81,7 @@ pub(super) fn assign_led_from(
     }
     let leads = |index: &usize| Some(candidates[*index].zone.as_str()) == leader_zone;
     let zones = Zones::new(&candidates, present.len(), replicas, &leads);
-    let holders = choose_holders(&candidates, &zones, present, replicas);
+    let holders = choose_holders(&candidates, &zones, present, replicas, limits_sets);
     let options: Vec<_> = holders.iter().cloned().zip(present).collect();
     let mut leaders = options.clone();
     for (holders, _) in &mut leaders {
@@ -145,6 +166,40 @@ impl Zones {
             zone_shares,
         }
     }
+
+    /// Adds numbers of the candidates up by zone.
+    fn sums(&self, numbers: &[u32]) -> Vec<u32> {
+        Vec::from_iter(
+            self.members
+                .iter()
+                .map(|zone| zone.iter().map(|it| numbers[*it]).sum()),
+        )
+    }
+
+    /// Returns how many nodes of a set are in a zone.
+    fn count(&self, set: &Set, zone: usize) -> u32 {
+        set.iter().filter(|it| self.of[**it] == zone).count() as u32
+    }
+
+    fn is_balanced(&self, holders: &[Set], replicas: usize) -> bool {
+        let fits = |count: u32, share: f64| {
+            let (must, may) = bounds(share);
+            (must..=must + may).contains(&count)
+        };
+        let is_spread = |set: &Set| {
+            let mut zones = self.zone_shares.iter().enumerate();
+            set.len() == replicas
+                && zones
+                    .all(|(zone, share)| fits(self.count(set, zone), share / holders.len() as f64))
+        };
+        let mut counts = vec![0; self.shares.len()];
+        holders.iter().flatten().for_each(|node| counts[*node] += 1);
+        holders.iter().all(is_spread)
+            && counts
+                .into_iter()
+                .zip(&self.shares)
+                .all(|(count, share)| fits(count, *share))
+    }
 }
 
 /// Finds where a function that grows from 0 reaches `value`, by bisection.
@@ -202,67 +257,28 @@ fn bounded_edge(network: &mut Network, from: Vertex, to: Vertex, share: f64, rew
     }
 }
 
-/// Chooses the nodes that hold each partition, as indexes of candidates.
+/// Chooses the nodes that hold each partition.
 fn choose_holders(
     candidates: &[&Candidate],
     zones: &Zones,
     present: &[Present],
     replicas: usize,
-) -> Vec<Vec<usize>> {
-    let rewards = Rewards::new(present.len() * replicas);
-    let mut network = Network::new();
-    let source = network.vertex();
-    let sink = network.vertex();
-    let nodes: Vec<Vertex> = candidates.iter().map(|_| network.vertex()).collect();
-    for (index, &node) in nodes.iter().enumerate() {
-        bounded_edge(&mut network, node, sink, zones.shares[index], rewards.node);
+    limits_sets: bool,
+) -> Vec<Set> {
+    let sets = BTreeSet::from_iter(present.iter().map(|it| BTreeSet::from_iter(it.meant())));
+    if !limits_sets && sets.len() > BTreeSet::from_iter(sets.iter().flatten()).len().max(1) {
+        return fewest_moves::choose(candidates, zones, present, replicas);
     }
-    let mut edges: Vec<Vec<(usize, Edge)>> = Vec::with_capacity(present.len());
-    for (number, present) in present.iter().enumerate() {
-        let partition = network.vertex();
-        network.edge(source, partition, replicas as u32, 0);
-        let mut of_partition = Vec::with_capacity(candidates.len());
-        for (zone, members) in zones.members.iter().enumerate() {
-            let vertex = network.vertex();
-            let share = zones.zone_shares[zone] / zones_partitions(zones, replicas);
-            bounded_edge(&mut network, partition, vertex, share, rewards.zone);
-            // Each partition starts at another node. So a node shares its partitions with many others, and many take
-            // over work when it dies.
-            for turn in 0..members.len() {
-                let index = members[(turn + number) % members.len()];
-                let node = candidates[index].node;
-                let mut reward = 0;
-                if present.replicas.contains(&node) {
-                    reward += rewards.kept;
-                }
-                if present.planned.contains(&node) {
-                    reward += rewards.planned;
-                }
-                of_partition.push((index, network.edge(vertex, nodes[index], 1, -reward)));
-            }
-        }
-        edges.push(of_partition);
-    }
-    let flow = network.run(source, sink);
-    debug_assert_eq!(
-        flow as usize,
-        present.len() * replicas,
-        "shares are feasible"
-    );
-    let chosen = |edges: Vec<(usize, Edge)>| {
-        let mut chosen: Vec<usize> = (edges.into_iter())
-            .filter(|&(_, edge)| network.flow(edge) > 0)
-            .map(|(index, _)| index)
-            .collect();
-        chosen.sort_unstable();
-        chosen
+    let set_of = |nodes: &[NodeId]| {
+        Set::from_iter((0..candidates.len()).filter(|it| nodes.contains(&candidates[*it].node)))
     };
-    edges.into_iter().map(chosen).collect()
-}
-
-/// Returns the number of partitions, computed from the shares.
-fn zones_partitions(zones: &Zones, replicas: usize) -> f64 {
-    zones.zone_shares.iter().sum::<f64>() / replicas as f64
+    let held = Vec::from_iter(present.iter().map(|it| set_of(&it.replicas)));
+    let planned = Vec::from_iter(present.iter().map(|it| set_of(it.meant())));
+    let is_good = |sets: &&Vec<Set>| {
+        zones.is_balanced(sets, replicas) && copysets::by_popularity(sets).len() <= candidates.len()
+    };
+    let kept = [&planned, &held].into_iter().find(is_good).cloned();
+    kept.unwrap_or_else(|| copysets::choose(zones, &held, replicas))
 }
 
 /// Indexes of the candidates among which one is chosen for a partition, and the partition's present replicas.

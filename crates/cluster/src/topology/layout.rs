@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::Capability;
 
 use super::{Entries, MemberState, Topic, Topology};
 use crate::config::{Layout, Redirect};
@@ -18,6 +19,9 @@ pub const REDIRECT: &[u8] = b"redirect";
 
 /// Name of the entry that has `auto` shard. Its value is the reason, and empty while the data fits.
 pub const OUTGROWN: &[u8] = b"layout-outgrown";
+/// Name of the entry with which the operator of a cluster from before 0.1.15 has asked for few replica sets.
+#[doc(hidden)]
+pub const FEW_SETS: &[u8] = b"layout-few-sets";
 /// Share of a node's room, in percent, from which `auto` shards.
 pub const OUTGROWN_PERCENT: u64 = 80;
 /// What an operator can do about a full cluster that does not shard by itself.
@@ -63,8 +67,29 @@ impl Topology {
     pub fn awaits_layout(&self, down: &BTreeSet<NodeId>) -> bool {
         match self.aims_at_single(down) {
             true => !self.is_uniform(),
-            false => self.is_uniform() && self.can_spread(),
+            false => {
+                self.is_uniform() && self.can_spread()
+                    || self.limits_replica_sets() && self.has_many_sets()
+            }
         }
+    }
+
+    /// Returns whether partitions may move only to make fewer replica sets. An upgraded cluster waits for its operator.
+    pub(super) fn limits_replica_sets(&self) -> bool {
+        self.common.get(Topic::Setting, FEW_SETS).is_some()
+            || self
+                .finalized()
+                .is_some_and(|it| it.created.has(Capability::FewReplicaSets))
+    }
+
+    fn has_many_sets(&self) -> bool {
+        let sets = BTreeSet::from_iter(
+            self.placements
+                .iter()
+                .map(|it| BTreeSet::from_iter(&it.replicas)),
+        );
+        let nodes = self.candidates().iter().filter(|it| it.weight > 0).count();
+        sets.len() > nodes.max(1)
     }
 
     /// Returns whether the sharded layout gives partitions to more than one leader.

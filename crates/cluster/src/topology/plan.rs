@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::{NodeId, PartitionId};
 
-use super::assignment::{Candidate, Present, assign_led_from};
+use super::assignment::{Candidate, Present, Wishes, assign_with};
 use super::replica_set;
 use super::state::{MemberState, Topology};
 use super::substitutes::Substitutes;
@@ -78,7 +78,11 @@ impl Topology {
                 return vec![set; present.len()];
             }
         }
-        let mut targets = assign_led_from(self.leader_zone(), &candidates, present, replicas);
+        let wishes = Wishes {
+            leader_zone: self.leader_zone(),
+            limits_sets: self.limits_replica_sets(),
+        };
+        let mut targets = assign_with(wishes, &candidates, present, replicas);
         Substitutes::new(self, down, lost, &targets).apply(&mut targets);
         targets
     }

@@ -34,11 +34,14 @@ impl Finalized {
 }
 
 impl Topology {
+    pub(super) fn finalized(&self) -> Option<Finalized> {
+        Finalized::decode(self.common.get(Topic::Setting, NAME.as_bytes())?)
+    }
+
     /// Returns the protocol below which a member would misread the cluster's data, and is refused.
     #[doc(hidden)]
     pub fn required_protocol(&self) -> u16 {
-        let entry = self.common.get(Topic::Setting, NAME.as_bytes());
-        match entry.and_then(Finalized::decode) {
+        match self.finalized() {
             Some(finalized) => finalized.version.protocol(),
             // Earlier versions have recorded only the features that they use.
             None if self.common.region().is_some() => Capability::Regions.since(),

@@ -18,4 +18,5 @@
 
 pub(in crate::topology) mod mover;
 pub(in crate::topology) mod participant;
+mod space;
 pub(in crate::topology) mod waits;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 
+use super::space::Space;
 use crate::topology::consensus::{Fetch, Report};
 use crate::topology::{Change, MemberState, Move, Placement, Policy, Stage, Step, Topology};
 
@@ -141,24 +142,42 @@ impl Mover {
         mut room: usize,
         live: &dyn Fn(NodeId) -> bool,
     ) -> Vec<Stage> {
-        let mut stages = Vec::new();
-        for (partition, placement, change) in changes(topology) {
-            if change.step != Step::Planned {
-                continue;
-            }
+        let mut planned = Vec::from_iter(changes(topology).filter(|it| it.2.step == Step::Planned));
+        // Partitions that have lost a replica go before those that only move for balance.
+        planned.sort_by_cached_key(|(_, it, _)| it.replicas.iter().copied().all(live));
+        let (mut stages, mut deferred, mut space) = (Vec::new(), None, Space::of(topology));
+        for (partition, placement, change) in planned {
             let alive = change.to.iter().filter(|&&node| live(node)).count();
             let can_write = 2 * alive > change.to.len();
             let can_fetch = placement.joining(counts).into_iter().all(live);
+            let stage = Stage {
+                partition,
+                step: change.step,
+                since: change.since,
+            };
             // With fewer replicas than before, a majority of the others may be gone, and what they have with them.
-            let free = placement.same_sets(counts) && alive == change.to.len();
-            if free || (can_write && can_fetch && room > 0) {
-                room -= usize::from(!free);
-                stages.push(Stage {
-                    partition,
-                    step: change.step,
-                    since: change.since,
-                });
+            if placement.same_sets(counts) && alive == change.to.len() {
+                stages.push(stage);
+            } else if can_write && can_fetch && room > 0 {
+                if space.take(placement, change) {
+                    room -= 1;
+                    stages.push(stage);
+                } else {
+                    deferred.get_or_insert(stage);
+                }
             }
+        }
+        // Full nodes may wait for each other. If they wait for a dead node instead, only a lost replica may overfill them.
+        let are_all_live = |nodes: &[NodeId]| nodes.iter().copied().all(live);
+        let is_cycle = changes(topology).all(|(.., change)| are_all_live(&change.to));
+        deferred
+            .take_if(|it| !is_cycle && are_all_live(&topology.placement(it.partition).replicas));
+        let is_quiet = topology
+            .placements
+            .iter()
+            .all(|it| it.under_way().is_none());
+        if stages.is_empty() && is_quiet {
+            stages.extend(deferred);
         }
         stages
     }

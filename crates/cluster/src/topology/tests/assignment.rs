@@ -6,7 +6,7 @@ use coterie_protocol::NodeId;
 use proptest::prelude::*;
 
 use super::node;
-use crate::topology::assignment::{Candidate, Present, assign};
+use crate::topology::assignment::{Candidate, Present, Wishes, assign, assign_with};
 
 const PARTITIONS: usize = 64;
 
@@ -42,6 +42,10 @@ fn moved(old: &[Vec<NodeId>], new: &[Vec<NodeId>]) -> usize {
     old.iter().zip(new).map(moved).sum()
 }
 
+fn sets(assignment: &[Vec<NodeId>]) -> BTreeSet<BTreeSet<&NodeId>> {
+    assignment.iter().map(BTreeSet::from_iter).collect()
+}
+
 /// Checks the invariants of every assignment.
 fn check(candidates: &[Candidate], assignment: &[Vec<NodeId>], replicas: usize) {
     let eligible: Vec<&Candidate> = candidates.iter().filter(|c| c.weight > 0).collect();
@@ -61,6 +65,7 @@ fn check(candidates: &[Candidate], assignment: &[Vec<NodeId>], replicas: usize) 
             assert_eq!(used.len(), zones.len().min(fewer), "prefixes are spread");
         }
     }
+    assert!(sets(assignment).len() <= eligible.len());
     let counts = counts(assignment);
     let first = counts_of_first(assignment);
     for candidate in &eligible {
@@ -174,14 +179,14 @@ proptest! {
     }
 
     #[test]
-    fn a_join_moves_what_the_node_gets_and_a_leave_what_it_had(nodes in 4..12u8, replicas in 1..4usize) {
+    fn a_join_or_leave_moves_at_most_thrice_what_the_node_holds(nodes in 4..12u8, replicas in 1..4usize) {
         let candidates: Vec<Candidate> = (0..nodes).map(|n| candidate(n, 0, 100)).collect();
         let empty = vec![Present::default(); PARTITIONS];
         let before = assign(&candidates[1..], &empty, replicas);
         let joined = assign(&candidates, &present(&before), replicas);
-        prop_assert_eq!(moved(&before, &joined), counts(&joined)[&node(0)]);
+        prop_assert!(moved(&before, &joined) <= 3 * counts(&joined)[&node(0)]);
         let left = assign(&candidates[..candidates.len() - 1], &present(&joined), replicas);
-        prop_assert_eq!(moved(&joined, &left), counts(&joined)[&node(nodes - 1)]);
+        prop_assert!(moved(&joined, &left) <= 3 * counts(&joined)[&node(nodes - 1)]);
     }
 }
 
@@ -237,89 +242,68 @@ fn a_layout_with_one_successor_for_each_node_is_reordered_in_place() {
     }
 }
 
-/// Plain consistent hashing: each node has `points` points on a ring, and a partition's replicas are the next nodes on
-/// it.
-fn ring(nodes: u8, points: u32, partitions: usize, replicas: usize) -> Vec<Vec<NodeId>> {
-    let hash = |bytes: &[u8]| xxhash_rust::xxh3::xxh3_64(bytes);
-    let mut ring: Vec<(u64, NodeId)> = (0..nodes)
-        .flat_map(|n| (0..points).map(move |point| (n, point)))
-        .map(|(n, point)| (hash(format!("{n}/{point}").as_bytes()), node(n)))
-        .collect();
-    ring.sort();
-    let holders = |partition: usize| {
-        let start = hash(format!("partition {partition}").as_bytes());
-        let start = ring.partition_point(|&(hash, _)| hash < start);
-        let mut holders = Vec::new();
-        for turn in 0..ring.len() {
-            let (_, node) = ring[(start + turn) % ring.len()];
-            if holders.len() < replicas && !holders.contains(&node) {
-                holders.push(node);
-            }
-        }
-        holders
+/// Returns the assignments of a cluster that grows node by node, from one node on.
+fn growth(all: &[Candidate]) -> Vec<Vec<Vec<NodeId>>> {
+    let mut placed = vec![vec![node(0)]; 256];
+    Vec::from_iter((1..=all.len()).map(|count| {
+        placed = assign(&all[..count], &present(&placed), 3);
+        placed.clone()
+    }))
+}
+
+#[test]
+fn equal_nodes_form_disjoint_sets() {
+    for zones in [1, 3] {
+        let placed = growth(&Vec::from_iter(
+            (0..12).map(|n| candidate(n, n % zones, 100)),
+        ));
+        assert_eq!(
+            [3, 6, 12].map(|count| sets(&placed[count - 1]).len()),
+            [1, 2, 4]
+        );
+    }
+}
+
+#[test]
+fn a_cluster_with_many_sets_merges_them_only_on_request() {
+    let all = Vec::from_iter((0..8).map(|n| candidate(n, 0, 100)));
+    let scattered = Vec::from_iter(
+        (0..64).map(|n: u8| Vec::from([n, n + 1, n + 2 + n / 16].map(|it| node(it % 8)))),
+    );
+    assert_eq!(sets(&scattered).len(), 32);
+    assert_eq!(moved(&scattered, &assign(&all, &present(&scattered), 3)), 0);
+    let healed = assign(&all[1..], &present(&scattered), 3);
+    assert_eq!(moved(&scattered, &healed), counts(&scattered)[&node(0)]);
+    let wishes = Wishes {
+        limits_sets: true,
+        ..Wishes::default()
     };
-    (0..partitions).map(holders).collect()
+    check(&all, &assign_with(wishes, &all, &present(&scattered), 3), 3);
 }
 
 #[test]
 #[ignore = "prints a table"]
-fn compared_with_consistent_hashing() {
-    const MANY: usize = 256;
+fn placement_by_size() {
     println!(
-        "| nodes | | fewest / most replicas a node | most / mean | coordinators a node | moved by a join (least possible) | by a leave |"
+        "zones, nodes: sets, most neighbors; replicas moved by the last join (its own), and by a loss (its own)"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for nodes in [3u8, 4, 8, 16, 32, 64] {
-        let all: Vec<Candidate> = (0..=nodes).map(|n| candidate(n, 0, 100)).collect();
-        let mut flow = vec![vec![node(0)]; MANY];
-        for count in 1..=usize::from(nodes) {
-            flow = assign(&all[..count], &present(&flow), 3);
-        }
-        let started = std::time::Instant::now();
-        let joined = assign(&all, &present(&flow), 3);
-        let took = started.elapsed();
-        let left = assign(&all[..usize::from(nodes)], &present(&joined), 3);
-        row(nodes, "flow", &flow, &joined, &left);
-        println!(
-            "|  | (computed in {:.1} ms) | | | | | |",
-            took.as_secs_f64() * 1e3
-        );
-        for points in [16, 128] {
-            let before = ring(nodes, points, MANY, 3);
-            let joined = ring(nodes + 1, points, MANY, 3);
-            row(
-                nodes,
-                &format!("ring, {points} points"),
-                &before,
-                &joined,
-                &before,
+    for zones in [1, 3] {
+        let all = Vec::from_iter((0..128).map(|n| candidate(n, n % zones, 100)));
+        let placed = growth(&all);
+        for count in (4..=16).chain([32, 64, 126, 127, 128]) {
+            let (before, now) = (&placed[count - 2], &placed[count - 1]);
+            let (held, sets) = (counts(now), sets(now));
+            let neighbors = |it| {
+                BTreeSet::from_iter(sets.iter().filter(|set| set.contains(it)).flatten()).len() - 1
+            };
+            let most = held.keys().map(neighbors).max().unwrap();
+            let lost = moved(now, &assign(&all[1..count], &present(now), 3));
+            let (joined, own) = (moved(before, now), held[&all[count - 1].node]);
+            println!(
+                "{zones}, {count}: {}, {most}; {joined} ({own}), {lost} ({})",
+                sets.len(),
+                held[&node(0)]
             );
         }
     }
-}
-
-fn row(
-    nodes: u8,
-    name: &str,
-    before: &[Vec<NodeId>],
-    joined: &[Vec<NodeId>],
-    left: &[Vec<NodeId>],
-) {
-    let held = counts(before);
-    let first = counts_of_first(before);
-    let most = held.values().max().unwrap_or(&0);
-    let mean = 3.0 * before.len() as f64 / f64::from(nodes);
-    let least_possible = 3 * before.len() / (usize::from(nodes) + 1);
-    println!(
-        "| {nodes} | {name} | {} / {most} | {:.2} | {} to {} | {} ({least_possible}) | {} |",
-        held.values().min().unwrap_or(&0),
-        *most as f64 / mean,
-        (0..nodes)
-            .map(|n| first.get(&node(n)).copied().unwrap_or(0))
-            .min()
-            .unwrap_or(0),
-        first.values().max().unwrap_or(&0),
-        moved(before, joined),
-        moved(joined, left),
-    );
 }

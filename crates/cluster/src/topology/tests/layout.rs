@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_protocol::{DatabaseId, NodeId};
+use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use proptest::prelude::*;
 
 use super::changes::{apply, founded};
@@ -24,7 +24,11 @@ struct World {
 impl World {
     /// Returns a settled cluster. Its first node is in zone `a`, and there is another for each of these zones.
     fn new(layout: Layout, zones: &str) -> World {
-        let first = founded(8);
+        World::with_partitions(8, layout, zones)
+    }
+
+    fn with_partitions(count: u16, layout: Layout, zones: &str) -> World {
+        let first = founded(count);
         let mut world = World {
             topology: apply(&first, first.layout_change(layout)),
             mover: Mover::new(LIMIT),
@@ -111,6 +115,40 @@ fn the_group_outlasts_growth_replacement_and_removal() {
     world.add(7, "b");
     assert_eq!(world.replicas(), [5, 7, 3], "zones alternate");
     assert!(world.was_grouped);
+}
+
+#[test]
+fn a_node_that_exchanges_partitions_holds_hardly_more_than_before_or_after() {
+    let mut world = World::with_partitions(64, Layout::Sharded, "aaaaa");
+    // One set takes all partitions of the other before it could give up any, if moves went by their numbers.
+    let sets = BTreeSet::from_iter(
+        world
+            .topology
+            .placements
+            .iter()
+            .map(|it| BTreeSet::from_iter(it.replicas.iter().copied())),
+    );
+    let [one, other] = <[_; 2]>::try_from(Vec::from_iter(sets))
+        .unwrap()
+        .map(Vec::from_iter);
+    for (index, placement) in world.topology.placements.iter_mut().enumerate() {
+        placement.replicas = if index < 32 { &one } else { &other }.clone();
+    }
+    let moves = (0..64).map(|it| (PartitionId(it), if it < 32 { &other } else { &one }.clone()));
+    world.agree(Change::Plan {
+        moves: moves.collect(),
+    });
+    let mut most = 0;
+    while world.step() {
+        let holds = world
+            .topology
+            .members
+            .keys()
+            .map(|it| world.topology.holds(*it));
+        most = holds.fold(most, usize::max);
+    }
+    assert!(other.contains(&world.topology.placements[0].replicas[0]));
+    assert_eq!((world.topology.unsettled(), most), (0, 34));
 }
 
 #[test]

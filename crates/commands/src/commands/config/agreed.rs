@@ -103,6 +103,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         healing::NAME,
         layout::NAME,
         layout::OUTGROWN,
+        layout::FEW_SETS,
         conflicts::NAME,
     ];
     for (name, value) in

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_protocol::internal::Capability;
 use tokio::time::timeout;
 
 use super::topology::view_for_client;
@@ -25,7 +26,8 @@ const HELP: &[&str] = &[
     "    partitions, or null.",
     "SET SINGLE|SHARDED|AUTO",
     "    Start changing the layout of the cluster. This is refused during an upgrade from a version",
-    "    without layouts.",
+    "    without layouts. Once an upgrade is finalized, SHARDED also merges the replica sets of a",
+    "    cluster that has more of them than nodes.",
     "    Reply: OK.",
 ];
 
@@ -78,6 +80,9 @@ fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> 
     let mut entries = layout::entries(wanted);
     if replication.routes().topology.outgrown().is_some() {
         entries.extend(layout::outgrown_entries(None));
+    }
+    if wanted == Layout::Sharded && node.engine.may_write(Capability::FewReplicaSets) {
+        entries.insert((Topic::Setting, layout::FEW_SETS.into()), b"yes"[..].into());
     }
     let redirect = node.config.load().redirect;
     if wanted == Layout::Auto && redirect == Redirect::Moved {
