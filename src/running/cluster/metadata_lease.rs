@@ -1,6 +1,6 @@
 //! Renews this node's metadata lease, grants those of other nodes, and fetches the changes that this node has missed.
 //!
-//! A node asks all members for their revision, and has a lease once it has applied what a majority of the voters has
+//! A node asks the voters for their revision, and has a lease once it has applied what a majority of the voters has
 //! answered. This needs no Raft leader, so clients don't notice an election. A change is acknowledged only when each member
 //! has applied it or lost its lease: see [`agreement`](super::agreement).
 
@@ -179,10 +179,14 @@ impl Renewer {
         self.cluster.transport.link(id).filter(|it| it.is_live())
     }
 
-    /// Asks the members that have not been asked in this round, or have reconnected since.
+    /// Asks the voters that have not been asked in this round, or have reconnected since. While it reaches too few of them, the
+    /// other members are asked too, since they may know of a change.
     fn ask(&mut self, round_ns: u64) {
         let (cluster, asked_ns) = (&self.cluster, now_ns());
-        let topology = cluster.topology.current();
+        let (topology, voters) = (cluster.topology.current(), cluster.topology.status().voters);
+        let asks_all = voters.is_empty()
+            || !cluster.of_majority(|id| self.reaches(id))
+            || !cluster.node().agreed.lease.is_held(asked_ns);
         self.members
             .retain(|id, _| topology.members.contains_key(id));
         for id in topology.members.keys().copied() {
@@ -192,7 +196,10 @@ impl Renewer {
                 exchange.grant = Some(Grant { asked_ns, revision });
                 continue;
             }
-            let link = cluster.transport.link(id);
+            let link = cluster
+                .transport
+                .link(id)
+                .filter(|_| asks_all || voters.contains(&id));
             let Some(link) = link.filter(|it| it.is_up() && !exchange.is_asked) else {
                 continue;
             };

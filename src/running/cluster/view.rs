@@ -231,10 +231,7 @@ impl ClusterNode {
         let peer = self.replication.peers.find(id);
         let is_heard = peer.as_ref().is_none_or(|peer| peer.is_connected());
         let is_stale = peer.as_ref().is_some_and(|peer| peer.is_stale());
-        let followed = peer.map(|peer| match peer.ordered.is_complete() {
-            true => self.node().engine.log().appended(),
-            false => peer.followed_all(),
-        });
+        let followed = peer.map(|peer| peer.followed_of(self.node().engine.log().appended()));
         let followed = followed.filter(|offset| *offset != LogOffset::ZERO);
         cluster_view::PeerView {
             liveness: match self.membership.state(id) {

@@ -32,6 +32,7 @@ pub struct Link {
     silent_after: u32,
     retry: Notify,
     removed: AtomicBool,
+    is_watched: AtomicBool,
     traffic: Traffic,
     connects: AtomicU64,
     last_error: Mutex<Option<String>>,
@@ -77,6 +78,7 @@ impl Link {
             silent_after: ticks(options.silence, options.ping_interval),
             retry: Notify::new(),
             removed: AtomicBool::new(false),
+            is_watched: AtomicBool::new(true),
             traffic: Traffic::within(&shared.traffic),
             connects: AtomicU64::new(0),
             last_error: Mutex::default(),
@@ -119,6 +121,17 @@ impl Link {
     #[doc(hidden)]
     pub fn supports(&self, capability: Capability) -> bool {
         capability.is_in(self.protocol_version())
+    }
+
+    /// Sets whether a failure of the peer has to be noticed quickly even while nothing is sent to it.
+    #[doc(hidden)]
+    pub fn set_watched(&self, is_watched: bool) {
+        self.is_watched.store(is_watched, Relaxed);
+    }
+
+    #[doc(hidden)]
+    pub fn is_watched(&self) -> bool {
+        self.is_watched.load(Relaxed)
     }
 
     /// Returns the number of connections so far.
@@ -371,7 +384,9 @@ impl Link {
                 Ended::Here
             } else {
                 inside.handler().link_changed(link.peer, true);
-                session.run(&inside, opened, &link.traffic).await
+                session
+                    .run(&inside, opened, &link.traffic, &link.is_watched)
+                    .await
             });
         });
         let panicked = |_| Ended::Io(std::io::Error::other("the connection's task panicked"));
@@ -441,9 +456,10 @@ pub(super) async fn call_once(
         .map_err(|ended| failed(&shared, address, ended))?;
     let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared));
     let pending = session.clone().call(service, &body, false)?;
+    let is_watched = AtomicBool::new(true);
     let result = crate::seams::select! {
         reply = pending.wait() => reply,
-        ended = session.run(&shared, opened, &traffic) => Err(failed(&shared, address, ended)),
+        ended = session.run(&shared, opened, &traffic, &is_watched) => Err(failed(&shared, address, ended)),
     };
     session.close();
     result

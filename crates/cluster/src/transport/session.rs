@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
@@ -20,9 +20,9 @@ use super::output::Output;
 use super::round_trip::RoundTrip;
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::Traffic;
-use super::{CallId, Handler, Shared};
+use super::{CallId, Handler, IDLE_PERIOD, Shared};
 
-/// An idle link, on which nothing was sent and no reply is awaited, pings only once in this many ticks.
+/// An idle link, on which nothing was sent and no reply is awaited, pings only once in this many ticks, if it is watched.
 const IDLE_TICKS: u32 = 5;
 /// Call id of an unsolicited pong, which answers no ping.
 pub(super) const UNASKED: u64 = 0;
@@ -141,7 +141,13 @@ impl LinkSession {
     }
 
     /// Serves the connection until it breaks or is closed, and returns the reason.
-    pub(super) async fn run(&self, shared: &Shared, opened: Opened, traffic: &Traffic) -> Ended {
+    pub(super) async fn run(
+        &self,
+        shared: &Shared,
+        opened: Opened,
+        traffic: &Traffic,
+        is_watched: &AtomicBool,
+    ) -> Ended {
         let Opened {
             mut reader,
             mut writer,
@@ -156,7 +162,7 @@ impl LinkSession {
         ));
         let ended = crate::seams::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
-            ended = self.ping(shared) => ended,
+            ended = self.ping(shared, is_watched) => ended,
             ended = &mut writing => return ended,
         };
         if let Ended::Refusing(refusal) = &ended {
@@ -218,7 +224,7 @@ impl LinkSession {
     }
 
     /// Sends pings, and ends once nothing was received for too many ticks.
-    async fn ping(&self, shared: &Shared) -> Ended {
+    async fn ping(&self, shared: &Shared, is_watched: &AtomicBool) -> Ended {
         let interval = shared.options.ping_interval;
         let activity = &shared.activity;
         let mut timer = activity.ticks(interval);
@@ -233,7 +239,11 @@ impl LinkSession {
             }
             let is_awaited = has_sent || has_calls || self.silence.ticks() > 0;
             idle += 1;
-            if !is_awaited && !has_slept && idle < IDLE_TICKS {
+            let limit = match is_watched.load(Relaxed) {
+                true => IDLE_TICKS,
+                false => ticks(IDLE_PERIOD, interval),
+            };
+            if !is_awaited && !has_slept && idle < limit {
                 continue;
             }
             idle = 0;

@@ -159,6 +159,17 @@ impl TailReader {
         self.position
     }
 
+    /// Passes over the records up to the end of a later one, without waiting for an append.
+    #[doc(hidden)]
+    pub fn skip_to(&mut self, end: LogOffset) {
+        debug_assert!(self.position <= end && end <= self.shared.marks.appended());
+        self.position = end;
+        // The map goes first, since the file may be overwritten once it is closed.
+        if self.open.take().is_some() {
+            self.shared.retention.lock().close(self.id);
+        }
+    }
+
     /// Calls `visit` for each record until it returns `false` or the end of the log is reached. Records need not be
     /// durable yet, nor even in the page cache: a crash may lose records that were visited here, and the next run may
     /// put others in their place (see [`Log::started_at`]). Returns [`TailReader::position`].

@@ -15,6 +15,8 @@ pub struct Following {
     /// The end of the last batch whose acknowledgement it may delay.
     delayed_end: AtomicU64,
     is_complete: AtomicBool,
+    /// How far `WAIT` wants its mark, even if the log has nothing for it.
+    wanted: AtomicU64,
     /// Number of batches that it has acknowledged.
     answers: AtomicU64,
     /// Bytes that it was sent and has not acknowledged.
@@ -43,10 +45,19 @@ impl Following {
         self.end.fetch_max(offset, Ordering::AcqRel) < offset
     }
 
-    /// Returns whether it needs nothing beyond what it has acknowledged, because this node only follows others.
-    #[doc(hidden)]
-    pub fn is_complete(&self) -> bool {
+    /// Returns whether it needs nothing beyond what it has acknowledged, because it follows this node in no partition.
+    pub(super) fn is_complete(&self) -> bool {
         self.is_complete.load(Ordering::Relaxed)
+    }
+
+    /// Has its stream get to an offset before it lies dormant.
+    pub(super) fn want(&self, offset: LogOffset) {
+        self.wanted.fetch_max(offset.to_u64(), Ordering::AcqRel);
+        self.notify();
+    }
+
+    pub(super) fn wanted(&self) -> LogOffset {
+        LogOffset::from_u64(self.wanted.load(Ordering::Acquire))
     }
 
     pub(super) fn set_complete(&self, is_complete: bool) {

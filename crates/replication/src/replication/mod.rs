@@ -37,6 +37,7 @@ pub mod hot_keys;
 mod intake;
 mod layout;
 mod merging;
+mod neighbors;
 mod operations;
 pub mod ordered;
 mod outflow;
@@ -133,6 +134,8 @@ pub struct Replication {
     durability: AtomicU8,
     /// Whether any policy does.
     has_durabilities: AtomicBool,
+    /// See [`Replication::watch_all`].
+    watches_all: AtomicBool,
     /// Leaders, and how changes that have one order reach replicas.
     pub ordered: Ordered,
 }
@@ -209,6 +212,7 @@ impl Replication {
             log_lost: Notify::new(),
             durability: AtomicU8::new(Durability::default() as u8),
             has_durabilities: AtomicBool::new(false),
+            watches_all: AtomicBool::new(false),
             ordered,
         };
         replication.take_part(&topology, is_back);
@@ -408,6 +412,7 @@ impl Replication {
         for id in topology.members.keys().filter(|id| **id != own) {
             self.start_stream(*id);
         }
+        self.choose_watched();
     }
 
     /// Tells the engine which effects from before the cluster version all members read. A link that breaks changes nothing,

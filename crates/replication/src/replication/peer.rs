@@ -362,7 +362,19 @@ impl Peer {
 
     /// How far it has followed this node's log in every respect.
     pub fn followed_all(&self) -> LogOffset {
-        let ordered = self.ordered.acknowledged();
+        self.followed_with(self.ordered.acknowledged())
+    }
+
+    /// The same, where a dormant stream counts as being at the end of the log.
+    #[doc(hidden)]
+    pub fn followed_of(&self, end: LogOffset) -> LogOffset {
+        match self.ordered.is_complete() {
+            true => self.followed_with(end),
+            false => self.followed_all(),
+        }
+    }
+
+    fn followed_with(&self, ordered: LogOffset) -> LogOffset {
         match self.rests.load(Ordering::Acquire) {
             true => ordered,
             false => ordered.min(self.acknowledged()),

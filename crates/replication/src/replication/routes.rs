@@ -35,6 +35,8 @@ pub struct Routes {
     /// Whether there are [`Routes::durabilities`].
     has_durabilities: bool,
     wants_group: bool,
+    /// The nodes that share a partition with this one, which is among them if it has any.
+    pub(super) neighbors: NodeSet,
     /// The result of [`Routes::topology_led_by`] for each member.
     led_by: Box<[(NodeId, OnceLock<Arc<Topology>>)]>,
 }
@@ -104,7 +106,12 @@ impl Routes {
         let place = |route: &Route| route.full.iter().position(|peer| peer.index == 0);
         let places: Option<Vec<usize>> = partitions.iter().map(place).collect();
         let last = places.and_then(|places| places.into_iter().max());
+        let shared = partitions
+            .iter()
+            .map(|it| it.holders)
+            .filter(|it| it & OWN != 0);
         let mut routes = Routes {
+            neighbors: shared.fold(0, |all, it| all | it),
             led_by: topology
                 .members
                 .keys()

@@ -40,6 +40,7 @@ impl Thrift {
                 && (!self.is_spare(other) && other.ordered.acknowledged() >= offset
                     || other.ordered.delayed_end() >= offset)
                 && other.lacks.is_empty()
+                && !other.ordered.is_complete()
         };
         if !peers.load().iter().skip(1).any(|other| was_faster(other)) {
             self.spare.fetch_and(!peer.bit() as u64, Relaxed);

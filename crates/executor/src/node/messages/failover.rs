@@ -97,7 +97,9 @@ impl Node {
 
     /// Makes up for the invalidations that failovers since the last call may have lost. To be called now and then.
     pub fn recover_messages(&self) {
-        if self.others().is_some() {
+        if let Some(replication) = self.others() {
+            // Any leader may have invalidations for them, and `check_leaders` has to know whether it has paused.
+            replication.watch_all(self.tracking.clients() > 0);
             self.check_leaders();
             if self.tracking.clients() > 0 {
                 self.check_connections();

@@ -130,7 +130,8 @@ impl Replication {
         self.can_do_without(partition, &self.peers.own())
     }
 
-    /// Returns how long it takes to reach a majority of the members, in microseconds; `None` if too few are heard steadily.
+    /// Returns how long it takes to reach a majority of its neighbors, in microseconds; `None` unless it hears a majority of
+    /// all members steadily. Other links ping too rarely for a measurement.
     fn round_trip_to_majority(&self) -> Option<u32> {
         let peers = self.peers.all();
         let heard = peers
@@ -140,15 +141,18 @@ impl Replication {
             peer.link()
                 .map_or(0, |link| link.status().round_trip.as_micros() as u32)
         };
-        let mut times: Vec<u32> = heard.map(time).collect();
-        times.sort_unstable();
         // A member that healing has drained may stay down for good.
         let routes = self.routes();
         let is_active = |(id, it): &(&NodeId, &Member)| {
             it.state == MemberState::Normal || routes.topology.holds(**id) > 0
         };
         let members = routes.topology.members.iter().filter(is_active);
-        times.get(members.count() / 2).copied()
+        heard.clone().nth(members.count() / 2)?;
+        let near = routes.neighbors | OWN;
+        let mut times = Vec::from_iter(heard.filter(|it| it.bit() & near != 0).map(time));
+        times.sort_unstable();
+        let median = times.get(near.count_ones() as usize / 2);
+        median.or(times.last()).copied()
     }
 
     /// Returns whether this node takes a peer for the leader of a partition, or would: it is heard, and it is reliable or

@@ -118,6 +118,7 @@ pub struct Leaders {
     claimed_at: Mutex<Box<[Option<Instant>]>>,
     /// Where the log was before the first term of this process.
     first_start: OnceLock<LogOffset>,
+    terms_begun: AtomicU64,
     changed: watch::Sender<u64>,
 }
 
@@ -129,6 +130,7 @@ impl Leaders {
             group_lease: PlaceLease::default(),
             claimed_at: Mutex::new(vec![None; partitions].into()),
             first_start: OnceLock::new(),
+            terms_begun: AtomicU64::new(0),
             changed: watch::Sender::new(0),
         }
     }
@@ -208,6 +210,12 @@ impl Leaders {
         self.first_start.get_or_init(|| log);
         leadership.leads.store(true, Ordering::Release);
         leadership.term.store(term.to_bits(), Ordering::Release);
+        self.terms_begun.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns a number that grows before this node logs the start of a term.
+    pub(super) fn terms_begun(&self) -> u64 {
+        self.terms_begun.load(Ordering::Acquire)
     }
 
     /// Returns whether this node has begun its latest term with these replicas.

@@ -2,8 +2,12 @@
 //!
 //! Only a busy node asks, and its requests keep the peers awake. Any other node lets its leases expire and sends
 //! heartbeats, so its next read waits for a new lease. Between distant nodes that would take long, so leaders stay busy.
+//!
+//! Both go only to nodes that share a partition with this one. The others get a heartbeat now and then, and when
+//! its report has changed.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +30,8 @@ use crate::replication::routes::Routes;
 use crate::replication::staleness::TopologyReport;
 use crate::transport::{IDLE_PERIOD, Inbound, Service};
 
+/// Interval of the heartbeats to nodes that share no partition with this one. They only use its figures of health.
+const OTHERS_TOLD_EVERY: Duration = Duration::from_secs(5);
 /// How long after its last lease a leader gives up, in nanoseconds.
 const UNHEARD_NS: u64 = 200_000_000;
 /// Interval at which leases are renewed.
@@ -78,7 +84,7 @@ pub async fn renew(replication: Arc<Replication>) {
         &replication.ordered.leases,
     );
     let (mut timer, mut heartbeats) = (activity.ticks(RENEW_EVERY), clock::ticks(IDLE_PERIOD));
-    let mut reported = None;
+    let (mut reported, mut told, mut told_at) = (None, BTreeMap::new(), Instant::now());
     for tick in 0u64.. {
         let (is_wanted, is_heartbeat_due) = tokio::select! {
             biased;
@@ -88,6 +94,11 @@ pub async fn renew(replication: Arc<Replication>) {
         };
         let (report, health) = (replication.examine_topology(), replication.examine());
         let is_news = reported.replace((report, health.fitness)) != Some((report, health.fitness));
+        if is_news || told_at.elapsed() >= OTHERS_TOLD_EVERY {
+            told.clear();
+            told_at = Instant::now();
+        }
+        replication.tell_others(&mut told, health, report);
         let leads = replication.ordered.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
         // An older peer would take over the partitions of a leader that asks for no leases.
@@ -156,10 +167,39 @@ impl Replication {
             .expect("a vector takes everything")
     }
 
-    /// Tells the peers what this node leads. Links lose nothing, so a heartbeat needs no answer.
+    /// Sends a heartbeat to each other node, unless it has been `told` on its present connection.
+    fn tell_others(&self, told: &mut BTreeMap<usize, u64>, health: Health, report: TopologyReport) {
+        let neighbors = self.neighbors();
+        for peer in self
+            .peers
+            .all()
+            .iter()
+            .filter(|it| it.bit() & neighbors == 0)
+        {
+            if let Some(link) = peer
+                .link()
+                .filter(|it| it.is_up() && told.get(&peer.index) != Some(&it.connects()))
+            {
+                let message = self.renewal(now_ns(), health, report, true);
+                if link
+                    .send_in_background(Service::Order, &message[LEASE.len()..])
+                    .is_ok()
+                {
+                    told.insert(peer.index, link.connects());
+                }
+            }
+        }
+    }
+
+    /// Tells the neighbors what this node leads. Links lose nothing, so a heartbeat needs no answer.
     fn send_heartbeats(&self, health: Health, report: TopologyReport) {
         let message = self.renewal(now_ns(), health, report, true);
-        for link in self.peers.all().iter().filter_map(|peer| peer.link()) {
+        let (neighbors, peers) = (self.neighbors(), self.peers.all());
+        for link in peers
+            .iter()
+            .filter(|it| it.bit() & neighbors != 0)
+            .filter_map(|peer| peer.link())
+        {
             // A link that comes up again makes this node busy.
             let _ = link.send_in_background(Service::Order, &message[LEASE.len()..]);
         }
@@ -169,7 +209,9 @@ impl Replication {
         let asked = now_ns();
         let message = self.renewal(asked, health, report, false);
         let late_after = (LEASE_NS + self.lease_extension()) * 3 / 4;
-        for peer in self.peers.all().iter().skip(1) {
+        let (neighbors, peers) = (self.neighbors(), self.peers.all());
+        let asked_of = (neighbors | self.followers_of_silent(neighbors)) & !OWN;
+        for peer in peers.iter().filter(|it| it.bit() & asked_of != 0) {
             let sent = self.transport.send_datagram(peer.id, &message);
             let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > late_after;
             if (sent.is_err() || is_late)
@@ -275,10 +317,10 @@ impl Replication {
 
     /// Returns the leases that peers have given, the last to end first.
     fn grants(&self) -> Vec<(NodeSet, Grant)> {
-        let peers = self.peers.all();
+        let (peers, neighbors) = (self.peers.all(), self.neighbors() & !OWN);
         let grants = peers
             .iter()
-            .skip(1)
+            .filter(|peer| peer.bit() & neighbors != 0)
             .map(|peer| (peer.bit(), peer.lease.0.lock().clone()));
         let mut grants: Vec<_> = grants.collect();
         grants.sort_unstable_by_key(|(_, grant)| Reverse(grant.end()));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -20,25 +21,24 @@ impl Replication {
     /// Returns whether a peer leads, and has missed a lease request or heartbeat. That is the first sign of a killed process,
     /// whose connections the kernel closes only after it has freed the memory.
     pub(in crate::replication) fn is_late_leader(&self, peer: &Peer) -> bool {
-        let led = self
-            .engine
-            .store()
-            .ids()
-            .find(|id| self.is_leader(*id, peer));
+        let led = self.led_by(peer);
         let with_jitter = LATE_AFTER + self.transport.round_trips(1) / 2;
         led.is_some_and(|id| !self.ordered.leaders.is_claimed_within(id, with_jitter))
+    }
+
+    /// Returns a partition that a peer leads, unless it shares none with this node.
+    fn led_by(&self, peer: &Peer) -> Option<PartitionId> {
+        let is_neighbor = self.routes().neighbors & peer.bit() != 0;
+        is_neighbor
+            .then(|| self.engine.store().ids())?
+            .find(|id| self.is_leader(*id, peer))
     }
 
     /// Starts a sync if a peer that has fallen silent is a leader. A vote is synced together with all records before it, which
     /// can be written while that leader's lease runs out.
     pub(in crate::replication) fn prepare_vote(&self, silent: &Peer) {
         let log = self.engine.log();
-        let leads = self
-            .engine
-            .store()
-            .ids()
-            .any(|id| self.is_leader(id, silent));
-        if leads && !log.is_appending_large() {
+        if self.led_by(silent).is_some() && !log.is_appending_large() {
             log.request_sync();
         }
     }

@@ -6,6 +6,7 @@
 //! moment, and every later change of it after that.
 
 mod delayed_acknowledgements;
+mod dormancy;
 mod filling;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -33,6 +34,7 @@ use crate::replication::thrift::PAUSE;
 use crate::transport::{Link, Service};
 use crate::wal::{LogOffset, TailError};
 use delayed_acknowledgements::Delay;
+use dormancy::Dormancy;
 use filling::Filling;
 
 /// Number of batches under way: as many may wait there from an earlier connection.
@@ -124,6 +126,7 @@ async fn open(
         read_request: 0,
         read_index_at: None,
         delay: Delay::default(),
+        dormancy: None,
     };
     let batches = Batches {
         replication: replication.clone(),
@@ -166,6 +169,7 @@ struct Sending<'a> {
     /// Until it is answered: how far the log has to be sent first.
     read_index_at: Option<LogOffset>,
     delay: Delay,
+    dormancy: Option<Dormancy>,
 }
 
 impl Sending<'_> {
@@ -234,7 +238,7 @@ impl Sending<'_> {
                 if let Ok(false) = timeout_at(at, grown(&log, limit)).await {
                     return Err(Ended::Stopped);
                 }
-            } else if self.only_follows() {
+            } else if self.is_dormant() && self.peer.ordered.wanted() <= limit {
                 self.peer.ordered.set_complete(self.in_flight.is_empty());
                 self.peer.before_next_look(changed).await;
                 self.peer.ordered.set_complete(false);
@@ -247,14 +251,6 @@ impl Sending<'_> {
                 }
             }
         }
-    }
-
-    /// Returns whether the log grows only by other nodes' changes, which are not worth a wakeup each. A new term notifies the peer.
-    fn only_follows(&self) -> bool {
-        let store = self.replication.engine.store();
-        !store.ids().any(|id| store.promised(id).1)
-            && !store.is_merging()
-            && !self.replication.waiters.thrift.is_awaited()
     }
 
     /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
@@ -327,10 +323,17 @@ impl Sending<'_> {
 
     async fn send_batch(
         &mut self,
-        batches: Box<Batches>,
+        mut batches: Box<Batches>,
         limit: LogOffset,
     ) -> Result<Box<Batches>, Ended> {
         let limit = (self.piece.as_ref()).map_or(limit, |piece| limit.min(piece.at));
+        if self
+            .dormant_from()
+            .is_some_and(|from| from <= batches.reader.position())
+        {
+            batches.reader.skip_to(limit);
+            return Ok(batches);
+        }
         let (batches, unsent) = batches.next(limit).await?;
         for mut batch in unsent.into_iter().flatten() {
             let is_small = batch.body.len() < SMALL_BYTES;
@@ -475,10 +478,10 @@ impl Replication {
                 if is_news {
                     self.waiters.marks_moved();
                     let (routes, peers) = (self.routes(), self.peers.load());
-                    let members = peers
-                        .iter()
-                        .skip(1)
-                        .filter(|peer| routes.topology.members.contains_key(&peer.id));
+                    let members = peers.iter().skip(1).filter(|peer| {
+                        !peer.ordered.is_complete()
+                            && routes.topology.members.contains_key(&peer.id)
+                    });
                     self.engine.set_everywhere(
                         members
                             .map(|peer| peer.ordered.acknowledged())

@@ -154,7 +154,9 @@ impl Forwarded {
         }
         let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));
         !Capability::LateNotices.is_in(self.to.0.version())
-            || origin.is_none_or(|peer| peer.has_paused())
+            || origin.is_none_or(|peer| {
+                peer.has_paused() || !peer.link().is_some_and(|it| it.is_watched())
+            })
     }
 
     /// Executes a command that may block, on this thread.
