@@ -8,6 +8,7 @@ pub mod node;
 mod obstacle;
 pub mod progress;
 pub mod recover;
+mod replica_sets;
 pub mod restart;
 mod status;
 pub mod survey;

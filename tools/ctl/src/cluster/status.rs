@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::info::Info;
 use super::layout::Layout;
+use super::replica_sets::{ReplicaSets, Survival};
 use super::survey::{self, survey};
 use super::table::Table;
 use super::topology::{Member, Topology};
@@ -41,6 +42,11 @@ pub fn status(question: &Question, output: &mut dyn Write) -> Result<ExitCode, E
         summary(&topology, &report, &answers).write(output)?;
         writeln!(output)?;
         nodes(&topology, &answers).write(output)?;
+        let sets = ReplicaSets::of(&topology, usize::MAX);
+        if (2..=topology.members.len()).contains(&sets.count()) {
+            writeln!(output)?;
+            sets.table().write(output)?;
+        }
     }
     Ok(report.exit_code())
 }
@@ -61,6 +67,8 @@ struct Report {
     not_ready: usize,
     /// How many more nodes may fail, at the node where that is lowest; `None` if none has told.
     tolerated_failures: Option<usize>,
+    /// The number of replicas of the database with the fewest; `None` if no node has told.
+    fewest_replicas: Option<usize>,
     /// Whether the topology can change: a majority of the members is connected.
     has_quorum: bool,
 }
@@ -88,8 +96,17 @@ impl Report {
             let tolerated = info.text("coterie_tolerated_failures").parse().ok();
             report.tolerated_failures =
                 tolerated.into_iter().chain(report.tolerated_failures).min();
+            report.fewest_replicas = info
+                .text("coterie_fewest_replicas")
+                .parse()
+                .ok()
+                .or(report.fewest_replicas);
         }
         report
+    }
+
+    fn survival(&self, topology: &Topology) -> Survival {
+        ReplicaSets::of(topology, self.fewest_replicas.unwrap_or(usize::MAX)).survival()
     }
 
     fn is_failing(&self) -> bool {
@@ -149,6 +166,17 @@ fn summary(topology: &Topology, report: &Report, answers: &Answers) -> Table {
     row("nodes", format!("{nodes}, {} not up", report.absent));
     if let Some(count) = report.tolerated_failures {
         row("tolerates", format!("the failure of {count} more"));
+    }
+    let sets = ReplicaSets::of(topology, usize::MAX);
+    row("survives", report.survival(topology).to_string());
+    if sets.count() > nodes && topology.moves.is_empty() {
+        let count = sets.count();
+        row(
+            "",
+            format!(
+                "{count} replica sets: after any upgrade is finalized, 'coterie-ctl cluster layout sharded' would merge them"
+            ),
+        );
     }
     if let Some(layout) = layout(topology, answers) {
         row("layout", layout.to_string());
@@ -238,6 +266,8 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
             "error": answer.as_ref().and_then(|it| it.as_ref().err()),
         })
     };
+    let sets = ReplicaSets::of(topology, usize::MAX);
+    let set = |(nodes, partitions)| json!({"nodes": nodes, "partitions": partitions});
     json!({
         "cluster": topology.cluster,
         "state": report.state(),
@@ -250,6 +280,8 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
         "unwritable": report.unwritable,
         "under_replicated": report.under_replicated,
         "tolerated_failures": report.tolerated_failures,
+        "survives": report.survival(topology),
+        "replica_sets": sets.listed().map(set).collect::<Value>(),
         "moving": topology.moves.len(),
         "waits": topology.waits(),
         "nodes": topology.members.iter().zip(answers).map(node).collect::<Value>(),

@@ -143,6 +143,7 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
     let obstacles = node.map(|it| obstacles_line(it, view));
     field("coterie_not_ready", &obstacles.unwrap_or_default());
     field("coterie_tolerated_failures", &view.tolerated_failures());
+    field("coterie_fewest_replicas", &view.fewest_replicas());
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);

@@ -110,18 +110,18 @@ impl ClusterView {
         topology.placements.iter().filter(is_needing).count()
     }
 
-    /// Returns how many more nodes can fail, whichever they are, before a partition has no majority in the database
-    /// with the fewest replicas.
+    /// Returns the number of replicas of the database with the fewest.
+    #[doc(hidden)]
+    pub fn fewest_replicas(&self) -> usize {
+        let policies = self.topology.policies.values().map(|it| it.replicas);
+        policies
+            .fold(self.topology.default_policy.replicas, u8::min)
+            .into()
+    }
+
+    /// Returns how many more nodes can fail, whichever they are, before a partition has no majority in that database.
     pub fn tolerated_failures(&self) -> usize {
-        let policies = self
-            .topology
-            .policies
-            .values()
-            .chain([&self.topology.default_policy]);
-        let count = policies
-            .map(|it| usize::from(it.replicas))
-            .min()
-            .unwrap_or(1);
+        let count = self.fewest_replicas();
         let spare = |placement: &Placement| {
             let replicas = placement.read_set(count);
             self.answering(replicas)
