@@ -41,6 +41,8 @@ pub struct Machine {
     pub down_until: Ms,
     pub frozen_until: Ms,
     pub slow_disk_until: Ms,
+    /// Whether no sync ends.
+    pub is_disk_stalled: bool,
     /// Until then, the consensus takes it for dead.
     pub uninformed_until: Ms,
     /// The process adopts it when it runs next.
@@ -86,6 +88,7 @@ impl Machine {
             down_until: 0,
             frozen_until: 0,
             slow_disk_until: 0,
+            is_disk_stalled: false,
             uninformed_until: 0,
             next_topology: None,
             number,
@@ -131,7 +134,7 @@ impl Machine {
             }
         }
         let packets = network.arrivals(self.number, now);
-        let is_synced = self.synced_at.take_if(|at| *at <= now).is_some();
+        let is_synced = !self.is_disk_stalled && self.synced_at.take_if(|at| *at <= now).is_some();
         let is_due = match &self.process {
             Some(process) => is_synced || !packets.is_empty() || now >= process.ran_until + IDLE,
             None => now >= self.down_until,

@@ -3,22 +3,48 @@
 use coterie_config::config::{Durability, Layout};
 use coterie_executor::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 
-use super::{DEFAULT_TIMEOUT, Flaw, simulate};
-use crate::simulation::world::two_phase::{Schedule, Seen};
+use super::{
+    DEFAULT_TIMEOUT, Flaw, OLD_FORMAT_EVERY, Run, few_seeds, is_found_by, simulate, sweep,
+};
+use crate::simulation::world::two_phase::{HOME, PARTICIPANT, Schedule, Seen};
 
-fn expect(flaw: Option<Flaw>, schedule: fn(Schedule) -> Seen, expected: &'static str) {
-    let verdict = simulate(0, flaw, move || {
-        match schedule(Schedule::new(DEFAULT_TIMEOUT)?)? {
+/// The seeds with which all participants vote at once, and with which the home decides, as before an upgrade is finalized.
+const PARALLEL: u64 = 0;
+const IN_TURN: u64 = OLD_FORMAT_EVERY - 1;
+
+const DURABILITIES: [Durability; 3] = [Durability::Always, Durability::Everysec, Durability::Os];
+
+type Steps = fn(Schedule) -> Seen;
+
+fn expect_with(
+    (seed, durability): (u64, Durability),
+    flaw: Option<Flaw>,
+    schedule: Steps,
+    expected: &'static str,
+) {
+    let verdict = simulate(seed, flaw, move || {
+        match schedule(Schedule::with(durability, DEFAULT_TIMEOUT)?)? {
             seen if seen == expected => Ok(Vec::new()),
             seen => Err(format!("{seen} instead of {expected}")),
         }
     });
-    assert_eq!(verdict.err(), None, "{flaw:?}");
+    assert_eq!(verdict.err(), None, "{flaw:?}, seed {seed}, {durability:?}");
 }
 
-fn reveals(flaw: Flaw, schedule: fn(Schedule) -> Seen, [right, wrong]: [&'static str; 2]) {
+fn expect(flaw: Option<Flaw>, schedule: Steps, expected: &'static str) {
+    expect_with((PARALLEL, Durability::Everysec), flaw, schedule, expected);
+    expect_with((IN_TURN, Durability::Always), flaw, schedule, expected);
+}
+
+fn reveals(flaw: Flaw, schedule: Steps, [right, wrong]: [&'static str; 2]) {
     expect(None, schedule, right);
     expect(Some(flaw), schedule, wrong);
+}
+
+/// The same for a rule of only one way to commit.
+fn reveals_in(seed: u64, flaw: Flaw, schedule: Steps, [right, wrong]: [&'static str; 2]) {
+    expect(None, schedule, right);
+    expect_with((seed, Durability::Everysec), Some(flaw), schedule, wrong);
 }
 
 #[test]
@@ -77,20 +103,77 @@ fn a_suspected_coordinator_cannot_commit_its_attempt() {
 }
 
 #[test]
-fn a_step_that_comes_after_the_question_of_a_participant_does_not_commit() {
-    for (flaw, expected) in [(None, "1 1"), (Some(Flaw::IgnoresFencingToken), "1 0")] {
-        let verdict = simulate(0, flaw, move || {
-            // With this failure timeout, the step waits for its link instead of going around it.
-            let seen = Schedule::new(2000)?.delay_the_step_of_the_home()?;
-            (seen == expected).then(Vec::new).ok_or(seen)
-        });
-        assert_eq!(verdict.err(), None, "{flaw:?}");
+fn a_transaction_waits_for_one_round_of_syncs_at_any_durability() {
+    for durability in DURABILITIES {
+        let schedule = Schedule::count_rounds_of_syncs;
+        expect_with((PARALLEL, durability), None, schedule, "2 Some(\"+OK\")");
+        expect_with((IN_TURN, durability), None, schedule, "1 None");
     }
 }
 
 #[test]
+fn transactions_share_their_packets() {
+    expect(None, Schedule::count_packets, "2");
+}
+
+#[test]
+fn calls_on_the_small_keys_of_a_script_take_no_round_trips() {
+    for (seed, expected) in [(PARALLEL, "11 11 11 true"), (IN_TURN, "11 11 11 false")] {
+        let schedule = Schedule::count_rounds_of_a_script;
+        expect_with((seed, Durability::Everysec), None, schedule, expected);
+    }
+}
+
+#[test]
+fn recovery_aborts_if_a_vote_is_missing() {
+    let schedule: Steps = |it| it.lose_the_message_to(PARTICIPANT, Executed);
+    reveals_in(PARALLEL, Flaw::CommitsUnprepared, schedule, ["0 0", "1 0"]);
+    expect(None, |it| it.lose_the_message_to(HOME, Executed), "0 0");
+}
+
+#[test]
+fn recovery_commits_what_one_participant_has_applied() {
+    for flaw in [Flaw::AbortsPrepared, Flaw::DropsEvidence] {
+        let schedule: Steps = |it| it.lose_the_message_to(HOME, Decided);
+        reveals_in(PARALLEL, flaw, schedule, ["1 1", "0 1"]);
+    }
+    expect(
+        None,
+        |it| it.lose_the_message_to(PARTICIPANT, Decided),
+        "1 1",
+    );
+}
+
+#[test]
+fn an_acknowledged_transaction_survives_the_loss_of_all_power() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            let schedule = Schedule::with(Durability::Everysec, DEFAULT_TIMEOUT)?;
+            let seen = schedule.cut_all_power_after_the_reply()?;
+            (seen == "1 1")
+                .then(Vec::new)
+                .ok_or(format!("lost: {seen}"))
+        })
+    };
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::SkipsPrepareSync, 1, &["lost"]);
+}
+
+#[test]
+fn a_scan_waits_for_prepared_transactions() {
+    let keys: Steps = |it| it.scan_before_the_changes_are_applied("KEYS new*");
+    reveals(Flaw::ScansPastIntents, keys, ["new{d}", ""]);
+    let scan: Steps = |it| {
+        let found = it.scan_before_the_changes_are_applied("SCAN 0 MATCH new* COUNT 999");
+        found.map(|it| it.contains("new").to_string())
+    };
+    reveals(Flaw::ScansPastIntents, scan, ["true", "false"]);
+}
+
+#[test]
 fn participants_learn_the_outcome_from_the_home() {
-    reveals(
+    reveals_in(
+        IN_TURN,
         Flaw::ForgetsDecisionEarly,
         |it| it.kill_the_coordinator(Decided, Layout::Sharded),
         ["1 1", "1 0"],
@@ -131,16 +214,11 @@ fn planted_decision_without_an_intent_loses_a_write() {
 
 #[test]
 fn a_transaction_is_whole_after_all_nodes_lose_power() {
-    let points = [(Prepared, "0 0"), (Decided, "1 1")];
-    let durabilities = [Durability::Always, Durability::Everysec, Durability::Os];
-    for (durability, (point, expected)) in durabilities
+    for settings in DURABILITIES
         .into_iter()
-        .flat_map(|it| points.map(|point| (it, point)))
+        .flat_map(|it| [(PARALLEL, it), (IN_TURN, it)])
     {
-        let verdict = simulate(0, None, move || {
-            let seen = Schedule::with(durability, DEFAULT_TIMEOUT)?.cut_all_power(point)?;
-            (seen == expected).then(Vec::new).ok_or(seen)
-        });
-        assert_eq!(verdict.err(), None, "{durability:?}, {point:?}");
+        expect_with(settings, None, |it| it.cut_all_power(Prepared), "0 0");
+        expect_with(settings, None, |it| it.cut_all_power(Decided), "1 1");
     }
 }

@@ -5,14 +5,14 @@ use std::sync::{Arc, OnceLock};
 use coterie_config::config::{Durability, Layout};
 use coterie_executor::executor::execute_one;
 use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::node::distributed::Breakpoint;
+use coterie_executor::node::distributed::{Breakpoint, Distributed};
 use coterie_protocol::OwnedRequest;
 
 use super::{Fault, Ms, World, machine_of};
 
 /// The machines that lead the keys `{b}` and `{d}`, and the third one.
-const HOME: usize = 0;
-const PARTICIPANT: usize = 1;
+pub const HOME: usize = 0;
+pub const PARTICIPANT: usize = 1;
 const COORDINATOR: usize = 2;
 
 const WRITE: &str = "MSET {b} 1 {d} 1";
@@ -26,11 +26,6 @@ pub type Seen = Result<String, String>;
 pub struct Schedule(World);
 
 impl Schedule {
-    pub fn new(failure_timeout: Ms) -> Result<Self, String> {
-        Self::of(World::of(3, 4, 1, failure_timeout))
-    }
-
-    /// The same with a given durability.
     pub fn with(durability: Durability, failure_timeout: Ms) -> Result<Self, String> {
         let mut world = World::of(3, 4, 1, failure_timeout);
         for machine in &mut world.machines {
@@ -125,24 +120,90 @@ impl Schedule {
         self.ask(HOME, READ)
     }
 
-    /// The participant prepares with its step, and asks the home before that has its own.
-    pub fn delay_the_step_of_the_home(mut self) -> Seen {
-        self.ask(COORDINATOR, "MSET {b} 0 {d} 0")?;
-        self.pass(100)?;
-        self.0.network.path(COORDINATOR, HOME).cut_until = self.0.now + 500;
-        let written = self.send(COORDINATOR, WRITE);
+    /// The coordinator dies once its messages after a point have reached only one of the leaders.
+    pub fn lose_the_message_to(mut self, machine: usize, point: Breakpoint) -> Seen {
+        let (owner, _) = self.pause(point, WRITE)?;
+        self.0.network.path(COORDINATOR, machine).cut_until = self.0.now + 40;
+        drop(owner);
         self.pass(30)?;
-        // The participant takes the coordinator for gone.
-        let coordinator = self.0.machines[COORDINATOR].process.as_ref();
-        (coordinator
-            .expect("it runs")
-            .node
-            .distributed
-            .running
-            .lock())
-        .clear();
-        self.wait(&written)?;
+        self.0.network.path(COORDINATOR, machine).lose_bytes();
+        self.kill(COORDINATOR, 10_000)?;
+        self.pass(300)?;
         self.ask(HOME, READ)
+    }
+
+    /// Returns the number of leaders that have voted before any sync has ended, and whether the client is answered after
+    /// those syncs without another.
+    pub fn count_rounds_of_syncs(mut self) -> Seen {
+        self.pass(200)?;
+        self.stall_disks(true);
+        let (owner, answer) = self.begin(Breakpoint::Decided, WRITE);
+        self.pass(40)?;
+        let has_voted = |(machine, key): &(usize, &str)| {
+            let process = self.0.machines[*machine].process.as_ref().expect("it runs");
+            let (store, id) = (process.node.engine.store(), self.0.partition_of(key));
+            (store.lock(id).intents_mut()).is_some_and(|it| it.logged().count() > 0)
+        };
+        let votes = [(HOME, "b"), (PARTICIPANT, "d")]
+            .into_iter()
+            .filter(has_voted)
+            .count();
+        self.stall_disks(false);
+        self.reach_breakpoint(&answer)?;
+        self.stall_disks(true);
+        drop(owner);
+        self.pass(60)?;
+        Ok(format!("{votes} {:?}", answer.get()))
+    }
+
+    /// Returns how many times as many packets six transactions at once take as one: 2 if that is less.
+    pub fn count_packets(mut self) -> Seen {
+        let mut packets_of = |count: usize| -> Result<usize, String> {
+            self.pass(200)?;
+            let before = self.0.network.packet_count;
+            let line = |number| format!("MSET {number}{{b}} 1 {number}{{d}} 1");
+            let answers = Vec::from_iter((0..count).map(|it| self.send(COORDINATOR, &line(it))));
+            answers.iter().try_for_each(|it| self.wait(it).map(drop))?;
+            Ok(self.0.network.packet_count - before)
+        };
+        let (one, six) = (packets_of(1)?, packets_of(6)?);
+        Ok(six.div_ceil(one).max(2).to_string())
+    }
+
+    /// Returns the reply of a script with twenty calls, and whether it has taken as few round trips as one with two.
+    pub fn count_rounds_of_a_script(mut self) -> Seen {
+        const DELAY: Ms = 10;
+        self.0.network.delay = DELAY;
+        let mut run = |calls: usize| -> Result<(String, Ms), String> {
+            self.pass(500)?;
+            let body = "redis.call('incr',KEYS[1])redis.call('incr',KEYS[2])".repeat(calls / 2);
+            let line = format!("EVAL {body}return(redis.call('get',KEYS[2])) 2 {{b}} {{d}}");
+            let began = self.0.now;
+            Ok((self.ask(COORDINATOR, &line)?, self.0.now - began))
+        };
+        let ((_, short), (reply, long)) = (run(2)?, run(20)?);
+        let values = self.ask(HOME, READ)?;
+        Ok(format!("{reply} {values} {}", long < short + 2 * DELAY))
+    }
+
+    /// Returns what a scan finds of a transaction that is committed, but not applied yet.
+    pub fn scan_before_the_changes_are_applied(mut self, line: &str) -> Seen {
+        let paused = self.pause(Breakpoint::Decided, "MSET {b} 1 new{d} 1")?;
+        let found = self.send(HOME, line);
+        self.pass(50)?;
+        self.resume(paused)?;
+        self.wait(&found)
+    }
+
+    /// All machines lose power right after the reply, which has had time to overtake their syncs.
+    pub fn cut_all_power_after_the_reply(mut self) -> Seen {
+        self.0.machines.iter_mut().for_each(|it| it.write_back());
+        self.stall_disks(true);
+        let written = self.send(COORDINATOR, WRITE);
+        self.pass(40)?;
+        self.stall_disks(false);
+        self.wait(&written)?;
+        self.lose_all_power()
     }
 
     pub fn kill_the_coordinator(mut self, point: Breakpoint, layout: Layout) -> Seen {
@@ -159,6 +220,10 @@ impl Schedule {
 
     pub fn cut_all_power(mut self, point: Breakpoint) -> Seen {
         let _paused = self.pause(point, WRITE)?;
+        self.lose_all_power()
+    }
+
+    fn lose_all_power(mut self) -> Seen {
         for machine in [HOME, PARTICIPANT, COORDINATOR] {
             self.inflict(Fault::PowerLoss, machine, 50);
         }
@@ -180,6 +245,10 @@ impl Schedule {
 
     fn pass(&mut self, length: Ms) -> Result<(), String> {
         (0..length).try_for_each(|_| self.0.step())
+    }
+
+    fn stall_disks(&mut self, are_stalled: bool) {
+        (self.0.machines.iter_mut()).for_each(|it| it.is_disk_stalled = are_stalled);
     }
 
     /// Kills a machine, and waits for the failover.
@@ -233,20 +302,28 @@ impl Schedule {
 
     /// Begins a transaction that stays at a point while the first result lives.
     fn pause(&mut self, point: Breakpoint, line: &str) -> Result<(Arc<()>, Answer), String> {
-        let node = self.0.machines[COORDINATOR]
-            .process
-            .as_ref()
-            .expect("it runs")
-            .node
-            .clone();
+        let (owner, answer) = self.begin(point, line);
+        self.reach_breakpoint(&answer)?;
+        Ok((owner, answer))
+    }
+
+    fn begin(&mut self, point: Breakpoint, line: &str) -> (Arc<()>, Answer) {
         let owner = Arc::new(());
-        *node.distributed.breakpoint.lock() = Some((point, Arc::downgrade(&owner) as _));
-        let answer = self.send(COORDINATOR, line);
-        while node.distributed.breakpoint.lock().is_some() {
-            assert!(!self.0.is_overdue(), "{line}: {answer:?}");
+        *self.coordinator().breakpoint.lock() = Some((point, Arc::downgrade(&owner) as _));
+        (owner, self.send(COORDINATOR, line))
+    }
+
+    fn reach_breakpoint(&mut self, answer: &Answer) -> Result<(), String> {
+        while self.coordinator().breakpoint.lock().is_some() {
+            assert!(!self.0.is_overdue(), "{answer:?}");
             self.0.step()?;
         }
-        Ok((owner, answer))
+        Ok(())
+    }
+
+    fn coordinator(&self) -> &Distributed {
+        let process = self.0.machines[COORDINATOR].process.as_ref();
+        &process.expect("it runs").node.distributed
     }
 
     fn resume(&mut self, (owner, answer): (Arc<()>, Answer)) -> Seen {

@@ -64,14 +64,16 @@ const CASES: &[&str] = &[
      XREADGROUP GROUP g c STREAMS a b > >; COPY a b REPLACE; XREADGROUP GROUP g c STREAMS b a > >; XPENDING b g",
 ];
 
+/// A script that runs its arguments as commands.
+const EACH_LINE: &str = "local all = {} for i, line in ipairs(ARGV) do local words = {} \
+    for word in line:gmatch('%S+') do words[#words + 1] = word end all[i] = redis.pcall(unpack(words)) end return all";
+
 /// Runs commands one by one, as a transaction, or from a script that declares one key.
 fn play(client: &mut Connection, lines: &[&str], way: usize) -> Vec<Reply> {
-    const SCRIPT: &str = "local all = {} for i, line in ipairs(ARGV) do local words = {} \
-        for word in line:gmatch('%S+') do words[#words + 1] = word end all[i] = redis.pcall(unpack(words)) end return all";
     let mut replies = match way {
         0 => lines.iter().map(|line| client.run(line)).collect(),
         1 => exec(client, lines).items(),
-        _ => vec![client.call(&[&["EVAL", SCRIPT, "1", "a"], lines].concat())],
+        _ => vec![client.call(&[&["EVAL", EACH_LINE, "1", "a"], lines].concat())],
     };
     for key in ["a", "b", "c", "d"] {
         replies.extend(["TYPE", "PEXPIRETIME"].map(|name| client.call(&[name, key])));
@@ -160,6 +162,60 @@ fn long_scripts_see_their_changes_and_can_be_rolled_back() {
         assert_eq!(ours, expected);
     }
     cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn scripts_answer_on_fetched_keys_as_on_one_node() {
+    let (cluster, server, long) = (sharded(), Server::subject(), "k".repeat(100));
+    let swollen = format!(
+        "RPUSH {long} 1; DEL {long}; RPUSH {long}{}; LLEN {long}; LPOP {long}",
+        " x".repeat(700)
+    );
+    let cases = [
+        "SET a 1; INCR a; APPEND a x; INCR a; STRLEN a; INCRBY b 5; MGET a b c; DEL b c; EXISTS a b; TYPE a; LPUSH a 1",
+        "RPUSH a 1 2 3; LPUSH a 0; LMOVE a b LEFT RIGHT; LREM a 0 2; LTRIM a 0 0; RPOP a; LLEN a; LINSERT b BEFORE 0 x; LRANGE b 0 -1",
+        "HSET a f 1 g 2; HINCRBY a f 2; HDEL a g; SADD b 1 2; SREM b 1; ZADD c 1 x 2 y; ZINCRBY c 5 x; ZPOPMIN c; HGETALL a",
+        "INCR a; PEXPIREAT a 9000000000000; INCR a; INCR b; SELECT 1; INCR b; SELECT 0; GET b; RENAME b c; GET b; GET c",
+        "SET a 1; XREADGROUP GROUP g c STREAMS a b > >",
+        &swollen,
+    ];
+    let keys = ["a", "b", "c", &long];
+    for (number, case) in cases.into_iter().enumerate() {
+        let request = [
+            &["EVAL", EACH_LINE, "4"],
+            &keys[..],
+            &Vec::from_iter(case.split("; ")),
+        ]
+        .concat();
+        let [ours, expected] = [cluster.client(number % 3), server.connect()].map(|mut client| {
+            client.expect_ok("FLUSHALL");
+            // The second run fetches what the first has left.
+            let mut replies = vec![client.call(&request), client.call(&request)];
+            for key in keys {
+                replies.extend(["TYPE", "PEXPIRETIME"].map(|name| client.call(&[name, key])));
+            }
+            (
+                replies,
+                ["GET a", "LRANGE b 0 -1", "ZRANGE c 0 -1 WITHSCORES"].map(|it| client.run(it)),
+            )
+        });
+        assert_eq!(ours, expected, "{case}");
+    }
+    cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn a_write_to_all_replicas_can_be_read_from_any() {
+    let cluster = sharded();
+    let mut client = cluster.client(0);
+    client.expect_ok("COTERIE.CONSISTENCY WRITE all READ one");
+    for number in 0..50 {
+        client.expect_ok(&format!("MSET a {number} b {number} c {number} d {number}"));
+        assert_eq!(
+            texts(&client.run("MGET a b c d")),
+            format!("{number} ").repeat(4).trim_end()
+        );
+    }
 }
 
 #[test]

@@ -189,11 +189,13 @@ fn a_promotion_commits_decided_transactions_and_aborts_the_others() {
     client(&primary).expect_ok("MSET a 0 b 0 c 0 d 0 1{a} 0 1{b} 0");
     let _copied = pause(&primary, "DECIDED", &["INCR 1{a}", "INCR 1{b}"]);
     follow(&standby, &primary);
-    let _decided = pause(&primary, "DECIDED", &["INCR a", "INCR b"]);
+    // Its home stages so much that it decides after the others. The first one has only its votes.
+    let large = format!("SET 2{{b}} {}", "x".repeat(100_000));
+    let _decided = pause(&primary, "DECIDED", &["INCR a", "INCR b", &large]);
     let _prepared = pause(&primary, "PREPARED", &["INCR c", "INCR d"]);
     caught_up(&primary);
     let values = |side: &Cluster| texts(&client(side).run("MGET 1{a} 1{b} a b c d"));
-    assert_eq!(values(&standby), "0 1 0 1 0 0");
+    assert_eq!(values(&standby), "0 0 0 1 0 0");
     play(&mut client(&standby), "SAVE");
     standby.kill(0);
     standby.restart(0);

@@ -86,8 +86,16 @@ pub enum Flaw {
     ExpiresWhilePrepared,
     /// X8: a read of several partitions takes whatever each has at its moment.
     ReadsOnce,
-    /// X11: a transaction commits although its home may have told a participant that it has aborted.
-    IgnoresFencingToken,
+    /// X10: followers acknowledge a prepare before they have synced it.
+    SkipsPrepareSync,
+    /// X11: recovery commits a transaction without asking its participants.
+    CommitsUnprepared,
+    /// X11: recovery aborts a transaction that all participants have prepared.
+    AbortsPrepared,
+    /// X12: a participant forgets a transaction when it applies it.
+    DropsEvidence,
+    /// X13: a scan does not wait for prepared transactions.
+    ScansPastIntents,
     /// R16: a pipelined write is executed although the one before it was not.
     IgnoresPredecessor,
     /// G1: a follower logs each section of a transaction as a record of its own.

@@ -82,14 +82,7 @@ impl Engine {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() || !guard.merged().is_empty() {
-                intents.extend(
-                    guard
-                        .intents_mut()
-                        .map(std::mem::take)
-                        .unwrap_or_default()
-                        .all
-                        .into_values(),
-                );
+                intents.extend(guard.intents_mut().map(std::mem::take));
                 guard.go_alone();
                 was_member = true;
                 self.log_ordered(&mut guard, COPY, &[]);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
+use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -20,8 +20,15 @@ const CONTENDED_FOR: Duration = Duration::from_millis(250);
 /// A leader's term, and a version of its partition.
 pub(crate) type Progress = (u64, u64);
 
-/// The request that tells a home to forget a decision, and the attempt that ends with it.
-type Forget = (OwnedRequest, Arc<Running>);
+/// What is left to do for a committed attempt.
+pub(crate) struct Cleanup {
+    pub id: u64,
+    /// Recovery leaves it alone while this is held.
+    pub attempt: Option<Arc<Running>>,
+    /// A key of its home, and of each participant that waits for the home's decision.
+    pub home: Vec<u8>,
+    pub unfinished: Vec<Vec<u8>>,
+}
 
 pub struct Distributed {
     /// The attempts that this node coordinates.
@@ -31,10 +38,12 @@ pub struct Distributed {
     pub has_intents: Box<[AtomicBool]>,
     /// For each partition, how far it had come at the last snapshot read.
     pub progress: Mutex<Vec<Progress>>,
-    /// For each partition, the result of this node's latest steps there.
-    observed: Mutex<Vec<Observed>>,
-    /// The requests that will tell homes to forget decisions, by database.
-    pub(crate) to_forget: Mutex<BTreeMap<DatabaseId, Vec<Forget>>>,
+    /// For each partition, the term in which this node has last searched it for intents as its leader.
+    pub(crate) searched_terms: Box<[AtomicU64]>,
+    /// For each partition, when a step of this node has last met a lock there.
+    conflicts: Mutex<Vec<Option<Instant>>>,
+    /// The committed attempts whose intents will be ended together, by database.
+    pub(crate) cleanups: Mutex<BTreeMap<DatabaseId, Vec<Cleanup>>>,
     /// The queues of blocked clients, by a hash of what they wait for.
     pub queues: Mutex<BTreeMap<u128, Weak<Semaphore>>>,
     /// Attempts that have succeeded, and that were aborted.
@@ -56,12 +65,6 @@ impl Drop for Running {
     }
 }
 
-#[derive(Clone, Copy, Default)]
-struct Observed {
-    fencing_token: Option<u64>,
-    conflict_at: Option<Instant>,
-}
-
 /// A point at which a test can pause a coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Breakpoint {
@@ -77,8 +80,9 @@ impl Distributed {
             scripts: Semaphore::new(SCRIPTS_MAX),
             has_intents: (0..partitions).map(|_| AtomicBool::new(false)).collect(),
             progress: Mutex::new(vec![(0, 0); partitions.into()]),
-            observed: Mutex::new(vec![Observed::default(); partitions.into()]),
-            to_forget: Mutex::default(),
+            searched_terms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+            conflicts: Mutex::new(vec![None; partitions.into()]),
+            cleanups: Mutex::default(),
             queues: Mutex::default(),
             commits: AtomicU64::new(0),
             aborts: AtomicU64::new(0),
@@ -101,26 +105,18 @@ impl Distributed {
         self.has_intents.iter().any(|it| it.load(Ordering::Relaxed))
     }
 
-    /// Returns the fencing token that a partition's leader has told last (X11).
-    pub(crate) fn fencing_token(&self, partition: PartitionId) -> Option<u64> {
-        self.observed.lock()[partition.index()].fencing_token
-    }
-
-    pub(crate) fn note_fencing_token(&self, partition: PartitionId, token: Option<u64>) {
-        self.observed.lock()[partition.index()].fencing_token = token;
-    }
-
     /// Returns whether a step has lately met a lock in one of these partitions.
     pub(crate) fn is_contended(&self, partitions: &[PartitionId]) -> bool {
-        let observed = self.observed.lock();
-        let conflicts = (partitions.iter()).filter_map(|it| observed[it.index()].conflict_at);
-        conflicts
-            .max()
-            .is_some_and(|at| at.elapsed() < CONTENDED_FOR)
+        let conflicts = self.conflicts.lock();
+        let latest = partitions
+            .iter()
+            .filter_map(|it| conflicts[it.index()])
+            .max();
+        latest.is_some_and(|at| at.elapsed() < CONTENDED_FOR)
     }
 
     pub(crate) fn note_conflict(&self, partition: PartitionId) {
-        self.observed.lock()[partition.index()].conflict_at = Some(Instant::now());
+        self.conflicts.lock()[partition.index()] = Some(Instant::now());
     }
 
     /// Returns the queue of the clients that wait for the same keys. It has one permit.
@@ -134,6 +130,10 @@ impl Distributed {
                 queues.insert(hash, Arc::downgrade(&queue));
                 queue
             })
+    }
+
+    pub(crate) fn pauses_at(&self, point: Breakpoint) -> bool {
+        (self.breakpoint.lock().as_ref()).is_some_and(|it| it.0 == point)
     }
 
     /// Pauses at a breakpoint, if that is set.

@@ -21,19 +21,18 @@ use crate::executor::reply::Reply;
 use crate::executor::routing::router::MOVING;
 use crate::executor::routing::whole_replica::WholeReplica;
 use crate::executor::session::Origin;
-use crate::executor::{CommandError, Control, Deferred, Walked, consensus, reply_limit};
+use crate::executor::{
+    CommandError, Control, Deferred, Walked, consensus, distributed, reply_limit,
+};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::ordered::{Leader, Ticket};
 use crate::seams::plant;
-use crate::store::intents::Phase;
 
 /// The internal command for a node's share: the id of the index, the milliseconds left or 0, and the question's words.
 pub const SHARE: &str = "coterie.search";
 /// Size of a question or of answers from which they are parsed on a thread of their own.
 pub const BRIEF_BYTES: usize = 128 << 10;
-/// Interval at which a query looks whether prepared transactions have ended.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
 
 /// A question of a client.
 pub struct Inquiry {
@@ -336,30 +335,10 @@ async fn is_committed(walked: &Walked) -> bool {
 /// Waits for the distributed transactions that are prepared now. Their clients may have been answered already (Q6).
 async fn await_prepared(node: &Node, task: &Task) -> Result<(), Interrupt> {
     plant!(QueriesPastIntents, return Ok(()));
-    let (store, index) = (node.engine.store(), &task.index);
-    let prepared_in = |id: PartitionId| {
-        let mut partition = store.lock_briefly(id)?;
-        let intents = partition.intents_mut().into_iter().flat_map(|it| &it.all);
-        let prepared = intents.filter(|(_, intent)| {
-            matches!(intent.phase, Phase::Prepared { .. })
-                && intent.changes.iter().any(|(key, databases)| {
-                    databases.contains_key(&index.database) && index.subscription.covers(key)
-                })
-        });
-        Some(Vec::from_iter(prepared.map(|(owner, _)| *owner)))
+    let partitions = node.engine.store().ids().filter(|id| task.includes(*id));
+    let is_read = |database, key: &[u8]| {
+        database == task.index.database && task.index.subscription.covers(key)
     };
-    for id in store.ids().filter(|id| task.includes(*id)) {
-        let mut awaited: Option<Vec<u64>> = None;
-        loop {
-            if let Some(present) = prepared_in(id) {
-                let awaited = awaited.get_or_insert_with(|| present.clone());
-                if !awaited.iter().any(|it| present.contains(it)) {
-                    break;
-                }
-            }
-            Pace::until(task.deadline).check()?;
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    }
-    Ok(())
+    let check = || Pace::until(task.deadline).check();
+    distributed::await_prepared(node, partitions, is_read, check).await
 }

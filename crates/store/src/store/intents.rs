@@ -3,6 +3,11 @@
 //! An active intent exists only in the leader's memory. The others are logged as [`Effect::Operation`]s of a reserved origin,
 //! so they reach followers, checkpoints and new replicas together with the table of requests.
 
+#[cfg(test)]
+mod model;
+#[doc(hidden)]
+pub mod status;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,6 +20,7 @@ use super::effect::{
 };
 pub use super::staged_events::Event;
 use super::{Entry, Half};
+use status::Status;
 
 /// Origin and kind that no request has.
 const ORIGIN: Actor = Actor(u16::MAX);
@@ -22,6 +28,21 @@ const KIND: OperationKind = OperationKind {
     again: false,
     many: true,
 };
+
+/// What the effect of an intent tells readers that don't decode its state. It takes the place of a request's watermark.
+#[derive(Clone, Copy)]
+enum Mark {
+    Plain = 0,
+    Abort = 1,
+    /// It needs no sync of its own (X12).
+    Unsynced = 2,
+}
+
+impl Mark {
+    fn is_on(self, effect: &Effect<'_>) -> bool {
+        matches!(effect, Effect::Operation { settled, .. } if *settled == self as u64)
+    }
+}
 
 /// One attempt at a distributed transaction.
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
@@ -207,47 +228,54 @@ impl Intent {
         }
     }
 
-    /// Returns whether a change logs a phase of any intent. Replicas sync such a change before they acknowledge it (X10).
+    /// Returns whether a change logs a phase of an intent that replicas sync before they acknowledge it (X10).
     pub fn is_among(effects: &[u8]) -> bool {
+        crate::seams::plant!(SkipsPrepareSync, return false);
         let mut effects = Effects::new(DatabaseId::DEFAULT, effects).map_while(Result::ok);
-        effects.any(|(_, effect)| Self::owner_in(&effect).is_some())
+        effects.any(|(_, it)| Self::owner_in(&it).is_some() && !Mark::Unsynced.is_on(&it))
     }
 
     /// Returns the effect that stores its encoded state, or removes it if that is empty.
     pub fn effect<'a>(&'a self, state: &'a [u8]) -> Effect<'a> {
-        self.operation(state, false)
+        operation(self.owner.id, &self.anchor, state, Mark::Plain)
     }
 
     /// Returns the effect that removes it. A standby has to tell an abort from a commit, which waits for its decision.
     pub fn end(&self, commits: bool) -> Effect<'_> {
-        self.operation(&[], !commits)
+        let mark = if commits { Mark::Plain } else { Mark::Abort };
+        operation(self.owner.id, &self.anchor, &[], mark)
     }
 
     /// Returns whether such an effect is that of an abort.
     pub fn is_abort(end: &Effect<'_>) -> bool {
-        matches!(end, Effect::Operation { settled: 1, .. })
+        Mark::Abort.is_on(end)
     }
+}
 
-    fn operation<'a>(&'a self, state: &'a [u8], aborts: bool) -> Effect<'a> {
-        Effect::Operation {
-            key: &self.anchor,
-            id: OperationId {
-                origin: ORIGIN,
-                number: self.owner.id,
-            },
-            settled: aborts.into(),
-            kind: KIND,
-            reply: state,
-        }
+/// Returns the effect that records that the partition of a key has no intent of a transaction (X5).
+#[doc(hidden)]
+pub fn absence(id: u64, key: &[u8]) -> Effect<'_> {
+    operation(id, key, &[], Mark::Abort)
+}
+
+fn operation<'a>(id: u64, key: &'a [u8], state: &'a [u8], mark: Mark) -> Effect<'a> {
+    Effect::Operation {
+        key,
+        id: OperationId {
+            origin: ORIGIN,
+            number: id,
+        },
+        settled: mark as u64,
+        kind: KIND,
+        reply: state,
     }
 }
 
 /// Names the phase that an effect records, if it is about an intent.
 pub fn logged_phase(effect: &Effect<'_>) -> Option<&'static str> {
-    let mut intents = Intents::default();
-    let is_intent = intents.note(effect);
-    is_intent.then(|| match intents.all.values().next().map(|it| &it.phase) {
-        Some(Phase::Committed { .. }) => "committed",
+    Some(match Status::logged_by(effect)?.1.map(|it| it.1) {
+        Some(Status::Decided { .. }) => "committed",
+        Some(Status::Applied { .. } | Status::HomeApplied { .. }) => "applied",
         Some(_) => "prepared",
         None => "finished",
     })
@@ -262,6 +290,8 @@ pub struct Intents {
     pub all: BTreeMap<u64, Intent>,
     /// In their order of arrival.
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
+    /// The status of each logged one.
+    statuses: BTreeMap<u64, Status>,
     fencing_token: Option<u64>,
     memory: BTreeMap<u64, Memory>,
 }
@@ -315,12 +345,27 @@ impl Intents {
 
     /// Applies an effect if it is about an intent. Returns whether it is.
     pub(super) fn note(&mut self, effect: &Effect<'_>) -> bool {
-        match Intent::decode(effect) {
-            Some((id, Some(intent))) => drop(self.all.insert(id, intent)),
+        match Status::logged_by(effect) {
+            Some((id, Some((intent, status)))) => {
+                self.all.insert(id, intent);
+                self.statuses.insert(id, status);
+            }
             Some((id, None)) => drop(self.remove(id)),
             None => return false,
         }
         true
+    }
+
+    /// Returns the status of a transaction; `None` unless it is logged here.
+    #[doc(hidden)]
+    pub fn status(&self, id: u64) -> Option<&Status> {
+        self.statuses.get(&id)
+    }
+
+    /// Returns the logged intents.
+    #[doc(hidden)]
+    pub fn logged(&self) -> impl Iterator<Item = (&Intent, &Status)> {
+        (self.statuses.iter()).filter_map(|(id, status)| Some((self.all.get(id)?, status)))
     }
 
     /// Returns whether any is active or prepared.
@@ -332,6 +377,7 @@ impl Intents {
     pub fn remove(&mut self, id: u64) -> Option<Intent> {
         self.waiters.remove(&id);
         self.memory.remove(&id);
+        self.statuses.remove(&id);
         self.all.remove(&id)
     }
 
@@ -342,12 +388,12 @@ impl Intents {
         }
     }
 
-    /// Returns a number that stays the same for as long as this replica leads, and [fences](Self::fence) nothing (X11).
+    /// Returns a number that stays the same for as long as this replica leads, and [fences](Self::fence) nothing.
     pub fn fencing_token(&mut self) -> u64 {
         *(self.fencing_token).get_or_insert_with(|| crate::seams::random_range(0..u64::MAX))
     }
 
-    /// Keeps a transaction from committing here unless it has, even if a copy of its first message is still under way.
+    /// Keeps a transaction from preparing or committing here unless it has (X5).
     pub fn fence(&mut self, id: u64) {
         self.abort_if_active(id);
         if !self.all.contains_key(&id) {
@@ -360,7 +406,7 @@ impl Intents {
     pub fn abort_active(&mut self) {
         self.fencing_token = None;
         if !self.all.is_empty() {
-            crate::seams::plant!(ForgetsPrepared, self.all.clear());
+            crate::seams::plant!(ForgetsPrepared, *self = Intents::default());
             self.all.retain(|_, intent| !intent.is_active());
             self.memory.retain(|id, _| self.all.contains_key(id));
             self.waiters.clear();
@@ -369,9 +415,9 @@ impl Intents {
 
     /// Appends the logged intents as effects.
     pub(super) fn encode_all(&self, out: &mut Vec<u8>) {
-        for intent in self.all.values().filter(|it| !it.is_active()) {
+        for (intent, status) in self.logged() {
             encode_database(intent.database, out);
-            intent.effect(&intent.encode()).encode(out);
+            intent.effect(&status.encode(intent)).encode(out);
         }
     }
 }

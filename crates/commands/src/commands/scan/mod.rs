@@ -15,11 +15,14 @@ use std::time::Duration;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use super::value::kind_name;
 use crate::executor::Walked;
 use crate::executor::call::at_once;
+use crate::executor::distributed::{await_prepared, may_have_prepared};
 use crate::executor::forward::scatter::{self, Share, replies_of};
+use crate::executor::forward::time_limit::time_limit;
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::{Refusal, Status, encoded, error};
 use crate::executor::reply_limit;
@@ -147,6 +150,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         limit: limit_of(control),
         filter,
         whole: WholePartitions::new(control.node, &control.session.origin),
+        node: control.transaction.is_none().then(|| control.node.clone()),
         resp: control.session.origin.resp,
     };
     let asked = scatter::asked_for(control.node, control.session);
@@ -249,6 +253,8 @@ struct Slice {
     filter: Filter,
     /// Which node answers for each partition; `None` if this node answers for all.
     whole: Option<WholePartitions>,
+    /// This node, unless the scan is part of a transaction.
+    node: Option<Arc<Node>>,
     resp: RespVersion,
 }
 
@@ -261,6 +267,11 @@ impl Slice {
         whole.filter(|it| !it.is_here(partition)).map(|_| partition)
     }
 
+    /// Returns whether the scan may enter a partition only in its next call, which waits for prepared transactions there.
+    fn ends_before(&self, partition: Option<PartitionId>) -> bool {
+        (self.node.as_ref().zip(partition)).is_some_and(|(node, id)| may_have_prepared(node, id))
+    }
+
     async fn of<V: View>(mut self, mut walk: Walk<V>) -> Vec<u8> {
         let mut elements = Vec::new();
         let mut memory = std::mem::take(&mut self.memory);
@@ -270,6 +281,7 @@ impl Slice {
         let mut left = self.count;
         let mut turn = Turn::begin();
         for _ in 0..self.count.saturating_mul(STEPS_PER_KEY).max(STEPS_MIN) {
+            let before = walk.partition();
             let visited = walk.step(left.min(SLICE), |entry| {
                 if self.filter.accepts(entry) {
                     names.bulk(entry.key());
@@ -277,7 +289,8 @@ impl Slice {
                 }
             });
             left = left.saturating_sub(visited);
-            if left == 0 || walk.is_over() || self.elsewhere(&walk).is_some() {
+            let is_held_up = || walk.partition() != before && self.ends_before(walk.partition());
+            if left == 0 || walk.is_over() || self.elsewhere(&walk).is_some() || is_held_up() {
                 break;
             }
             turn.end_if_long().await;
@@ -337,13 +350,30 @@ fn leased<F: Future<Output = Vec<u8>> + Send + 'static>(
         return Box::pin(reply);
     };
     let (asked, resp) = (asked(control), control.session.origin.resp);
+    let (node, database) = (control.node.clone(), control.session.origin.database);
     Box::pin(async move {
         // In this order: a partition that this node has just lost takes no lease.
-        match whole.confirm_leases(asked).await && whole.is_still_here(&needed) {
+        let is_current = whole.confirm_leases(asked).await
+            && (whole.accepts_stale() || outlast_prepared(&node, &needed, database).await)
+            && whole.is_still_here(&needed);
+        match is_current {
             true => data.confirm(reply.await).await,
             false => error(resp, &MOVING.to_line()),
         }
     })
+}
+
+/// Waits for prepared transactions (X13). Returns `false` in time for the node that asks to try again.
+async fn outlast_prepared(node: &Node, partitions: &[PartitionId], database: DatabaseId) -> bool {
+    let deadline = Instant::now() + time_limit(node, 0) / 4;
+    let check = || (Instant::now() < deadline).then_some(()).ok_or(());
+    let wait = await_prepared(
+        node,
+        partitions.iter().copied(),
+        |id, _| id == database,
+        check,
+    );
+    wait.await.is_ok()
 }
 
 /// Returns the partitions that a command covers.

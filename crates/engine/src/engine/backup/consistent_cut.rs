@@ -1,6 +1,6 @@
 //! Finds where the histories of a backup must end so that each distributed transaction is restored whole or not at all (X9).
 //!
-//! Leaders are cut at different moments, and their clocks differ. A decision whose prepare is beyond the cut is therefore
+//! Leaders are cut at different moments, and their clocks differ. A commit whose prepare is beyond the cut is therefore
 //! left out with all that follows it in its partition, and so is the end of an intent whose decision is beyond the cut.
 //! Causes precede their effects in real time, so no history goes back further than the moment of the earliest cut.
 
@@ -13,7 +13,7 @@ use super::{Change, Item};
 use crate::engine::records::Payload;
 use crate::store::Half;
 use crate::store::effect::Effects;
-use crate::store::intents::{Intent, Phase};
+use crate::store::intents::status::{Evidence, Status, committed};
 
 /// What a change says of the distributed transaction with this id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -26,20 +26,32 @@ pub enum TransactionRecord {
     Decided(u64),
     /// A participant has applied or dropped its changes, or the home has forgotten it.
     Ended(u64),
+    /// Its home has voted for it, and needs the votes of this many other participants.
+    #[doc(hidden)]
+    HomePrepared(u64, usize),
+    /// A participant has applied its changes before the decision.
+    #[doc(hidden)]
+    Applied(u64),
 }
 
 impl TransactionRecord {
     /// Finds it among the effects of a change.
     pub(in crate::engine) fn among(effects: &[u8]) -> Option<Self> {
-        let (id, intent) = Effects::new(DatabaseId::DEFAULT, effects)
+        let (id, logged) = Effects::new(DatabaseId::DEFAULT, effects)
             .of(Half::Ordered)
             .map_while(Result::ok)
-            .find_map(|(_, effect)| Intent::decode(&effect))?;
-        Some(match intent.map(|it| it.phase) {
-            Some(Phase::Committed { .. }) => Self::Decided(id),
-            Some(_) => Self::Prepared(id),
-            None => Self::Ended(id),
-        })
+            .find_map(|(_, effect)| Status::logged_by(&effect))?;
+        Some(logged.map_or(Self::Ended(id), |(_, status)| Self::with(id, &status)))
+    }
+
+    /// Returns the one that gives a transaction a status.
+    pub(in crate::engine) fn with(id: u64, status: &Status) -> Self {
+        match status {
+            Status::Active | Status::Prepared { .. } => Self::Prepared(id),
+            Status::HomePrepared { participants } => Self::HomePrepared(id, participants.len()),
+            Status::Applied { .. } | Status::HomeApplied { .. } => Self::Applied(id),
+            Status::Decided { .. } => Self::Decided(id),
+        }
     }
 
     pub(in crate::engine) fn of(item: &Item<'_>) -> Option<Self> {
@@ -53,17 +65,37 @@ impl TransactionRecord {
     /// Returns the records that must be restored if this one is.
     fn cause(self) -> Option<Self> {
         match self {
-            Self::Prepared(_) => None,
-            Self::Decided(id) => Some(Self::Prepared(id)),
+            Self::Prepared(_) | Self::HomePrepared(..) => None,
+            Self::Applied(id) | Self::Decided(id) => Some(Self::Prepared(id)),
             Self::Ended(id) => Some(Self::Decided(id)),
+        }
+    }
+
+    /// Returns the form in which it is the [cause](Self::cause) of others.
+    fn as_cause(self) -> Self {
+        match self {
+            Self::HomePrepared(id, _) => Self::Prepared(id),
+            other => other,
+        }
+    }
+
+    fn evidence(self) -> Option<(u64, Evidence)> {
+        match self {
+            Self::Prepared(id) => Some((id, Evidence::Vote)),
+            Self::HomePrepared(id, others) => Some((id, Evidence::HomeVote { others })),
+            Self::Applied(id) | Self::Decided(id) => Some((id, Evidence::Commit)),
+            Self::Ended(_) => None,
         }
     }
 }
 
 impl Change<'_> {
-    /// Returns what it says of a distributed transaction.
+    /// Returns what it says of a distributed transaction, as far as a cut before it depends on that.
     pub fn transaction_record(&self) -> Option<TransactionRecord> {
-        TransactionRecord::of(&Item::split(self.item)?.0)
+        match TransactionRecord::of(&Item::split(self.item)?.0)? {
+            TransactionRecord::Applied(_) => None,
+            record => Some(record.as_cause()),
+        }
     }
 }
 
@@ -74,8 +106,16 @@ pub struct Trace {
     /// How many of them the base may include, and how many precede the time to restore.
     pub(in crate::engine) in_base: usize,
     pub(in crate::engine) kept: usize,
-    /// The transactions whose decisions the base holds.
-    pub(in crate::engine) decided: Vec<u64>,
+    /// The intents that the base holds.
+    pub(in crate::engine) base: Vec<TransactionRecord>,
+}
+
+impl Trace {
+    /// Returns what its restored part says of each transaction. The base and the history may have the same record.
+    fn evidence(&self) -> BTreeSet<(u64, Evidence)> {
+        let restored = self.base.iter().chain(&self.records[..self.kept]);
+        restored.filter_map(|it| it.evidence()).collect()
+    }
 }
 
 /// The latest ends of all histories that split no distributed transaction.
@@ -108,7 +148,7 @@ impl ConsistentCut {
             .iter()
             .any(|it| !matches!(it, TransactionRecord::Ended(_)));
         while let Some(record) = left_out.pop() {
-            for (partition, index) in dependents.remove(&record).unwrap_or_default() {
+            for (partition, index) in dependents.remove(&record.as_cause()).unwrap_or_default() {
                 let trace = &mut traces[partition];
                 if index < trace.in_base {
                     is_exact = false;
@@ -118,21 +158,9 @@ impl ConsistentCut {
                 }
             }
         }
-        let mut committed = BTreeSet::new();
-        for trace in &traces {
-            committed.extend(trace.decided.iter().copied());
-            committed.extend(
-                trace.records[..trace.kept]
-                    .iter()
-                    .filter_map(|it| match it {
-                        TransactionRecord::Decided(id) => Some(*id),
-                        _ => None,
-                    }),
-            );
-        }
         ConsistentCut {
             kept: traces.iter().map(|it| it.kept).collect(),
-            committed,
+            committed: committed(traces.iter().flat_map(Trace::evidence)),
             is_exact,
             leaves_out_any,
         }
@@ -152,7 +180,7 @@ impl ConsistentCut {
 
 #[cfg(test)]
 mod tests {
-    use super::TransactionRecord::{Decided, Ended, Prepared};
+    use super::TransactionRecord::{Applied, Decided, Ended, HomePrepared, Prepared};
     use super::*;
 
     fn trace(records: &[TransactionRecord], kept: usize) -> Trace {
@@ -178,6 +206,24 @@ mod tests {
     fn an_abort_does_not_depend_on_a_late_prepare() {
         let traces = vec![trace(&[Prepared(1), Ended(1)], 2), trace(&[Prepared(1)], 0)];
         assert_eq!(ConsistentCut::find(traces, &[]).kept, [2, 0]);
+    }
+
+    #[test]
+    fn a_transaction_is_restored_if_all_its_prepares_are() {
+        let home = trace(&[HomePrepared(1, 2), HomePrepared(2, 2)], 2);
+        let twice = Trace {
+            base: vec![Prepared(1), Prepared(2)],
+            ..trace(&[Prepared(2)], 1)
+        };
+        let traces = vec![home, twice, trace(&[Prepared(1), Prepared(2)], 1)];
+        assert_eq!(ConsistentCut::find(traces, &[]).committed, [1].into());
+    }
+
+    #[test]
+    fn applied_changes_need_the_prepare_of_the_home() {
+        let traces = vec![trace(&[], 0), trace(&[Prepared(1), Applied(1)], 2)];
+        let cut = ConsistentCut::find(traces, &[HomePrepared(1, 1)]);
+        assert_eq!((cut.kept, cut.committed), (vec![0, 1], [].into()));
     }
 
     #[test]

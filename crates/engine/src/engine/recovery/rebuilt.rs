@@ -13,7 +13,7 @@ use crate::engine::past::decode_changes;
 use crate::engine::records::{COORDINATED, EFFECTS, JOINED, Payload, RECEIVED};
 use crate::engine::replicated::Marks;
 use crate::store::effect::{Effect, Timing, encode_database};
-use crate::store::intents::{Intent, Phase};
+use crate::store::intents::Intent;
 use crate::store::{AccessClock, Entry, Half};
 use crate::wal::{LogOffset, Record};
 
@@ -105,9 +105,7 @@ impl Rebuilt {
     pub fn conclude(&mut self, cut: &ConsistentCut) -> Result<(), HistoryError> {
         let mut partition = self.scratch.store().lock(ONLY);
         partition.show(Half::Ordered);
-        let intents = partition
-            .intents_mut()
-            .map(|it| std::mem::take(&mut it.all));
+        let intents = partition.intents_mut().map(|it| std::mem::take(it).all);
         let version = partition.version().successor();
         let timing = Timing::of_change(version, partition.time());
         drop(partition);
@@ -175,16 +173,11 @@ impl Rebuilt {
                 WALKED => {
                     self.start = item.version;
                     loading.restored(item.version);
-                    let intents = loading
-                        .partition
-                        .intents_mut()
-                        .into_iter()
-                        .flat_map(|it| it.all.values());
-                    let decided = intents.filter(|it| matches!(it.phase, Phase::Committed { .. }));
-                    self.tracer
-                        .trace
-                        .decided
-                        .extend(decided.map(|it| it.owner.id));
+                    let intents = loading.partition.intents_mut();
+                    let logged = intents.into_iter().flat_map(|it| it.logged());
+                    let held =
+                        logged.map(|(it, status)| TransactionRecord::with(it.owner.id, status));
+                    self.tracer.trace.base.extend(held);
                     true
                 }
                 JOINED => replay_joined(&mut loader, &mut self.tracer, &item, until_ms).is_some(),

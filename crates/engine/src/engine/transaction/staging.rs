@@ -10,7 +10,8 @@ use crate::engine::{Engine, Moment, Notice, Scope};
 use crate::lock::Mutex;
 use crate::store::effect::{Effect, Effects, MalformedEffect};
 use crate::store::events::EventClasses;
-use crate::store::intents::{Changes, Event, Intent, Phase, Staged};
+use crate::store::intents::status::committed;
+use crate::store::intents::{Changes, Event, Intent, Intents, Staged};
 use crate::store::{Departure, Entry};
 
 /// A point in a transaction's effects and notices.
@@ -222,11 +223,11 @@ impl Transaction<'_> {
 
 impl Engine {
     /// Ends the intents of all partitions on the last node of a cluster, which has their decisions too.
-    pub(in crate::engine) fn conclude_alone(&self, intents: &[Intent]) {
-        for intent in intents {
-            let commits = intents.iter().any(|it| {
-                it.owner.id == intent.owner.id && matches!(it.phase, Phase::Committed { .. })
-            });
+    pub(in crate::engine) fn conclude_alone(&self, tables: &[Intents]) {
+        let all = || tables.iter().flat_map(Intents::logged);
+        let committed = committed(all().map(|(it, status)| (it.owner.id, status.evidence())));
+        for (intent, _) in all() {
+            let commits = committed.contains(&intent.owner.id);
             let now_ms = self
                 .store
                 .lock(self.store.partition_of(&intent.anchor))

@@ -29,9 +29,7 @@ const ALWAYS: IsRead = |_| true;
 fn visit_message(message: &[u8], visit: Visit<'_>) {
     match postcard::from_bytes(message) {
         Ok(Message::Read(invocation)) => visit_invocation(&invocation, visit),
-        Ok(Message::Step(step) | Message::OnlyStep { step, .. }) => {
-            step.actions.iter().for_each(|it| visit_action(it, visit))
-        }
+        Ok(Message::Step(step)) => step.actions.iter().for_each(|it| visit_action(it, visit)),
         _ => {}
     }
 }
@@ -49,7 +47,7 @@ fn visit_action(action: &Action, visit: Visit<'_>) {
             visit(*database, key, ALWAYS)
         }
         // These concern a destination, of which a command has only one.
-        Action::Export(_, Extent::Outline(_)) | Action::Adopt(..) => {}
+        Action::Export(_, Extent::Outline(_)) | Action::Adopt(..) | Action::Fetch(..) => {}
     }
 }
 

@@ -74,13 +74,7 @@ impl Statement {
 impl Attempt {
     /// Executes commands in their order. Those whose partitions need nothing of each other share a round of messages.
     pub async fn run_all(&mut self, mut statements: &[Statement]) -> Result<Vec<Output>, Abort> {
-        let flags = statements
-            .iter()
-            .fold(Flags::empty(), |all, it| all | it.spec.flags);
-        if flags.contains(Flags::WRITE) {
-            self.needs_memory
-                .get_or_insert(flags.contains(Flags::DENYOOM));
-        }
+        self.note_writes(statements);
         let mut outputs = Vec::with_capacity(statements.len());
         while let Some(first) = statements.first() {
             let together = statements
@@ -103,6 +97,15 @@ impl Attempt {
         Ok(outputs)
     }
 
+    /// Lets the first writes decide whether the transaction needs memory.
+    pub fn note_writes(&mut self, statements: &[Statement]) {
+        let flags = (statements.iter()).fold(Flags::empty(), |all, it| all | it.spec.flags);
+        if flags.contains(Flags::WRITE) {
+            self.needs_memory
+                .get_or_insert(flags.contains(Flags::DENYOOM));
+        }
+    }
+
     pub async fn run(&mut self, statement: &Statement) -> Result<Output, Abort> {
         Ok(self
             .run_all(std::slice::from_ref(statement))
@@ -111,7 +114,7 @@ impl Attempt {
     }
 
     /// Returns whether each partition can execute its part of a command without the others.
-    pub fn is_scattered(&self, statement: &Statement) -> bool {
+    fn is_scattered(&self, statement: &Statement) -> bool {
         statement.spec.parts != Parts::Refused || !self.spans(statement) && !is_lcs(statement.spec)
     }
 

@@ -35,7 +35,7 @@ impl Attempt {
         let Some(&((statement, ..), ..)) = unlinked.first() else {
             return Ok(outputs);
         };
-        if !of_one || self.is_early() {
+        if !of_one {
             return Err(Abort::Unlinked);
         }
         let linked = BTreeSet::from_iter(

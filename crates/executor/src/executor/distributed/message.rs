@@ -10,7 +10,6 @@ use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::links::Links;
-use crate::executor::reply::bulk;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
@@ -47,26 +46,56 @@ pub(crate) struct Handle {
 pub(crate) enum Message {
     /// Reads without taking locks. The reply is a [`Snapshot`].
     Read(Invocation),
-    /// The reply is a [`Stepped`] and, from protocol version 13, the partition's fencing token.
+    /// The reply is a [`Stepped`].
     Step(Step),
     /// Ends an active intent. `OK` if it has held its locks until now.
     Release(Handle),
-    /// Logs an intent.
+    /// Logs a participant's vote. [`Unsent`] changes may follow the message.
     Prepare { handle: Handle, home: Vec<u8> },
-    /// Commits at the home, which answers with `reply`.
+    /// Commits at the home once the others have prepared. It answers with `reply`. [`Unsent`] changes may follow.
     Decide {
         handle: Handle,
         participants: Vec<Vec<u8>>,
         reply: Vec<u8>,
     },
-    /// Asks the home whether an attempt has committed, and aborts it if not. The reply is a `bool`.
+    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](crate::store::intents::status::Answer).
     Resolve(u64),
     /// Ends an intent in any phase.
     Finish { id: u64, commits: bool },
     /// Asks a coordinator whether it still works on an attempt. The reply is a `bool`.
     IsRunning(u64),
-    /// A step that waits for no lock (X11). If it names a `home` and has changes, it also prepares them.
-    OnlyStep { step: Step, home: Option<Vec<u8>> },
+    /// Coordinators before protocol version 19 may try to prepare with a step. They take the ordinary way if that is refused.
+    EarlyPrepare,
+    /// Commits in the only partition with changes, like any write. [`Unsent`] changes may follow.
+    Commit(Handle),
+    /// Logs the home's vote, beside those of the `participants` (X11). [`Unsent`] changes may follow.
+    PrepareHome {
+        handle: Handle,
+        participants: Vec<Vec<u8>>,
+    },
+    /// Applies the changes that all have voted for (X12).
+    Apply(u64),
+    /// Has the home record the outcome of the votes, unless it knows better. The reply says whether it has committed.
+    Conclude { id: u64, commits: bool },
+}
+
+/// What a coordinator has staged by itself for keys that it has fetched (X14).
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Unsent {
+    pub changes: Changes,
+    #[serde(with = "staged_events")]
+    pub events: Vec<Event>,
+}
+
+/// What the reply to a message that logs waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    /// A majority has synced its record (X10).
+    Sync,
+    /// What any write waits for.
+    Commit,
+    /// Its changes are durable already, as prepares.
+    Nothing,
 }
 
 /// Locks keys, and works on them tentatively.
@@ -95,6 +124,8 @@ pub(crate) enum Action {
     Adopt(Changes, #[serde(with = "staged_events")] Vec<Event>),
     /// Like `Run`, for a command that also uses these linked keys.
     RunLinked(Invocation, Changes, Links),
+    /// Returns a copy of a key if commands can use that anywhere (X14).
+    Fetch(DatabaseId, Vec<u8>),
 }
 
 /// How much of a key is copied. Databases that it does not name get an outline.
@@ -193,6 +224,29 @@ impl Message {
     pub fn to(&self, command: &str, key: &[u8]) -> OwnedRequest {
         OwnedRequest::new(&[command.as_bytes(), &encode(self), key])
     }
+
+    /// The same for a message that logs an intent, whose partition may lack some changes.
+    pub(super) fn with(&self, unsent: Option<Unsent>, command: &str, key: &[u8]) -> OwnedRequest {
+        match unsent {
+            Some(unsent) => OwnedRequest::new(&[command.as_bytes(), &encode(&(self, unsent)), key]),
+            None => self.to(command, key),
+        }
+    }
+}
+
+impl Awaited {
+    /// Returns it for a request of a command that writes for two-phase commit.
+    pub fn by(command: &str, request: Request<'_>) -> Awaited {
+        /// The messages that need no sync are shorter, and the others need not be decoded.
+        const HEAD_BYTES: usize = 32;
+        let message = request.arg(1);
+        match postcard::from_bytes(&message[..message.len().min(HEAD_BYTES)]) {
+            _ if command != LOG && command != GROW => Awaited::Sync,
+            Ok(Message::Apply(_)) => Awaited::Nothing,
+            Ok(Message::Commit(_)) => Awaited::Commit,
+            _ => Awaited::Sync,
+        }
+    }
 }
 
 /// Returns what follows the first line of a reply.
@@ -210,14 +264,6 @@ impl Output {
 
     pub fn missing_links(&self) -> Option<Links> {
         postcard::from_bytes(self.reply.strip_prefix(Self::UNLINKED)?).ok()
-    }
-}
-
-impl Stepped {
-    /// Decodes the reply to a step, and the fencing token if that follows; `None` if it is an error.
-    pub fn decode(reply: &[u8]) -> Option<(Stepped, Option<u64>)> {
-        let (stepped, rest) = postcard::take_from_bytes(bulk(reply)?).ok()?;
-        Some((stepped, postcard::from_bytes(rest).ok()))
     }
 }
 

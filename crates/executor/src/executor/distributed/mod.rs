@@ -1,15 +1,19 @@
 //! Distributed transactions: requests that are atomic across partitions with different leaders, by two-phase commit.
 //!
-//! `docs/internals/transactions.md` has the rules X1 to X11. The client's node runs a [`transaction`] as its [`coordinator`],
+//! `docs/internals/transactions.md` has the rules X1 to X14. The client's node runs a [`transaction`] as its [`coordinator`],
 //! and the leader of each partition is a [`participant`].
 
 mod blocking;
 mod command;
+mod commit;
 mod coordinator;
 mod copies;
 mod courier;
+mod fetched;
 pub mod message;
 pub mod participant;
+mod phases;
+mod prepared;
 mod recovery;
 mod script;
 mod semi_join;
@@ -35,6 +39,7 @@ pub(crate) use blocking::awaited;
 pub use blocking::handle_await;
 use command::Statement;
 use courier::Courier;
+pub use prepared::{await_prepared, may_have_prepared};
 pub use recovery::resolve_abandoned;
 pub(crate) use script::Remote;
 pub use transaction::SEEN;

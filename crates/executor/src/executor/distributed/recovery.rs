@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
@@ -21,7 +21,8 @@ use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::Replication;
-use crate::store::intents::{Intents, Owner, Phase};
+use crate::store::intents::status::Status;
+use crate::store::intents::{Intents, Owner};
 
 /// Interval of the search. An intent is examined once two searches have found it.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -32,12 +33,11 @@ struct Suspect {
     owner: Owner,
     database: DatabaseId,
     anchor: Vec<u8>,
-    phase: Phase,
+    status: Status,
 }
 
 /// Resolves abandoned intents for as long as the node runs.
 pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
-    let mut terms = vec![Term::ZERO; node.distributed.has_intents.len()];
     let mut tasks = BTreeMap::<_, AbortOnDropHandle<()>>::new();
     let mut seen = BTreeSet::new();
     let mut ticks = replication.transport.activity().ticks(INTERVAL);
@@ -49,7 +49,7 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
             .lock()
             .retain(|_, queue| queue.strong_count() > 0);
         let earlier = std::mem::take(&mut seen);
-        for suspect in search(&node, &mut terms) {
+        for suspect in search(&node) {
             let name = (suspect.partition, suspect.owner.id);
             seen.insert(name);
             if earlier.contains(&name) {
@@ -61,31 +61,32 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
     }
 }
 
-/// Returns the intents of this leader. Locks only partitions that have had some, or that it has not searched in their term.
-fn search(node: &Node, terms: &mut [Term]) -> Vec<Suspect> {
-    let (store, mut found) = (node.engine.store(), Vec::new());
-    for (partition, searched) in store.ids().zip(terms) {
-        let ((term, leads), has_intents) = (
-            store.promised(partition),
-            &node.distributed.has_intents[partition.index()],
-        );
-        if (has_intents.load(Relaxed) || leads && term != *searched)
-            && let Some(mut guard) = store.try_lock(partition)
-        {
-            *searched = if leads { term } else { Term::ZERO };
-            let is_any = guard.is_led() && guard.has_intents();
-            has_intents.store(is_any, Relaxed);
-            let intents = guard
-                .intents_mut()
-                .filter(|_| is_any)
-                .into_iter()
-                .flat_map(|it| it.all.values());
-            found.extend(intents.map(|it| Suspect {
+/// Returns whether this node may have intents as the leader of a partition: it has had some, or has not searched in this term.
+pub(super) fn may_have_intents(node: &Node, partition: PartitionId) -> bool {
+    let ((term, leads), index) = (node.engine.store().promised(partition), partition.index());
+    leads && term.to_bits() != node.distributed.searched_terms[index].load(Acquire)
+        || node.distributed.has_intents[index].load(Relaxed)
+}
+
+/// Returns the intents of this leader.
+fn search(node: &Node) -> Vec<Suspect> {
+    let (store, shared, mut found) = (node.engine.store(), &node.distributed, Vec::new());
+    for partition in store.ids().filter(|id| may_have_intents(node, *id)) {
+        let (term, leads) = store.promised(partition);
+        let Some(mut guard) = store.try_lock(partition) else {
+            continue;
+        };
+        let is_any = guard.is_led() && guard.has_intents();
+        shared.has_intents[partition.index()].store(is_any, Relaxed);
+        let searched = if leads { term } else { Term::ZERO };
+        shared.searched_terms[partition.index()].store(searched.to_bits(), Release);
+        if let Some(table) = guard.intents_mut().filter(|_| is_any) {
+            found.extend(table.all.iter().map(|(id, it)| Suspect {
                 partition,
                 owner: it.owner,
                 database: it.database,
                 anchor: it.anchor.clone(),
-                phase: it.phase.clone(),
+                status: table.status(*id).cloned().unwrap_or(Status::Active),
             }));
         }
     }
@@ -105,34 +106,39 @@ async fn resolve(node: Arc<Node>, suspect: Suspect) {
         return;
     }
     let (id, own) = (suspect.owner.id, [suspect.anchor]);
-    match suspect.phase {
-        Phase::Active { .. } => change(&node, suspect.partition, |it| it.abort_if_active(id)).await,
-        Phase::Prepared { home } => {
-            let outcome = courier.resolve(id, &home).await;
-            let is_finished = match outcome {
-                Some(commits) => courier.finish(id, commits, &own).await,
+    let is_finished = match suspect.status {
+        Status::Active => {
+            return change(&node, suspect.partition, |it| it.abort_if_active(id)).await;
+        }
+        Status::Prepared { home } | Status::Applied { home } => {
+            finish(&courier, id, &home, &own).await.is_some()
+        }
+        // Even a decision in this node's memory may not be committed yet.
+        Status::HomePrepared { participants }
+        | Status::HomeApplied { participants }
+        | Status::Decided { participants } => {
+            match finish(&courier, id, &own[0], &participants).await {
+                Some(commits) => !commits || courier.finish(id, true, &own).await,
                 None => false,
-            };
-            if !is_finished {
-                change(&node, suspect.partition, |intents| {
-                    intents.all.entry(id).and_modify(|it| it.is_in_doubt = true);
-                    intents.waiters.remove(&id);
-                })
-                .await;
             }
         }
-        // The decision in this node's memory may not be committed yet.
-        Phase::Committed { participants } => {
-            if courier.resolve(id, &own[0]).await == Some(true)
-                && courier.finish(id, true, &participants).await
-            {
-                courier.finish(id, true, &own).await;
-            }
-        }
+    };
+    if !is_finished {
+        change(&node, suspect.partition, |intents| {
+            intents.all.entry(id).and_modify(|it| it.is_in_doubt = true);
+            intents.waiters.remove(&id);
+        })
+        .await;
     }
 }
 
-/// Returns whether an intent has ended since the search. Resolving it would replace its home's fencing token in vain (X11).
+/// Gets the outcome from the home, and ends the intents of some participants. Returns it if they have all finished.
+async fn finish(courier: &Courier, id: u64, home: &[u8], participants: &[Vec<u8>]) -> Option<bool> {
+    let commits = courier.resolve(id, home).await?;
+    (courier.finish(id, commits, participants).await).then_some(commits)
+}
+
+/// Returns whether an intent has ended since the search. Resolving it would have its home sync a record in vain.
 fn has_ended(node: &Node, suspect: &Suspect) -> bool {
     (node.engine.store().try_lock(suspect.partition)).is_some_and(|mut guard| {
         (guard.intents_mut()).is_some_and(|it| !it.all.contains_key(&suspect.owner.id))

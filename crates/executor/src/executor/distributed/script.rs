@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::Request;
+use coterie_protocol::internal::Capability;
 use tokio::sync::{mpsc, oneshot};
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
-use super::message::TOO_MUCH;
+use super::message::{Action, TOO_MUCH};
 use crate::aside::detach;
 use crate::executor::batch::Batch;
 use crate::executor::forward::time_limit::request_bytes;
@@ -27,6 +28,9 @@ use crate::seams::has_threads;
 /// How much of the wait for a command counts towards `lua-time-limit`. So an endless loop ends, but a contended key does
 /// not make the node busy.
 const COUNTED_WAIT: Duration = Duration::from_millis(1);
+
+/// Number of declared keys that are locked ahead of their use.
+const FETCHED_KEYS_MAX: usize = 256;
 
 const INTERRUPTED: &str = "ERR The script was interrupted, and its changes were rolled back";
 
@@ -101,6 +105,7 @@ impl Attempt {
         if declared.is_some_and(|flags| flags.contains(FunctionFlags::ALLOW_OOM)) {
             self.needs_memory.get_or_insert(false);
         }
+        self.fetch_declared(script).await?;
         // Dropped after the channels, whose end stops the script.
         let mut simulated = Joined(None);
         let (sender, mut events) = mpsc::channel(1);
@@ -136,11 +141,39 @@ impl Attempt {
                 .ok_or(CommandError::line(INTERRUPTED))?
             {
                 Event::Call(statement, reply) => {
-                    drop(reply.send(self.run(&statement).await?.reply))
+                    let result = match self.fetched.run(&self.courier.node, &statement) {
+                        Some(result) => result,
+                        None => self.run(&statement).await?.reply,
+                    };
+                    self.note_writes(std::slice::from_ref(&statement));
+                    drop(reply.send(result))
                 }
                 Event::End(ended) => return Ok(ended?),
             }
         }
+    }
+
+    /// Locks the keys that a script declares in one round, and fetches the small ones (X14). Where transactions meet, that
+    /// would abort more of them than locking each key when it is used.
+    async fn fetch_declared(&mut self, script: &Statement) -> Result<(), Abort> {
+        let (node, database) = (self.courier.node.clone(), script.database);
+        let keys = Vec::from_iter(script.keys().take(FETCHED_KEYS_MAX));
+        let partitions = Vec::from_iter(keys.iter().map(|key| self.courier.partition_of(key)));
+        if self.is_retry
+            || !self.participants.is_empty()
+            || partitions.windows(2).all(|it| it[0] == it[1])
+            || !node.engine.may_write(Capability::ParallelCommits)
+            || node.distributed.is_contended(&partitions)
+        {
+            return Ok(());
+        }
+        let fetches = keys
+            .iter()
+            .map(|key| (*key, Action::Fetch(database, key.to_vec())));
+        let outputs = self.step(fetches.collect(), false).await?;
+        let copies = outputs.into_iter().map(|it| it.changes);
+        self.fetched.keep(&node, database, copies);
+        Ok(())
     }
 }
 

@@ -26,6 +26,8 @@ use crate::store::{Entry, Kind};
 const REPLAYED_BYTES_MIN: usize = 4096;
 /// Size of the largest value that is duplicated for that.
 const DUPLICATED_BYTES_MAX: usize = 64 << 20;
+/// Size of the largest value that a script's node fetches. Each of its commands builds the value anew.
+pub(super) const FETCHED_BYTES_MAX: usize = 1024;
 /// Memory of an element of a copy besides its encoding, in bytes.
 const ELEMENT_BYTES: usize = 64;
 
@@ -51,9 +53,10 @@ pub(super) fn keys_of(
                 keys.named.extend(own.map(Vec::from));
                 keys.is_all |= spec.locks.covers_everything(request.request());
             }
-            Action::Measure(_, key) | Action::Members(_, key) | Action::Export(key, _) => {
-                keys.named.extend([key.clone()])
-            }
+            Action::Measure(_, key)
+            | Action::Members(_, key)
+            | Action::Export(key, _)
+            | Action::Fetch(_, key) => keys.named.extend([key.clone()]),
             Action::Adopt(changes, _) => keys.named.extend(changes.keys().cloned()),
         }
     }
@@ -173,6 +176,9 @@ impl Tentative {
             }
             Action::Export(key, extent) => {
                 output.changes = export(call, &key, &extent, &mut self.memory)?
+            }
+            Action::Fetch(database, key) => {
+                output.changes = fetch(call.transaction, database, key)?
             }
             Action::Adopt(changes, events) => {
                 self.adopt(call, changes)?;
@@ -358,6 +364,40 @@ fn check_database(transaction: &Transaction<'_>, database: DatabaseId) -> Comman
         .has_database(database)
         .then_some(())
         .ok_or(OTHER_DATABASE)
+}
+
+/// Returns a copy of a key that is missing, or so small and simple that commands can use it on another node (X14).
+fn fetch(
+    transaction: &mut Transaction<'_>,
+    database: DatabaseId,
+    key: Vec<u8>,
+) -> Result<Changes, CommandError> {
+    check_database(transaction, database)?;
+    let is_simple = |entry: &Entry| {
+        !entry.is_stub()
+            && entry.allocated_bytes() <= FETCHED_BYTES_MAX
+            && entry.module_tag().is_none()
+            && entry.kind() != Kind::Stream
+            // Another node's clock would decide on its fields.
+            && entry.next_lapse().is_none()
+    };
+    if transaction.is_sealed() || !transaction.find(database, &key).is_none_or(is_simple) {
+        return Ok(Changes::new());
+    }
+    // Eviction has to see the use, but hits and misses count only where its commands run.
+    transaction.begin_command(transaction.moment().touch, 0);
+    transaction.get(database, &key);
+    let mut copy = BTreeMap::<_, Staged>::new();
+    if let Some(entry) = transaction.find(database, &key) {
+        let (mut encoder, staged) = (
+            transaction.value_encoder(&key),
+            copy.entry(database).or_default(),
+        );
+        encoder.push_entry(entry)?;
+        (staged.effects, staged.expire_at) =
+            (encoder.finish()?.parts().concat(), entry.expire_at());
+    }
+    Ok([(key, copy)].into())
 }
 
 /// Loads the values of a key that its copies are made of.

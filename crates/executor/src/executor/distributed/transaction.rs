@@ -110,15 +110,6 @@ impl Program {
         }
         Ok(program)
     }
-
-    /// Returns whether one round of steps executes all of it. Reads would only enlarge the replies that prepares record.
-    fn is_one_round_of_writes(&self, attempt: &Attempt) -> bool {
-        let is_write = |it: &Statement| {
-            matches!(it.spec.handler, Handler::Data(_)) && it.spec.flags.is_write()
-        };
-        self.watches.is_empty()
-            && (self.statements.iter()).all(|it| is_write(it) && attempt.is_scattered(it))
-    }
 }
 
 impl Transaction {
@@ -147,30 +138,23 @@ impl Transaction {
             false => None,
         };
         let birth = (node.now_ms(), crate::seams::random_range(0..u64::MAX));
-        let (mut contended, mut failures, mut is_first) = (None, 0, true);
+        let (mut contended, mut failures, mut is_retry) = (None, 0, false);
         let mut is_stepwise = false;
         loop {
             let mut attempt = Attempt::begin(Courier::new(node, &self.origin), birth);
             attempt.is_stepwise = is_stepwise;
-            if std::mem::take(&mut is_first) && program.is_one_round_of_writes(&attempt) {
-                let keys = program.statements.iter().flat_map(Statement::keys);
-                let recorded = self.operation.as_ref().map(|_| self.request.first_key());
-                attempt.prepare_early(keys, recorded);
-            }
+            attempt.is_retry = std::mem::replace(&mut is_retry, true);
             let began = Instant::now();
             let abort = match self.attempt(&mut attempt, &program, contended.take()).await {
                 Ok(output) => return Ok(output),
                 Err(abort) => abort,
             };
-            let was_early = attempt.is_early();
             attempt.abort();
             node.distributed.aborts.fetch_add(1, Relaxed);
             match abort {
                 Abort::Conflict(key) => contended = Some(key),
                 Abort::Unlinked => is_stepwise = true,
                 Abort::Paused => tokio::time::sleep(PAUSED_RETRY).await,
-                // The ordinary way needs no fencing token, nor a participant of this version.
-                Abort::Failed(_) | Abort::Lost if was_early => {}
                 Abort::Failed(error) => return Err(error),
                 Abort::Lost if failures == FAILURES_MAX => return Err(UNSTABLE),
                 Abort::Unavailable

@@ -112,6 +112,12 @@ impl WholePartitions {
             && replication.is_known_committed(partition, &replication.engine.copy_of(partition))
     }
 
+    /// Returns whether the client accepts data that lacks recent writes.
+    #[doc(hidden)]
+    pub fn accepts_stale(&self) -> bool {
+        self.takes_any
+    }
+
     /// Confirms the lease of each of these partitions that this node leads. Returns whether all held at the call.
     pub async fn confirm_leases(&self, partitions: Vec<PartitionId>) -> bool {
         let (called_ns, deadline) = (now_ns(), Instant::now() + time_limit(&self.node, 0));

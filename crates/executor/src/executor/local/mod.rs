@@ -14,6 +14,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Request};
 use super::attempt::Context;
 use super::batch::Batch;
 use super::blocking::{self, Patience, Wait};
+use super::distributed::message::Awaited;
 use super::offload::narrowing::{self, Named};
 use super::routing::router::{Levels, NO_KEY, may_lock_any};
 use super::session::{Origin, Session, track_read};
@@ -216,7 +217,7 @@ pub(crate) enum Ran {
 #[inline(always)]
 pub(crate) fn run_data(cx: Context<'_>, data: Data<'_>) -> Result<Ran, CommandError> {
     let (node, config) = (cx.node, &cx.batch.config);
-    let synced = is_logged_phase(data.spec)
+    let synced = awaited_by_phase(&data) == Some(Awaited::Sync)
         || node.is_synced(config, cx.session.origin.database)
         || data.spec.locks.is_all() && node.has_synced(config);
     let mut payload = std::mem::take(&mut cx.session.payload);
@@ -292,7 +293,12 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
             !transaction.changes_only(moment.database) && node.has_synced(&step.cx.batch.config);
         step.commit(&mut transaction)
     };
-    step.await_record(record);
+    // The messages of a write still reach their clients before its reply.
+    if awaited_by_phase(&data) != Some(Awaited::Nothing)
+        || step.cx.session.outstanding.awaits_messages()
+    {
+        step.await_record(record);
+    }
     Ok(Ran::Replied)
 }
 
@@ -387,8 +393,9 @@ fn digests(
     .collect()
 }
 
-/// Returns whether a command is a phase of two-phase commit whose reply waits for syncs, at any durability (X10).
-#[inline]
-fn is_logged_phase(spec: &CommandSpec) -> bool {
-    spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE)
+/// Returns what the reply to a logged phase of two-phase commit waits for, at any durability; `None` for other commands.
+#[inline(always)]
+fn awaited_by_phase(data: &Data<'_>) -> Option<Awaited> {
+    let is_phase = data.spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE);
+    is_phase.then(|| Awaited::by(data.spec.name, data.request))
 }

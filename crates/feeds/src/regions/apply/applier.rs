@@ -115,7 +115,7 @@ impl Applier {
             intents.extend(
                 view.intents
                     .iter()
-                    .map(|(id, phase)| ((partition, *id), Stage::of(phase, layout))),
+                    .map(|(id, status)| ((partition, *id), Stage::of(status, layout))),
             );
         }
         let progress = Progress::of(&views);

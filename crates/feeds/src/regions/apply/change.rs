@@ -9,7 +9,8 @@ use super::ApplyError;
 use super::message::Reset;
 use crate::changes::{Cursor, Item, Progress};
 use crate::store::effect::{Effect, Effects, encode_database};
-use crate::store::intents::{Intent, Phase};
+use crate::store::intents::Intent;
+use crate::store::intents::status::Status;
 use crate::store::region::Name;
 use crate::store::{Databases, Half};
 
@@ -18,24 +19,28 @@ use crate::store::{Databases, Half};
 pub(super) enum Stage {
     /// With its home.
     Prepared(PartitionId),
+    Applied(PartitionId),
+    /// With its other participants.
+    HomePrepared(Vec<PartitionId>),
+    HomeApplied(Vec<PartitionId>),
     /// With its other participants, or with the home alone.
     Decided(Vec<PartitionId>),
-    /// A participant has applied it, or its home has forgotten it.
+    /// A participant has finished it, or its home has forgotten it.
     Ended,
     Aborted,
 }
 
 impl Stage {
-    pub fn of(phase: &Phase, layout: Partitions) -> Stage {
-        match phase {
-            Phase::Prepared { home } => Stage::Prepared(layout.partition_of_key(home)),
-            Phase::Committed { participants } => Stage::Decided(
-                participants
-                    .iter()
-                    .map(|key| layout.partition_of_key(key))
-                    .collect(),
-            ),
-            Phase::Active { .. } => Stage::Aborted,
+    pub fn of(status: &Status, layout: Partitions) -> Stage {
+        let one = |key: &Vec<u8>| layout.partition_of_key(key);
+        let all = |keys: &[Vec<u8>]| keys.iter().map(one).collect();
+        match status {
+            Status::Prepared { home } => Stage::Prepared(one(home)),
+            Status::Applied { home } => Stage::Applied(one(home)),
+            Status::HomePrepared { participants } => Stage::HomePrepared(all(participants)),
+            Status::HomeApplied { participants } => Stage::HomeApplied(all(participants)),
+            Status::Decided { participants } => Stage::Decided(all(participants)),
+            Status::Active => Stage::Aborted,
         }
     }
 }
@@ -204,13 +209,13 @@ impl Target<'_> {
         operation: &Effect<'_>,
         state: &[u8],
     ) -> Result<(), ApplyError> {
-        let Some((id, intent)) = Intent::decode(operation) else {
+        let Some((id, logged)) = Status::logged_by(operation) else {
             return Ok(());
         };
-        let stage = match intent {
-            Some(intent) => {
+        let stage = match logged {
+            Some((intent, status)) => {
                 intent.databases().try_for_each(|it| self.check(it))?;
-                Stage::of(&intent.phase, self.layout)
+                Stage::of(&status, self.layout)
             }
             None if !state.is_empty() => return Err(ApplyError::Malformed),
             None if Intent::is_abort(operation) => Stage::Aborted,

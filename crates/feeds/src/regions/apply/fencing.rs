@@ -17,7 +17,7 @@ use crate::changes::{Cursor, Scope, Start, Subscription};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::seams::plant;
-use crate::store::intents::Phase;
+use crate::store::intents::status::committed;
 use crate::store::region::{Access, Token};
 
 /// Interval at which a claim looks whether the cluster's own transactions have ended.
@@ -247,10 +247,7 @@ async fn is_any_open(leaders: &Leaders, epoch: u64) -> Result<bool, ApplyError> 
 fn resolutions(leaders: &Leaders, epoch: u64, views: &[View]) -> Vec<OwnedRequest> {
     plant!(AbortsDecided, return Vec::new());
     let intents = views.iter().flat_map(|it| &it.intents);
-    let committed = intents
-        .filter(|(_, phase)| matches!(phase, Phase::Committed { .. }))
-        .map(|(id, _)| *id)
-        .collect();
+    let committed = Vec::from_iter(committed(intents.map(|(id, it)| (*id, it.evidence()))));
     let message = Message::Resolve { epoch, committed };
     let partitions = leaders
         .partitions()

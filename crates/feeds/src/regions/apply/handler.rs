@@ -13,7 +13,8 @@ use crate::executor::{Call, CommandError, CommandResult};
 use crate::seams::plant;
 use crate::store::Half;
 use crate::store::effect::{Effect, Effects};
-use crate::store::intents::{Intent, Phase};
+use crate::store::intents::Intent;
+use crate::store::intents::status::{Evidence, Status};
 use crate::store::region::{Access, Mark, Name, Token};
 
 /// Handles a message.
@@ -79,9 +80,9 @@ fn store_mark(call: &mut Call<'_, '_>, key: &[u8], mark: &Mark) {
 }
 
 /// Returns the primary's intents.
-fn intents(call: &Call<'_, '_>, key: &[u8]) -> Result<Vec<(u64, Intent)>, CommandError> {
+fn intents(call: &Call<'_, '_>, key: &[u8]) -> Result<Vec<(Intent, Status)>, CommandError> {
     let all = call.transaction.region(key).intents();
-    all.map(|(id, bytes)| Ok((id, postcard::from_bytes(bytes).map_err(|_| MALFORMED)?)))
+    all.map(|(_, state)| Status::decode(state).ok_or(MALFORMED))
         .collect()
 }
 
@@ -100,21 +101,17 @@ fn drop_intents(call: &mut Call<'_, '_>, key: &[u8]) {
     }
 }
 
-fn is_prepared(intent: &Intent) -> bool {
-    matches!(intent.phase, Phase::Prepared { .. })
-}
-
 fn view(call: &mut Call<'_, '_>, key: &[u8], staged: Vec<u8>) -> CommandResult {
     let view = View {
         mark: call.transaction.region(key).mark(),
         intents: intents(call, key)?
             .into_iter()
-            .map(|(id, it)| (id, it.phase))
+            .map(|(intent, status)| (intent.owner.id, status))
             .collect(),
-        is_prepared: call
-            .transaction
-            .intents()
-            .is_some_and(|it| it.all.values().any(is_prepared)),
+        is_prepared: call.transaction.intents().is_some_and(|it| {
+            it.logged()
+                .any(|it| !matches!(it.1, Status::Decided { .. }))
+        }),
         staged,
     };
     answer(call, &view)
@@ -275,7 +272,7 @@ fn merge(call: &mut Call<'_, '_>, key: &[u8], effects: &[u8]) -> CommandResult {
     Ok(())
 }
 
-/// Keeps the decisions, which a repetition needs for the other partitions.
+/// Keeps a decision for each commit, which a repetition needs for the other partitions.
 fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandResult {
     // The values may be cold.
     call.haste.allow_files()?;
@@ -286,7 +283,9 @@ fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandRes
         .map(|(_, it)| Effect::encoded_bytes_max(2 * it.len(), 0));
     let bytes = sizes.sum();
     call.reserve_bytes(bytes)?;
-    for (id, intent) in intents(call, key)?.iter().filter(|(_, it)| is_prepared(it)) {
+    let mut prepared = intents(call, key)?;
+    prepared.retain(|(_, status)| status.evidence() != Evidence::Commit);
+    for (intent, _) in prepared {
         if !intent
             .changes
             .keys()
@@ -294,10 +293,12 @@ fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandRes
         {
             return Err(MALFORMED);
         }
-        call.transaction
-            .conclude(intent, committed.contains(id))
-            .map_err(|_| MALFORMED)?;
-        store(call, key, Name::Intent(*id), &[]);
+        let (id, participants) = (intent.owner.id, Vec::new());
+        let commits = committed.contains(&id);
+        (call.transaction.conclude(&intent, commits)).map_err(|_| MALFORMED)?;
+        let decided = Status::Decided { participants };
+        let state = commits.then(|| decided.encode(&decided.impose(intent)));
+        store(call, key, Name::Intent(id), &state.unwrap_or_default());
     }
     Ok(())
 }

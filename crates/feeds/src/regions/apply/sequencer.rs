@@ -186,18 +186,28 @@ impl Sequencer {
     }
 
     fn has_causes(&self, (partition, id): (PartitionId, u64), stage: &Stage, sent_ms: u64) -> bool {
-        let (others, must_have) = match (stage, self.intents.get(&(partition, id))) {
-            (Stage::Decided(participants), _) => (participants.as_slice(), true),
-            (Stage::Ended, Some(Stage::Prepared(home))) => (std::slice::from_ref(home), true),
-            (Stage::Ended, Some(Stage::Decided(participants))) => (participants.as_slice(), false),
-            _ => return true,
-        };
+        let stage_in = |other: PartitionId| self.intents.get(&(other, id));
         // The home of a resent transaction may name itself as a participant, so that its decision is logged.
-        others.iter().filter(|it| **it != partition).all(|&other| {
-            // A cause was committed before the change was sent. If it has not come by then, a snapshot has covered it.
-            self.intents.contains_key(&(other, id)) == must_have
-                || sent_ms < self.heard_ms && !self.held_intents.contains_key(&(other, id))
-        })
+        let all = |others: &[PartitionId], is_cause: fn(Option<&Stage>) -> bool| {
+            others.iter().filter(|it| **it != partition).all(|&other| {
+                // A cause was committed before the change was sent. If it has not come by then, a snapshot has covered it.
+                is_cause(stage_in(other))
+                    || sent_ms < self.heard_ms && !self.held_intents.contains_key(&(other, id))
+            })
+        };
+        let have_voted = |others: &[PartitionId]| all(others, |it| it.is_some());
+        match (stage, stage_in(partition)) {
+            (Stage::HomeApplied(others) | Stage::Decided(others), _) => have_voted(others),
+            (Stage::Applied(home), _) => match stage_in(*home) {
+                Some(Stage::HomePrepared(others)) => have_voted(others),
+                _ => have_voted(&[*home]),
+            },
+            (Stage::Ended, Some(Stage::Prepared(home) | Stage::Applied(home))) => {
+                all(&[*home], |it| matches!(it, Some(Stage::Decided(_))))
+            }
+            (Stage::Ended, Some(Stage::Decided(others))) => all(others, |it| it.is_none()),
+            _ => true,
+        }
     }
 
     fn release(&mut self, change: Change) {
@@ -221,7 +231,7 @@ impl Sequencer {
 mod tests {
     use super::super::change::Piece;
     use super::super::message::Reset;
-    use super::Stage::{Aborted, Decided, Ended, Prepared};
+    use super::Stage::{Aborted, Applied, Decided, Ended, HomeApplied, HomePrepared, Prepared};
     use super::*;
 
     const HOME: PartitionId = PartitionId(0);
@@ -270,6 +280,30 @@ mod tests {
             assert!(sequencer.intents.is_empty() && sequencer.held_intents.is_empty());
             assert_eq!(sequencer.held_bytes() + sequencer.ready_bytes(), 0);
         }
+    }
+
+    #[test]
+    fn no_partition_applies_a_parallel_commit_before_the_last_vote() {
+        const THIRD: PartitionId = PartitionId(2);
+        let (others, mut sequencer) =
+            (|| vec![OTHER, THIRD], Sequencer::new(true, BTreeMap::new()));
+        for (sent_ms, partition, stage) in [
+            (1, OTHER, Prepared(HOME)),
+            (4, OTHER, Applied(HOME)),
+            (7, OTHER, Ended),
+            (2, HOME, HomePrepared(others())),
+            (5, HOME, HomeApplied(others())),
+        ] {
+            sequencer.push(change(sent_ms, partition, Some(stage)));
+            sequencer.end_batch(7, None);
+        }
+        assert_eq!(output(&mut sequencer), "1 2");
+        sequencer.push(change(3, THIRD, Some(Prepared(HOME))));
+        sequencer.end_batch(7, None);
+        assert_eq!(output(&mut sequencer), "3 5 4");
+        sequencer.push(change(6, HOME, Some(Decided(others()))));
+        sequencer.end_batch(7, None);
+        assert_eq!(output(&mut sequencer), "6 7");
     }
 
     #[test]

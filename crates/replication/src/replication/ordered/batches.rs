@@ -15,6 +15,7 @@ use crate::replication::outflow::{BATCH_BYTES, Ended};
 use crate::replication::peers::Peer;
 use crate::replication::{Replication, Routes};
 use crate::store::effect::Timing;
+use crate::store::intents::Intent;
 use crate::wal::{Durability, LogOffset, Record, TailReader};
 
 /// Distance to the log's end from which the next record may be so large that another thread reads it.
@@ -95,7 +96,11 @@ impl Batches {
             }
             self.replication.announce(record.payload.len());
             if let Some(id) = self.peer.ordered.precopies.take(record) {
-                precopied = Some((record.offset, front_of(&routes, self.actor, record, id)));
+                let synced = wants_sync(&self.replication, &routes, record);
+                precopied = Some((
+                    record.offset,
+                    front_of(&routes, self.actor, record, (id, synced)),
+                ));
                 return false;
             }
             let (end, version, partition) = (record.end(), record.version, record.partition);
@@ -115,8 +120,7 @@ impl Batches {
                     body: record.payload,
                 },
                 _ => {
-                    about.synced |=
-                        routes.wants_sync(Durability::Os, record.database, record.payload);
+                    about.synced |= wants_sync(&self.replication, &routes, record);
                     Item::Change {
                         end,
                         version,
@@ -143,13 +147,31 @@ impl Batches {
     }
 }
 
+/// Returns whether a peer must sync a change. Distributed transactions go on until the group that the topology wants has formed.
+fn wants_sync(replication: &Replication, routes: &Routes, record: &Record<'_>) -> bool {
+    let is_grouped = || {
+        replication
+            .ordered
+            .leaders
+            .term(record.partition)
+            .is_grouped()
+    };
+    routes.wants_sync(Durability::Os, record.database, record.payload)
+        || routes.wants_group() && !is_grouped() && Intent::is_among(record.payload)
+}
+
 /// Returns the batch of a change whose payload the peer has under an id.
-fn front_of(routes: &Routes, actor: Actor, record: &Record<'_>, id: u64) -> Unsent {
+fn front_of(
+    routes: &Routes,
+    actor: Actor,
+    record: &Record<'_>,
+    (id, synced): (u64, bool),
+) -> Unsent {
     let mut body = Vec::new();
     wire::begin_batch(routes.epoch, actor, &mut body);
     wire::put_change_front(record, &mut body);
     let about = About {
-        synced: routes.wants_sync(Durability::Os, record.database, record.payload),
+        synced,
         ..About::default()
     };
     Unsent {

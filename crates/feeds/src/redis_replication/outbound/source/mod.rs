@@ -17,6 +17,7 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use crate::aside::try_aside;
+use crate::executor::distributed::await_prepared;
 use crate::lock::{Mutex, place};
 use crate::node::cluster_view::ClusterView;
 pub use crate::node::feed::CopyPlan;
@@ -232,6 +233,13 @@ impl Source {
             ..Answer::default()
         };
         if let Some(replication) = node.others() {
+            let deadline = Instant::now() + COMMITTED_WITHIN;
+            let check = || {
+                (Instant::now() < deadline)
+                    .then_some(())
+                    .ok_or(SourceError::Uncommitted)
+            };
+            await_prepared(node, ids.iter().copied(), |_, _| true, check).await?;
             let mut vouched = replication.vouch(&ids).await;
             if vouched.sure != ids {
                 return Err(SourceError::Uncommitted);
