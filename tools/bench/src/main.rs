@@ -27,7 +27,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Instant};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Entry, Settings, bullmq, embedded, regions, search, tier, types},
+    cases::{Entry, Settings, bullmq, cluster::SHARDED, embedded, regions, search, tier, types},
     error::{Context, Error, Result},
     report::{Outcome, combined},
     server::{Launcher, Product},
@@ -66,10 +66,14 @@ struct Args {
     #[arg(long, value_name = "DIR")]
     #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page", "write_search"])]
     write_types: Option<PathBuf>,
+    /// Measure the cases sharded-*, and write only their section of that page.
+    #[arg(long, value_name = "DIR")]
+    #[arg(conflicts_with_all = ["cases", "markdown", "subject", "write_page", "write_search", "write_types"])]
+    write_scaling: Option<PathBuf>,
     /// Compare the leader's CPU time for an example of every data command, or for those that contain this text, and
     /// print the worst ratios first.
     #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
-    #[arg(conflicts_with_all = ["cases", "list", "write_page", "write_search", "write_types"])]
+    #[arg(conflicts_with_all = ["cases", "list", "write_page", "write_search", "write_types", "write_scaling"])]
     sweep: Option<String>,
     /// Elements of each value in the sweep.
     #[arg(
@@ -192,6 +196,7 @@ fn run(args: &Args) -> Result<()> {
         Some(_) => cases::select(&page::cases(&args.without))?,
         None if args.write_search.is_some() => cases::select(&[format!("{}*", search::PREFIX)])?,
         None if args.write_types.is_some() => cases::select(&[format!("{}*", types::PREFIX)])?,
+        None if args.write_scaling.is_some() => cases::select(&[format!("{SHARDED}*")])?,
         None => cases::select(&args.cases)?,
     };
     if args.list {
@@ -210,12 +215,14 @@ fn run(args: &Args) -> Result<()> {
         return page::write(root, &measure_for_page(args, &settings, &cases)?);
     }
     cases.retain(|case| is_wanted(args, &settings, &case.name));
-    if let Some(root) = args.write_search.as_ref().or(args.write_types.as_ref()) {
+    let sections = [&args.write_search, &args.write_types, &args.write_scaling];
+    if let Some(root) = sections.into_iter().flatten().next() {
         // A wrong directory must not show only after minutes.
         page::sections::read(root)?;
         let run = measure_for_page(args, &settings, &cases)?;
         return match args.write_search {
             Some(_) => page::search::write(root, &run, &args.search),
+            None if args.write_scaling.is_some() => page::scaling::write(root, &run),
             None => page::types::write(root, &run, &args.search),
         };
     }

@@ -3,7 +3,7 @@
 mod api;
 pub mod bullmq;
 mod checkpoint;
-mod cluster;
+pub mod cluster;
 mod commands;
 mod comparison;
 pub mod embedded;

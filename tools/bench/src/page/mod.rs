@@ -2,6 +2,7 @@
 
 mod figures;
 mod prerequisites;
+pub mod scaling;
 pub mod search;
 pub mod sections;
 #[cfg(test)]
@@ -113,7 +114,7 @@ pub fn command(arguments: impl Iterator<Item = OsString>) -> String {
         "--coterie" | "--redis-server" | "--valkey-server" | "--kvrocks" | "--picture"
         | "--valkey-json" | "--redis-module" => Some("PATH"),
         "--write-page" | "--bullmq" | "--dir" | "--scenarios" | "--write-search"
-        | "--write-types" | "--search-peers" | "--wordnet" => Some("DIR"),
+        | "--write-types" | "--write-scaling" | "--search-peers" | "--wordnet" => Some("DIR"),
         _ => None,
     };
     let mut words = vec!["coterie-bench".to_owned()];

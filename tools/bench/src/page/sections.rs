@@ -11,10 +11,13 @@ use crate::{
 
 pub(super) const SEARCH: &str = "\n## JSON and search";
 pub(super) const TYPES: &str = "\n## Sketches, series, arrays and vector sets";
+pub(super) const SCALING: &str = "\n## Scaling";
 
 /// Returns a text from the first of these sections on.
 pub(super) fn tail(page: &str) -> &str {
-    let starts = [SEARCH, TYPES].into_iter().filter_map(|it| page.find(it));
+    let starts = [SEARCH, TYPES, SCALING]
+        .into_iter()
+        .filter_map(|it| page.find(it));
     starts.min().map_or("", |start| &page[start..])
 }
 

@@ -35,8 +35,13 @@ const KEYS: u64 = 100_000;
 const VALUE: usize = 64;
 const CONNECTIONS: usize = 50;
 const NODES: usize = 3;
-/// Number of nodes, or of Redis Cluster's masters, in the cases sharded-*.
+/// Number of nodes in the cases without a cluster client.
 const SHARDS: usize = 5;
+/// Numbers of nodes, or of Redis Cluster's masters, in the cases with one, and its connections to each.
+pub const CLUSTER_SIZES: [usize; 3] = [3, 6, 12];
+const CONNECTIONS_PER_SHARD: usize = 20;
+/// The beginning of the names of both kinds.
+pub const SHARDED: &str = "sharded-";
 
 type Command = &'static [&'static [u8]];
 
@@ -194,11 +199,17 @@ pub fn entries() -> Vec<Entry> {
         through_any_shard("sharded-mset-p1", Commands::Mset),
         through_any_shard("sharded-add-job-p1", Commands::AddJob),
         through_any_shard("sharded-push-script-p1", Commands::PushScript),
-        by_slot("sharded-get-leader-p1", Commands::GetAtLeader, 1),
-        by_slot("sharded-get-leader-p30", Commands::GetAtLeader, 30),
-        by_slot("sharded-set-leader-p1", Commands::SetAtLeader, 1),
-        by_slot("sharded-set-leader-p30", Commands::SetAtLeader, 30),
+        through_any_shard("sharded-get-p1", Commands::Get),
+        through_any_shard("sharded-set-p1", Commands::Set),
+        through_any_shard("sharded-mget-p1", Commands::Mget),
     ]);
+    for shards in CLUSTER_SIZES {
+        entries.extend([
+            by_slot(shards, "set-p1", Commands::SetAtLeader, 1),
+            by_slot(shards, "set-p30", Commands::SetAtLeader, 30),
+            by_slot(shards, "get-p1", Commands::GetAtLeader, 1),
+        ]);
+    }
     entries
 }
 
@@ -259,22 +270,30 @@ fn through_any_shard(name: &'static str, commands: Commands) -> Entry {
 }
 
 /// Cluster clients, beside a Redis Cluster with as many shards and copies.
-fn by_slot(name: &'static str, commands: Commands, pipeline: usize) -> Entry {
+fn by_slot(shards: usize, name: &str, commands: Commands, pipeline: usize) -> Entry {
+    let connections = shards * CONNECTIONS_PER_SHARD;
     let description = format!(
-        "{} at each key's leader among {SHARDS} sharded nodes, against Redis Cluster with {SHARDS} shards of \
-         {COPIES} servers, logs synced each second, {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers",
+        "{} at each key's leader among {shards} sharded nodes, against Redis Cluster with {shards} shards of \
+         {COPIES} servers, logs synced each second, {connections} connections, pipeline {pipeline}; CPU of all servers",
         commands.label()
     );
     let redis = Side {
-        nodes: SHARDS * COPIES,
+        nodes: shards * COPIES,
         is_redis_cluster: true,
         ..Side::redis(commands, "Cluster, no WAIT")
     };
-    Entry::new(name, description, move |settings| Cluster {
-        sides: vec![redis, Side::sharded(settings, commands, "at the leader")],
-        connections: CONNECTIONS,
-        pipeline,
-        groups: Vec::new(),
+    let name = format!("{SHARDED}{shards}-{name}");
+    Entry::new(name, description, move |settings| {
+        let ours = Side {
+            nodes: shards,
+            ..Side::sharded(settings, commands, "at the leader")
+        };
+        Cluster {
+            sides: vec![redis, ours],
+            connections,
+            pipeline,
+            groups: Vec::new(),
+        }
     })
 }
 
