@@ -11,6 +11,7 @@ mod records;
 mod regions;
 mod renames;
 mod resync;
+mod scale;
 #[cfg(feature = "search")]
 mod search;
 mod series;

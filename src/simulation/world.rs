@@ -12,6 +12,7 @@ mod records;
 pub mod regions;
 mod renames;
 pub mod resync;
+pub mod scale;
 #[cfg(feature = "search")]
 mod search;
 mod series;
@@ -48,6 +49,8 @@ const HEALED_WITHIN: Ms = 10_000;
 const CAUGHT_UP_WITHIN: Ms = 100;
 /// Number of clients that wait at one node at most.
 const CLIENTS_MAX: usize = 6;
+/// Size of the largest cluster whose majorities are checked after each step.
+const CHECKED_NODES_MAX: usize = 16;
 
 pub struct World {
     now: Ms,
@@ -351,7 +354,9 @@ impl World {
                 if let Some(group) = &mut self.group {
                     group.check(number, &process.replication)?;
                 }
-                for replicas in &mut self.partitions {
+                // This takes time in proportion to the nodes times the partitions.
+                let is_checked = self.consensus.topology.members.len() <= CHECKED_NODES_MAX;
+                for replicas in self.partitions.iter_mut().filter(|_| is_checked) {
                     if replicas.check(number, &process.replication)? {
                         self.faults.note_promise(self.now);
                     }

@@ -3,7 +3,7 @@
 use super::{Call, Fault, KEYS, Ms, World, machine_of, one_in, one_of, random_range};
 
 /// Time after the last request from which all nodes are idle.
-const IDLE_AFTER: Ms = 2200;
+pub(super) const IDLE_AFTER: Ms = 2200;
 
 impl World {
     /// Lets the nodes use an earlier version of the internal protocol.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coterie_cluster::topology::Topology;
 use coterie_config::config::Layout;
 
 use super::World;
@@ -67,7 +68,7 @@ impl World {
     }
 
     /// Stores a layout in a cluster that has not run yet.
-    pub fn in_layout(mut self, layout: Layout) -> World {
+    pub fn in_layout(self, layout: Layout) -> World {
         let sharded = &self.consensus.topology;
         let mut topology = sharded
             .apply(&sharded.layout_change(layout))
@@ -75,6 +76,11 @@ impl World {
         if layout == Layout::Single {
             topology.placements.fill(sharded.placements[0].clone());
         }
+        self.with_topology(topology)
+    }
+
+    /// Replaces the topology of a cluster that has not run yet.
+    pub(super) fn with_topology(mut self, topology: Topology) -> World {
         let topology = Arc::new(topology);
         self.partitions = self.ids().map(|id| Replicas::new(id, &topology)).collect();
         self.machines

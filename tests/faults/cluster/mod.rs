@@ -5,6 +5,7 @@ mod cache;
 mod damage;
 mod exact;
 mod faults;
+mod growth;
 mod histories;
 mod intruders;
 mod joins;

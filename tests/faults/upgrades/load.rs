@@ -13,6 +13,8 @@ const CASES: &[(&[&str], &str, &str)] = &[
     (&["SET string:# # EX 9000", "APPEND string:# x", "COPY string:# copy:#"], "GET copy:#", "#x"),
     (&["INCR counter:#", "INCR counter:#", "EVAL \"redis.call('INCR', KEYS[1])\" 1 counter:#"], "GET counter:#", "3"),
     (&["MULTI", "INCR left:#", "INCR right:#", "EXEC"], "GET right:#", "1"),
+    (&["MSET one:# # two:# # three:# #"], "EXISTS one:# two:# three:#", "3"),
+    (&["EVAL \"redis.call('INCR', KEYS[1]) redis.call('INCRBY', KEYS[2], 2)\" 2 up:# down:#"], "GET down:#", "2"),
     (&["SETRANGE page:# 999 x", "GETEX page:# EX 9000"], "STRLEN page:#", "1000"),
     (&["EVAL \"redis.call('SET', KEYS[1], ('x'):rep(999)) redis.call('DEL', KEYS[1]) redis.call('INCR', KEYS[1])\" 1 reused:#"], "GET reused:#", "1"),
     (&["SETBIT bits # 1"], "GETBIT bits #", "1"),

@@ -1,5 +1,6 @@
 //! An upgrade from the last release can be rolled back until it is finalized.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
@@ -132,6 +133,46 @@ fn hold_upgrade_roll_back_and_finalize(mut setup: Setup) {
 #[test]
 fn three_nodes_go_back_to_the_last_release_under_load() {
     hold_upgrade_roll_back_and_finalize(Setup::new(3, Link::Loopback));
+}
+
+#[test]
+fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request() {
+    let mut setup = Setup::new(6, Link::Loopback)
+        .sharded()
+        .flag("partitions", "32");
+    setup.executable = Some(server_in(LAST_RELEASE));
+    let mut cluster = Cluster::start(setup);
+    let holders = |cluster: &Cluster| {
+        Vec::from_iter(
+            cluster
+                .try_holders(0)
+                .unwrap()
+                .into_iter()
+                .map(BTreeSet::from_iter),
+        )
+    };
+    let (before, load) = (holders(&cluster), Load::start(&cluster));
+    roll(&mut cluster, &load, None);
+    cluster.eventually(|| {
+        let info = cluster.client(0).run("INFO server").text()
+            + &cluster.client(0).run("CLUSTER INFO").text();
+        info.contains(FINALIZED).then_some(()).ok_or(info)
+    });
+    load.advance();
+    assert_eq!(holders(&cluster), before);
+    assert!(
+        cluster
+            .operate(0, &["cluster", "status"])
+            .contains("would merge")
+    );
+
+    cluster.operate(0, &["cluster", "layout", "sharded"]);
+    cluster.wait_until_settled(6);
+    assert!(BTreeSet::from_iter(holders(&cluster)).len() <= 6);
+    load.advance();
+    load.check(&mut cluster.client(5));
+    drop(load);
+    cluster.wait_until_replicas_agree(6);
 }
 
 #[test]

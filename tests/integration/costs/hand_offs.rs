@@ -37,7 +37,7 @@ fn send(client: &mut Connection, requests: &str) {
     }
 }
 
-fn messages(client: &mut Connection) -> u64 {
+pub(super) fn messages(client: &mut Connection) -> u64 {
     let text = client.run("DEBUG COSTS").text();
     let count = text
         .lines()

@@ -7,6 +7,7 @@ mod hand_offs;
 mod limits;
 mod meter;
 mod multipliers;
+mod spread;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
