@@ -44,6 +44,7 @@ pub mod session;
 pub mod spec;
 pub mod statistics;
 pub mod table;
+pub mod turns;
 pub mod upgrade;
 pub mod working_memory;
 

@@ -20,10 +20,10 @@ use crate::executor::admission::permissions;
 use crate::executor::entry::is_about_connection;
 use crate::executor::reply::{Replies, Reply};
 use crate::executor::session::{Consistency, Session};
+use crate::executor::turns::share_wakeups;
 use crate::executor::{CommandError, Flags, Pipeline, execute, table};
 use crate::node::Node;
 use crate::server::admission::{PROTECTED, is_denied};
-use crate::server::turns::share_wakeups;
 
 const FOREIGN_HOST: &str = "Without a password, the API answers only at an IP address, as localhost, or by the \
     'cluster-announce-hostname'. Use one of these, or set a password.";

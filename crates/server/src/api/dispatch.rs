@@ -13,7 +13,7 @@ use hyper::{HeaderMap, Method, Version};
 use super::{
     ApiError, Body, Connection, ErrorKind, Request, Response, body, cors, grpc, rest, upstash,
 };
-use crate::server::turns::{after_others, is_alone};
+use crate::executor::turns::{after_others, is_alone};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {

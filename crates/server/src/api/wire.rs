@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::{ApiError, Connection};
-use crate::server::turns;
+use crate::executor::turns;
 
 /// Time for which the rest of a refused body is discarded.
 pub const LINGER: Duration = Duration::from_secs(2);

@@ -28,13 +28,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::output::{Output, count_sent};
 use super::socket::Socket;
-use super::turns::{Wakeup, after_others, is_alone};
 use super::window::Window;
 use crate::config::OutputBufferLimit;
 use crate::executor::attempt::Outcome;
 use crate::executor::session::Session;
 use crate::executor::statistics::Pending;
 use crate::executor::table;
+use crate::executor::turns::{Wakeup, after_others, is_alone};
 use crate::executor::{Haste, commit};
 use crate::node::Node;
 use crate::store::Prefetch;

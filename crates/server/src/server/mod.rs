@@ -10,7 +10,6 @@ pub mod native;
 mod output;
 mod rounds;
 mod socket;
-pub(crate) mod turns;
 mod window;
 pub mod workers;
 

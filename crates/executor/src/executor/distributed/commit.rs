@@ -13,6 +13,7 @@ use super::message::{ABORTED, GROW, LOG, Message, STAGE};
 use crate::executor::forward::linearizable::execute_again;
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::reply::{OK, Refusal, Reply, Status, WRITE_UNKNOWN, error};
+use crate::executor::turns::in_turn;
 use crate::node::distributed::{Breakpoint, Cleanup};
 use crate::replication::Operation;
 use crate::store::Half;
@@ -236,7 +237,8 @@ impl Attempt {
         let Courier { node, origin } = &self.courier;
         let deadline = Instant::now() + 2 * time_limit(node, request.allocated_bytes());
         let request = (&request, operation.cloned());
-        let reply = Box::pin(execute_again(node, origin, request, deadline)).await;
+        let sending = Box::pin(execute_again(node, origin, request, deadline));
+        let reply = in_turn(node, origin.client.id, sending).await;
         // If it was resent without its id, the first copy may have committed.
         match reply.error() == Some(ABORTED.as_bytes()) && !self.records_requests(home) {
             true => Reply::new(error(origin.resp, WRITE_UNKNOWN)),

@@ -11,6 +11,7 @@ use super::message::{LOG, Message};
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::reply::{OK, Replies, decode};
 use crate::executor::session::{Origin, Session};
+use crate::executor::turns::in_turn;
 use crate::executor::{Pipeline, execute};
 use crate::node::Node;
 use crate::node::distributed::Cleanup;
@@ -18,7 +19,7 @@ use crate::seams::plant;
 use crate::store::intents::status::Answer;
 
 /// How long committed transactions are collected before their intents are ended.
-const CLEAN_UP_AFTER: Duration = Duration::from_millis(20);
+const CLEAN_UP_AFTER: Duration = Duration::from_millis(100);
 
 /// Sends messages on behalf of a client.
 #[derive(Clone)]
@@ -43,7 +44,7 @@ impl Courier {
         self.node.engine.store().partition_of(key)
     }
 
-    /// Sends messages for different partitions all at once.
+    /// Sends messages for different partitions all at once. They share their packets with those of the thread's other clients.
     pub async fn send(&self, requests: Vec<OwnedRequest>) -> Replies {
         self.send_for(requests, false).await
     }
@@ -57,7 +58,8 @@ impl Courier {
         if !changes {
             session.origin.consistency.write = Some(Quorum::Majority);
         }
-        Box::pin(execute(&self.node, &mut session, Pipeline::new(requests))).await
+        let sending = Box::pin(execute(&self.node, &mut session, Pipeline::new(requests)));
+        in_turn(&self.node, self.origin.client.id, sending).await
     }
 
     /// Sends one message that logs to each of some partitions, and decodes their answers.

@@ -2,7 +2,7 @@
 //!
 //! Taking a live coordinator for gone costs its transaction another attempt, and nothing else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
@@ -21,11 +21,14 @@ use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::Replication;
-use crate::store::intents::status::Status;
+use crate::store::intents::status::{Evidence, Status};
 use crate::store::intents::{Intents, Owner};
 
-/// Interval of the search. An intent is examined once two searches have found it.
+/// Interval of the search.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// Number of searches that must have found an intent before it is examined. One without locks waits for its cleanup.
+const SEARCHES: u32 = 2;
+const SEARCHES_WITHOUT_LOCKS: u32 = 5;
 
 /// An intent without its changes.
 struct Suspect {
@@ -39,7 +42,7 @@ struct Suspect {
 /// Resolves abandoned intents for as long as the node runs.
 pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
     let mut tasks = BTreeMap::<_, AbortOnDropHandle<()>>::new();
-    let mut seen = BTreeSet::new();
+    let mut seen = BTreeMap::new();
     let mut ticks = replication.transport.activity().ticks(INTERVAL);
     loop {
         ticks.tick_fast_if(!seen.is_empty()).await;
@@ -51,8 +54,15 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
         let earlier = std::mem::take(&mut seen);
         for suspect in search(&node) {
             let name = (suspect.partition, suspect.owner.id);
-            seen.insert(name);
-            if earlier.contains(&name) {
+            let searches = earlier
+                .get(&name)
+                .map_or(1, |it: &u32| it.saturating_add(1));
+            seen.insert(name, searches);
+            let needed = match suspect.status.evidence() {
+                Evidence::Commit => SEARCHES_WITHOUT_LOCKS,
+                _ => SEARCHES,
+            };
+            if searches >= needed {
                 tasks.entry(name).or_insert_with(|| {
                     AbortOnDropHandle::new(tokio::spawn(resolve(node.clone(), suspect)))
                 });

@@ -4,8 +4,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use super::{Connection, End, Stream};
+use crate::executor::turns::is_alone;
 use crate::server::rounds::{Reader, Wait};
-use crate::server::turns::is_alone;
 
 /// Longer replies gain nothing from a shared system call.
 const SENT_BYTES_MAX: usize = 16 * 1024;

@@ -13,8 +13,8 @@ use tokio::time::timeout_at;
 
 use super::{Connection, End, Stream};
 use crate::config::OutputBufferLimit;
+use crate::executor::turns::note_read;
 use crate::server::buffers::{self, READ_BYTES, RETAINED_BYTES, TURN_BYTES};
-use crate::server::turns::note_read;
 
 impl<S: Stream> Connection<S> {
     /// Reads more input. Returns without any if there are messages to send.

@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
 use crate::node::Node;
-use crate::wakeups::{set_promised, without_wakeups};
+use crate::wakeups::{is_worker, set_promised, without_wakeups};
 
 /// Number of reads in a row after which a client counts as the only active one of its thread.
 const ALONE_AFTER: u32 = 8;
@@ -61,6 +62,19 @@ pub fn share_wakeups<T>(node: &Arc<Node>, client: u64, poll: impl FnOnce() -> Po
         });
     }
     polled
+}
+
+/// Runs work for a client, with [shared wakeups](share_wakeups) if this thread is a worker.
+pub(crate) async fn in_turn<T>(
+    node: &Arc<Node>,
+    client: u64,
+    mut work: impl Future<Output = T> + Unpin,
+) -> T {
+    poll_fn(|context| match is_worker() {
+        true => share_wakeups(node, client, || Pin::new(&mut work).poll(context)),
+        false => Pin::new(&mut work).poll(context),
+    })
+    .await
 }
 
 /// Makes up for wakeups that were held back when it is dropped, so that a connection that is killed does, too.
