@@ -16,6 +16,8 @@ const STEP_EVERY: Ms = 8;
 pub struct Consensus {
     pub topology: Arc<Topology>,
     mover: Mover,
+    /// Whether machines learn of changes at once, as without faults.
+    is_prompt: bool,
 }
 
 impl Consensus {
@@ -23,6 +25,7 @@ impl Consensus {
         Consensus {
             topology,
             mover: Mover::new(4),
+            is_prompt: false,
         }
     }
 
@@ -39,6 +42,11 @@ impl Consensus {
             let moves = moving.map(|id| (id, to.clone())).collect();
             self.agree(&Change::Plan { moves });
         }
+    }
+
+    /// Moves as many partitions at a time as a real cluster, and informs all machines at once.
+    pub fn hurry(&mut self) {
+        (self.mover, self.is_prompt) = (Mover::new(16), true);
     }
 
     pub fn drain(&mut self, node: NodeId) {
@@ -145,7 +153,9 @@ impl Consensus {
             .iter_mut()
             .filter(|it| it.topology().epoch < self.topology.epoch && now >= it.uninformed_until)
         {
-            if one_in(24) {
+            if self.is_prompt {
+                machine.next_topology = Some(self.topology.clone());
+            } else if one_in(24) {
                 machine.uninformed_until = now + random_range(0..one_of(&[100, 1000]));
             } else if one_in(2) {
                 machine.next_topology = Some(self.topology.clone());

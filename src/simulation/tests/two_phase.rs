@@ -147,7 +147,7 @@ fn recovery_commits_what_one_participant_has_applied() {
 #[test]
 fn an_acknowledged_transaction_survives_the_loss_of_all_power() {
     let run: Run = |seed, flaw| {
-        simulate(seed, flaw, || {
+        simulate(PARALLEL + seed * OLD_FORMAT_EVERY, flaw, || {
             let schedule = Schedule::with(Durability::Everysec, DEFAULT_TIMEOUT)?;
             let seen = schedule.cut_all_power_after_the_reply()?;
             (seen == "1 1")

@@ -106,6 +106,7 @@ impl World {
         let victim = *before.members.keys().next().expect("there are nodes");
         let time = began..began + 100 * super::HEALED_WITHIN;
         (self.faults).begin(Fault::Kill, 0, time, &mut self.machines, &mut self.network);
+        self.consensus.hurry();
         self.consensus.drain(victim);
         let plans = self.consensus.topology.placements.iter();
         let copied = plans.filter_map(|it| {

@@ -472,6 +472,7 @@ fn whatever_happens_one_node_is_replaced_at_a_time_and_the_cluster_ends_whole() 
         }
         replaced += gone.len();
         (world.down, world.is_steady) = (gone, true);
+        world.end_moves();
         assert_eq!(world.heal(), Ok(()), "seed {seed}");
         assert!(world.is_whole(), "seed {seed}");
         let states = Vec::from_iter(world.topology.members.values().map(|it| it.state));

@@ -8,7 +8,9 @@ use proptest::prelude::*;
 use super::changes::{apply, founded};
 use super::{describe, node};
 use crate::config::Layout;
-use crate::topology::{Amendment, Change, Entries, Mover, Policy, Report, Topic, Topology, layout};
+use crate::topology::{
+    Amendment, Change, Entries, Mover, Placement, Policy, Report, Topic, Topology, layout,
+};
 
 /// Number of partitions that a node fetches at a time; fewer than there are.
 const LIMIT: usize = 2;
@@ -140,12 +142,20 @@ fn a_node_that_exchanges_partitions_holds_hardly_more_than_before_or_after() {
     });
     let mut most = 0;
     while world.step() {
-        let holds = world
+        let placements = &world.topology.placements;
+        let holds = |node: &NodeId| {
+            let arrives = |it: &Placement| it.under_way().is_some_and(|it| it.to.contains(node));
+            (placements
+                .iter()
+                .filter(|it| it.replicas.contains(node) || arrives(it)))
+            .count()
+        };
+        most = world
             .topology
             .members
             .keys()
-            .map(|it| world.topology.holds(*it));
-        most = holds.fold(most, usize::max);
+            .map(holds)
+            .fold(most, usize::max);
     }
     assert!(other.contains(&world.topology.placements[0].replicas[0]));
     assert_eq!((world.topology.unsettled(), most), (0, 34));
