@@ -1,6 +1,7 @@
 //! Command table of the commands on the whole keyspace.
 
-use super::{dbsize, keys, randomkey, scan};
+use super::random::randomkey;
+use super::{dbsize, keys, scan};
 use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
 
 /// Scans of the keyspace, and its size.
