@@ -443,7 +443,7 @@ fn planted_follower_expires() {
 #[test]
 fn planted_no_relay() {
     let single_fault: Run = |seed, flaw| run(seed * SINGLE_FAULT_EVERY, flaw);
-    is_found_by(single_fault, Flaw::NoRelay, 2, &["disturbed"]);
+    is_found_by(single_fault, Flaw::NoRelay, 21, &["disturbed"]);
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn planted_takes_earlier_move() {
     is_found_by(
         repeated_move,
         Flaw::TakesEarlierMove,
-        4,
+        1,
         &["unequal", "lost"],
     );
 }

@@ -105,7 +105,7 @@ fn planted_forgets_staged() {
 
 #[test]
 fn planted_aborts_decided() {
-    is_found_by(promotion, Flaw::AbortsDecided, 1, &["torn"]);
+    is_found_by(promotion, Flaw::AbortsDecided, 3, &["torn"]);
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn a_transaction_waits_for_one_round_of_syncs_at_any_durability() {
 
 #[test]
 fn transactions_share_their_packets() {
-    expect(None, Schedule::count_packets, "2");
+    expect(None, Schedule::count_packets, "shared");
 }
 
 #[test]

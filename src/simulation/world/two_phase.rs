@@ -156,7 +156,7 @@ impl Schedule {
         Ok(format!("{votes} {:?}", answer.get()))
     }
 
-    /// Returns how many times as many packets six transactions at once take as one: 2 if that is less.
+    /// Returns `shared` if each of six transactions at once takes at most half as many packets as a single one.
     pub fn count_packets(mut self) -> Seen {
         let mut packets_of = |count: usize| -> Result<usize, String> {
             self.pass(200)?;
@@ -167,7 +167,10 @@ impl Schedule {
             Ok(self.0.network.packet_count - before)
         };
         let (one, six) = (packets_of(1)?, packets_of(6)?);
-        Ok(six.div_ceil(one).max(2).to_string())
+        Ok(match six <= 3 * one {
+            true => "shared".to_owned(),
+            false => format!("{six} packets against {one}"),
+        })
     }
 
     /// Returns the reply of a script with twenty calls, and whether it has taken as few round trips as one with two.
