@@ -219,6 +219,32 @@ fn a_write_to_all_replicas_can_be_read_from_any() {
 }
 
 #[test]
+fn scripts_on_the_same_keys_take_turns_instead_of_aborting_each_other() {
+    const PUSH: &str = "redis.call('sadd', KEYS[1], 'q') return redis.call('lpush', KEYS[2], 1)";
+    const CLIENTS: usize = 8;
+    const CALLS: usize = 40;
+    let cluster = sharded();
+    thread::scope(|scope| {
+        for mut client in [0; CLIENTS].map(|node| cluster.client(node)) {
+            scope.spawn(move || {
+                (0..CALLS).for_each(|_| drop(client.call(&["EVAL", PUSH, "2", "a", "b"])))
+            });
+        }
+    });
+    assert_eq!(
+        cluster.client(1).run("LLEN b").text(),
+        (CLIENTS * CALLS).to_string()
+    );
+    let aborts = cluster
+        .cluster_info(0, "coterie_distributed_aborts")
+        .unwrap();
+    assert!(
+        aborts.parse::<usize>().unwrap() < CLIENTS * CALLS / 2,
+        "{aborts}"
+    );
+}
+
+#[test]
 fn concurrent_transfers_keep_the_total() {
     const TRANSFER: &str = "redis.call('set', KEYS[1], redis.call('get', KEYS[1]) - 1) \
         redis.call('set', ARGV[1], redis.call('get', ARGV[1]) + 1) return redis.call('incr', 'count')";

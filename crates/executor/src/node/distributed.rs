@@ -15,7 +15,7 @@ use crate::lock::Mutex;
 const SCRIPTS_MAX: usize = 64;
 
 /// How long after a conflict in a partition its locks are not expected to be free.
-const CONTENDED_FOR: Duration = Duration::from_millis(250);
+const CONTENDED_FOR: Duration = Duration::from_secs(10);
 
 /// A leader's term, and a version of its partition.
 pub(crate) type Progress = (u64, u64);

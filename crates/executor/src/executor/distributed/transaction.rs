@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::courier::Courier;
-use super::message::{MALFORMED, Output, body};
+use super::message::{self, Invocation, MALFORMED, Output, STAGE, body};
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::forward::time_limit::time_limit;
@@ -177,8 +177,13 @@ impl Transaction {
         program: &Program,
         contended: Option<Vec<u8>>,
     ) -> Result<Output, Abort> {
-        if let Some(key) = contended {
-            attempt.lock(&key).await?;
+        match contended {
+            // Calls of one script lock their keys in the same order. One that began with a later key would abort the next.
+            Some(key) if program.statements.iter().any(is_script) => {
+                self.await_unlocked(attempt, &key).await
+            }
+            Some(key) => attempt.lock(&key).await?,
+            None => {}
         }
         let began = self.node.ticks.raw();
         let (output, messages) = self.run(attempt, program).await?;
@@ -206,6 +211,16 @@ impl Transaction {
             );
         }
         Ok(output)
+    }
+
+    /// Waits as a read does, which takes no lock (X8). If that fails, so will the step.
+    async fn await_unlocked(&self, attempt: &Attempt, key: &[u8]) {
+        let seen = OwnedRequest::new(&[SEEN.as_bytes(), key]);
+        let read = Invocation::new(self.request.database, self.request.resp, seen.request());
+        attempt
+            .courier
+            .send(vec![message::Message::Read(read).to(STAGE, key)])
+            .await;
     }
 
     /// Adds the commands of an `EXEC` to the statistics, each with an equal share of the ticks since it `began`.
