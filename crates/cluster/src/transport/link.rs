@@ -134,6 +134,12 @@ impl Link {
         self.is_watched.load(Relaxed)
     }
 
+    /// Returns whether a request awaits the peer's reply.
+    #[doc(hidden)]
+    pub fn has_calls(&self) -> bool {
+        self.session().is_some_and(|it| it.has_calls())
+    }
+
     /// Returns the number of connections so far.
     pub fn connects(&self) -> u64 {
         self.connects.load(Relaxed)

@@ -223,6 +223,11 @@ impl LinkSession {
         Ok(())
     }
 
+    /// Returns whether a call that counts as work awaits its reply.
+    pub(super) fn has_calls(&self) -> bool {
+        self.calls.lock().values().any(|caller| caller.is_work)
+    }
+
     /// Sends pings, and ends once nothing was received for too many ticks.
     async fn ping(&self, shared: &Shared, is_watched: &AtomicBool) -> Ended {
         let interval = shared.options.ping_interval;
@@ -233,7 +238,7 @@ impl LinkSession {
             let has_slept = timer.tick_fast_if(self.silence.ticks() > 0).await;
             // Read first: whatever is sent from here on leads to a ping on the next tick.
             let has_sent = self.output.take_activity() && activity.is_awake();
-            let has_calls = self.calls.lock().values().any(|caller| caller.is_work);
+            let has_calls = self.has_calls();
             if has_calls {
                 activity.note_work();
             }
