@@ -56,7 +56,7 @@ impl World {
         (world.with_topology(topology), last_join)
     }
 
-    /// Returns the packets between nodes for each write that a leader gets, and for each node and second without any.
+    /// Returns the packets that each write at a leader adds between nodes, and those of an idle node in a second.
     pub fn count_packets(&mut self) -> Result<[f64; 2], String> {
         self.rest(MEASURED)?;
         self.await_first_replicas()?;
@@ -67,10 +67,9 @@ impl World {
         self.write_at_leaders(100)?;
         let before = self.network.packet_count;
         let writes = self.write_at_leaders(MEASURED)?;
-        Ok([
-            (self.network.packet_count - before) as f64 / writes as f64,
-            idle,
-        ])
+        let unused = idle * self.machines.len() as f64 * MEASURED as f64 / 1000.0;
+        let packets = (self.network.packet_count - before) as f64 - unused;
+        Ok([packets / writes as f64, idle])
     }
 
     /// Returns the number of writes that have succeeded meanwhile.

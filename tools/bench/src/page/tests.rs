@@ -142,3 +142,36 @@ fn figures_have_three_digits() {
     let texts = [0.567, 4.321, 13.44, 389.4, 1_234_567.0].map(figures::rounded);
     assert_eq!(texts, ["0.57", "4.32", "13.4", "389", "1,230,000"]);
 }
+
+#[test]
+fn the_section_on_scaling_has_each_case_and_keeps_the_next_section() {
+    const METRICS: &[Metric] = &[compared("CPU us/op", 2), crate::report::PACKETS];
+    const KEPT: &str = "\n## Scaling, simulated\n\nkept\n";
+    let cases = crate::cases::select(&["sharded-*".to_owned()]).unwrap();
+    let outcome = |it: &crate::cases::Entry| Outcome {
+        case: it.name.clone(),
+        description: String::new(),
+        metrics: METRICS,
+        contenders: vec![
+            ("Redis".to_owned(), vec![vec![20.0, 2.0]]),
+            ("Coterie".to_owned(), vec![vec![30.0, 2.5]]),
+        ],
+        subjects: 1,
+    };
+    let run = Run {
+        outcomes: cases.iter().map(outcome).collect(),
+        ..run_with(1.0)
+    };
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir_all(root.path().join("docs/reference")).unwrap();
+    fs::write(
+        root.path().join(PAGE),
+        format!("# Benchmarks\n\n## Scaling\n\nold\n{KEPT}"),
+    )
+    .unwrap();
+    scaling::write(root.path(), &run).unwrap();
+    let page = sections::read(root.path()).unwrap();
+    assert!(page.ends_with(KEPT) && !page.contains("\nold"), "{page}");
+    assert_eq!(page.matches("1.50").count(), cases.len(), "{page}");
+    assert_eq!(row(&page, "Scaling", "`GET`, 12 nodes")[3], "2.50 (2.00)");
+}
