@@ -13,7 +13,7 @@ use crate::engine::links::Links;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
-use crate::store::staged_events;
+use crate::store::{byte_string, staged_events};
 
 /// The command for messages that log nothing.
 pub const STAGE: &str = "coterie.stage";
@@ -56,6 +56,7 @@ pub(crate) enum Message {
     Decide {
         handle: Handle,
         participants: Vec<Vec<u8>>,
+        #[serde(with = "byte_string")]
         reply: Vec<u8>,
     },
     /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](crate::store::intents::status::Answer).
@@ -137,6 +138,7 @@ pub(crate) enum Extent {
     /// Those of some members that a set or sorted set has, and enough others to reach a cardinality.
     Subset {
         database: DatabaseId,
+        #[serde(with = "byte_string::each")]
         members: Vec<Vec<u8>>,
         cardinality: usize,
     },
@@ -147,6 +149,7 @@ pub(crate) enum Extent {
 pub(crate) struct Invocation {
     pub database: DatabaseId,
     pub is_resp3: bool,
+    #[serde(with = "byte_string::each")]
     pub words: Vec<Vec<u8>>,
 }
 
@@ -186,6 +189,7 @@ pub(super) enum Stepped {
 /// The result of an action.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Output {
+    #[serde(with = "byte_string")]
     pub reply: Vec<u8>,
     /// What the command would wait for outside a transaction.
     pub blocked: Option<Blocked>,
@@ -193,6 +197,7 @@ pub(super) struct Output {
     pub bytes: u64,
     /// Of a set or sorted set.
     pub cardinality: usize,
+    #[serde(with = "byte_string::each")]
     pub members: Vec<Vec<u8>>,
     /// Copies, or the changes that a command has made to copies, with their events.
     pub changes: Changes,
@@ -212,6 +217,7 @@ pub(super) struct Blocked {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Snapshot {
+    #[serde(with = "byte_string")]
     pub reply: Vec<u8>,
     pub progress: Progress,
     /// No key has changed after this version.
