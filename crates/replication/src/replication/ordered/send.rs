@@ -127,6 +127,7 @@ async fn open(
         read_index_at: None,
         delay: Delay::default(),
         dormancy: None,
+        followed: None,
     };
     let batches = Batches {
         replication: replication.clone(),
@@ -170,6 +171,8 @@ struct Sending<'a> {
     read_index_at: Option<LogOffset>,
     delay: Delay,
     dormancy: Option<Dormancy>,
+    /// A partition in which the peer followed this node at the last check, and is likely to at the next.
+    followed: Option<PartitionId>,
 }
 
 impl Sending<'_> {

@@ -20,10 +20,10 @@ impl Sending<'_> {
             let (routes, terms_begun) = (self.replication.routes(), leaders.terms_begun());
             let is_led =
                 |id| leaders.leads(id) || leaders.is_releasing(id) || engine.store().promised(id).1;
-            let follows = routes
-                .partitions()
-                .any(|(id, route)| route.all_holders() & self.peer.bit() != 0 && is_led(id));
-            self.dormancy = (!follows).then(|| Dormancy {
+            let follows =
+                |id: &_| routes.route(*id).all_holders() & self.peer.bit() != 0 && is_led(*id);
+            self.followed = (self.followed.into_iter().chain(engine.store().ids())).find(follows);
+            self.dormancy = self.followed.is_none().then(|| Dormancy {
                 epoch: routes.epoch,
                 terms_begun,
                 from: engine.log().appended(),
