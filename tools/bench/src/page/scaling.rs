@@ -17,7 +17,7 @@ use crate::{
 const BY_SLOT: &str = "\
 A cluster client has 20 connections to each leader. Redis Cluster has as many masters as Coterie has nodes, and two asynchronous
 replicas of each. All servers share one core, so a constant time means that capacity grows with the number of nodes.
-Packets include the client's two.
+The time includes each node's leases and pings, whose rate does not depend on the load. Packets include the client's two.
 ";
 const AT_ANY_NODE: &str = "\
 Other clients spread 50 connections over five sharded nodes, and use no hash tags. The peer is one Redis with two asynchronous
