@@ -292,6 +292,8 @@ pub struct Intents {
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
     /// The status of each logged one.
     statuses: BTreeMap<u64, Status>,
+    /// Those that have committed, and only wait for their cleanup. A busy partition has hundreds.
+    committed: BTreeSet<u64>,
     fencing_token: Option<u64>,
     memory: BTreeMap<u64, Memory>,
 }
@@ -347,6 +349,10 @@ impl Intents {
     pub(super) fn note(&mut self, effect: &Effect<'_>) -> bool {
         match Status::logged_by(effect) {
             Some((id, Some((intent, status)))) => {
+                match intent.phase {
+                    Phase::Committed { .. } => self.committed.insert(id),
+                    _ => self.committed.remove(&id),
+                };
                 self.all.insert(id, intent);
                 self.statuses.insert(id, status);
             }
@@ -370,7 +376,7 @@ impl Intents {
 
     /// Returns whether any is active or prepared.
     pub fn has_locks(&self) -> bool {
-        (self.all.values()).any(|it| !matches!(it.phase, Phase::Committed { .. }))
+        self.all.len() > self.committed.len()
     }
 
     /// Removes an intent, and wakes the requests that wait for it.
@@ -378,6 +384,7 @@ impl Intents {
         self.waiters.remove(&id);
         self.memory.remove(&id);
         self.statuses.remove(&id);
+        self.committed.remove(&id);
         self.all.remove(&id)
     }
 
