@@ -125,6 +125,13 @@ fn calls_on_the_small_keys_of_a_script_take_no_round_trips() {
 }
 
 #[test]
+fn changes_of_fetched_keys_travel_with_the_votes() {
+    let (flaw, schedule) = (Flaw::DropsUnsentChanges, Schedule::count_rounds_of_a_script);
+    let setting = (PARALLEL, Durability::Everysec);
+    expect_with(setting, Some(flaw), schedule, "10 0 0 true");
+}
+
+#[test]
 fn recovery_aborts_if_a_vote_is_missing() {
     let schedule: Steps = |it| it.lose_the_message_to(PARTICIPANT, Executed);
     reveals_in(PARALLEL, Flaw::CommitsUnprepared, schedule, ["0 0", "1 0"]);

@@ -96,6 +96,8 @@ pub enum Flaw {
     DropsEvidence,
     /// X13: a scan does not wait for prepared transactions.
     ScansPastIntents,
+    /// X14: a vote lacks the changes that the coordinator has made to fetched keys.
+    DropsUnsentChanges,
     /// R16: a pipelined write is executed although the one before it was not.
     IgnoresPredecessor,
     /// G1: a follower logs each section of a transaction as a record of its own.

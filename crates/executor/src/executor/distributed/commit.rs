@@ -16,6 +16,7 @@ use crate::executor::reply::{OK, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::executor::turns::in_turn;
 use crate::node::distributed::{Breakpoint, Cleanup};
 use crate::replication::Operation;
+use crate::seams::plant;
 use crate::store::Half;
 
 /// Another reply for the client, if the outcome is unknown or the request was executed before.
@@ -103,6 +104,10 @@ impl Attempt {
             _ => LOG,
         };
         let unsent = self.fetched.give_back(partition);
+        plant!(
+            DropsUnsentChanges,
+            return message.to(command, &self.participants[&partition].anchor)
+        );
         message.with(unsent, command, &self.participants[&partition].anchor)
     }
 
