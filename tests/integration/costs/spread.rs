@@ -28,22 +28,25 @@ fn keys_on_one_node_share_their_messages() {
         cluster.client(0),
         [0, 1, 2, 3, 4].map(|it| cluster.client(it)),
     );
-    for (requests, limit) in [
-        (each("SET", &["1"]), ROUND + REPLICATION),
-        (each("GET", &[]), ROUND),
-        (all("MGET"), ROUND),
-        // The keys are missing from the second time on, so there is a round of locks and one that releases them.
-        (all("DEL"), 2 * ROUND),
+    let (writes, nothing) = (each("SET", &["1"]), Vec::new());
+    for (preparation, requests, limit) in [
+        (&nothing, writes.clone(), ROUND + REPLICATION),
+        (&nothing, each("GET", &[]), ROUND),
+        (&nothing, all("MGET"), ROUND),
+        // It locks, prepares and applies. The three rounds of its cleanup may begin before the count is read.
+        (&writes, all("DEL"), 3 * ROUND + 5 * REPLICATION),
     ] {
         // Links in use also carry pings.
         let limit = limit + ROUND;
         let mut received = || observers.iter_mut().map(messages).sum::<u64>();
+        let mut run = |it: &[_]| assert!(!client.pipeline(it).iter().any(|it| it.is_error("")));
         // Heartbeats and a busy machine only add to the count.
         wait_until(
             &format!("{} takes {limit} messages", requests[0][0]),
             || {
+                run(preparation);
                 let before = received();
-                assert!(!client.pipeline(&requests).iter().any(|it| it.is_error("")));
+                run(&requests);
                 received() - before <= limit
             },
         );
