@@ -36,8 +36,6 @@ fn keys_on_one_node_share_their_messages() {
         // It locks, prepares and applies. The three rounds of its cleanup may begin before the count is read.
         (&writes, all("DEL"), 3 * ROUND + 5 * REPLICATION),
     ] {
-        // Links in use also carry pings.
-        let limit = limit + ROUND;
         let mut received = || observers.iter_mut().map(messages).sum::<u64>();
         let mut run = |it: &[_]| assert!(!client.pipeline(it).iter().any(|it| it.is_error("")));
         // Heartbeats and a busy machine only add to the count.

@@ -479,10 +479,10 @@ impl Transport {
         self.shared.datagrams.send(&self.shared, to, payload)
     }
 
-    /// Returns the number of frames received over TCP since the start.
+    /// Returns the number of frames received over TCP since the start, without pings and pongs.
     #[doc(hidden)]
-    pub fn frames_received(&self) -> u64 {
-        self.shared.traffic.frames_received()
+    pub fn messages_received(&self) -> u64 {
+        self.shared.traffic.messages_received()
     }
 
     /// Returns the traffic counters since the start.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
-use coterie_protocol::internal::{Frame, Reason, Refusal};
+use coterie_protocol::internal::{Frame, Kind, Reason, Refusal};
 use futures_util::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -83,7 +83,9 @@ impl FrameReader {
                     tell(missing);
                 }
                 Event::Frame(frame, body) => {
-                    traffic.add_frame();
+                    if !matches!(frame.kind, Kind::Ping | Kind::Pong) {
+                        traffic.add_message();
+                    }
                     if is_told {
                         tell(0);
                     }

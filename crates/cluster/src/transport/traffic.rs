@@ -17,8 +17,8 @@ pub fn sending_time(bytes: usize) -> Duration {
 pub(super) struct Traffic {
     received: AtomicU64,
     sent: AtomicU64,
-    /// Counted only in the total.
-    frames_received: AtomicU64,
+    /// The frames other than pings and pongs, which go by the clock. Counted only in the total.
+    messages_received: AtomicU64,
     total: Option<Arc<Traffic>>,
 }
 
@@ -45,12 +45,12 @@ impl Traffic {
         }
     }
 
-    pub(super) fn add_frame(&self) {
-        Counts::one(&self.total.as_deref().unwrap_or(self).frames_received);
+    pub(super) fn add_message(&self) {
+        Counts::one(&self.total.as_deref().unwrap_or(self).messages_received);
     }
 
-    pub(super) fn frames_received(&self) -> u64 {
-        self.frames_received.load(Relaxed)
+    pub(super) fn messages_received(&self) -> u64 {
+        self.messages_received.load(Relaxed)
     }
 
     pub(super) fn received(&self) -> u64 {

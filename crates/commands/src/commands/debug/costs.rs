@@ -15,7 +15,7 @@ pub(super) fn costs(call: &mut Control<'_, '_>) -> Outcome {
     }
     let (node, allocated) = (&call.node, peak::take());
     let (store, pool) = (node.engine.store(), node.engine.working_memory());
-    let messages = (node.replication()).map_or(0, |it| it.transport.frames_received());
+    let messages = (node.replication()).map_or(0, |it| it.transport.messages_received());
     let counts = [
         ("working_memory_peak", pool.peak() as u64),
         ("working_memory_used", pool.used() as u64),
