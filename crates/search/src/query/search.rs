@@ -59,7 +59,9 @@ pub(super) fn parse<'a>(
     }
     steps.push(Step::Limit(request.window.unwrap_or(Window::DEFAULT)));
 
-    let is_unranked = matches!(selection.root, Node::All) && options.scorer != Scorer::Document;
+    let is_unranked = matches!(selection.root, Node::All)
+        && options.scorer != Scorer::Document
+        && definition.score_field.is_none();
     let rank = if sort.is_some() || is_unranked {
         Rank::Written
     } else {
