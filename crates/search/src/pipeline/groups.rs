@@ -76,7 +76,8 @@ impl<'q> Groups<'q> {
         let (columns, is_final) = (self.columns, self.phase == Phase::Final);
         let choices = columns.iter().enumerate().map(|(at, &column)| {
             let value = row.get(if is_final { at } else { column });
-            value.unwrap_or(&Value::Null).items()
+            let items = value.map(Value::items).filter(|it| !it.is_empty());
+            items.unwrap_or(&[Value::Null])
         });
         let combinations = (choices.clone().map(<[Value]>::len)).fold(1, usize::saturating_mul);
         let further = combinations.saturating_sub(1).saturating_mul(columns.len());

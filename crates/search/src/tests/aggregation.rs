@@ -171,3 +171,15 @@ fn a_cursor_returns_pages() {
     );
     assert_eq!(page(false), json!([[4, ["__key", "d"]], 0]));
 }
+
+#[test]
+fn a_row_with_an_empty_list_joins_the_group_without_a_key() {
+    let store = Store::with("SCHEMA g TAG SORTABLE", &["a g x", "b g ,"]);
+    assert_eq!(
+        store.ask(
+            Aggregate,
+            "* APPLY split(@g) AS l GROUPBY 1 @l REDUCE COUNT 0 AS n"
+        ),
+        json!([2, ["l", "x", "n", "1"], ["l", null, "n", "1"]])
+    );
+}
