@@ -90,6 +90,8 @@ capabilities! {
     FewReplicaSets = 19,
     /// The intents of data format 15, with which a distributed transaction commits in one synced round.
     ParallelCommits = 19,
+    /// The answers to a search carry their best score, by which the client's node normalizes all.
+    GlobalScoreNorm = 19,
 }
 
 impl Capability {

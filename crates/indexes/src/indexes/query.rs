@@ -13,7 +13,7 @@ use super::cluster::{self, Inquiry, deadline_in};
 use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::Pace;
-use super::question::{Answers, PUSHDOWN, Question, settings};
+use super::question::{Answers, GLOBAL_NORM, PUSHDOWN, Question, settings};
 use super::{Search, build_reply, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
@@ -29,18 +29,28 @@ const CURSOR_IN_TRANSACTION: CommandError =
     CommandError::line("ERR WITHCURSOR is not allowed in a transaction or a script");
 
 pub fn search(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, "search")
+    ask_for_rows(call, "search")
 }
 
 pub fn aggregate(call: &mut Control<'_, '_>) -> Outcome {
-    // Until an upgrade is finalized, other nodes may run a version that lacks pushdown.
-    let is_known =
-        call.node.others().is_none() || call.node.engine.may_write(Capability::CompactRecords);
-    ask(call, if is_known { PUSHDOWN } else { "aggregate" })
+    let has_pushdown = all_have(call.node, Capability::CompactRecords);
+    ask_for_rows(call, if has_pushdown { PUSHDOWN } else { "aggregate" })
 }
 
 pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, "hybrid")
+    ask_for_rows(call, "hybrid")
+}
+
+fn ask_for_rows(call: &mut Control<'_, '_>, question: &str) -> Outcome {
+    match all_have(call.node, Capability::GlobalScoreNorm) {
+        true => ask(call, &[question, GLOBAL_NORM].concat()),
+        false => ask(call, question),
+    }
+}
+
+/// Until an upgrade is finalized, other nodes may run a version that lacks a capability.
+fn all_have(node: &Node, capability: Capability) -> bool {
+    node.others().is_none() || node.engine.may_write(capability)
 }
 
 pub fn tag_values(call: &mut Control<'_, '_>) -> Outcome {

@@ -41,6 +41,8 @@ pub struct Count {
 
 /// The name of an aggregation with [`Settings::has_pushdown`].
 pub const PUSHDOWN: &str = "pushdown";
+/// The suffix of the name of a query with [`Settings::has_global_norm`].
+pub const GLOBAL_NORM: &str = "+norm";
 
 pub const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
 
@@ -52,8 +54,10 @@ impl Question {
         config: &Config,
     ) -> Result<Question, CommandError> {
         let arguments = Vec::from_iter(words.iter().skip(1));
-        let has_pushdown = words.name() == PUSHDOWN.as_bytes();
-        let command = match (words.name(), &arguments[..]) {
+        let stem = words.name().strip_suffix(GLOBAL_NORM.as_bytes());
+        let name = stem.unwrap_or(words.name());
+        let has_pushdown = name == PUSHDOWN.as_bytes();
+        let command = match (name, &arguments[..]) {
             (b"search", _) => Command::Search,
             (b"aggregate", _) => Command::Aggregate,
             _ if has_pushdown => Command::Aggregate,
@@ -70,6 +74,7 @@ impl Question {
         };
         let settings = Settings {
             has_pushdown,
+            has_global_norm: stem.is_some(),
             ..settings(config)
         };
         let query = Query::parse(command, &arguments, definition, &settings);

@@ -50,8 +50,9 @@ impl Search<'_> {
             self.index.record(found.slot).score,
             self.index.lengths[found.slot as usize],
         );
+        let stage = if self.normalizes { "Final" } else { "Raw" };
         format!(
-            "Final score {:.2}, with document score {own:.2} and weighted length {length}",
+            "{stage} score {:.2}, with document score {own:.2} and weighted length {length}",
             found.score
         )
     }

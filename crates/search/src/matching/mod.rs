@@ -113,6 +113,8 @@ pub struct Matches {
     pub(crate) skipped: usize,
     /// Whether a `LIMIT` may keep only some of the documents that rank alike, so that the order of writing chooses.
     pub may_cut_ties: bool,
+    /// The best score of all matches, if the scores of the hits have yet to be normalized.
+    pub(crate) best_score: Option<f64>,
     memory: Reservation,
 }
 
@@ -146,6 +148,7 @@ impl Index {
             hits: Vec::new(),
             skipped: 0,
             may_cut_ties: false,
+            best_score: None,
             memory: scope.pool.reservation(Consumer::Query),
         };
         let mut hits = 0;
@@ -156,9 +159,12 @@ impl Index {
                 scope,
                 meter: &meter,
                 distances: Vec::new(),
+                normalizes: scope.alone || !query.normalizes_after_merge(),
+                best_score: None,
             };
             let rows = rows.as_deref_mut();
             hits += meter.scoped(|| search.deliver(query, place, &mut matches, rows))?;
+            matches.best_score = matches.best_score.or(search.best_score);
         }
         let cuts = |it: &Window| it.offset > 0 || (1..hits).contains(&it.end());
         matches.may_cut_ties |= query
@@ -177,6 +183,9 @@ struct Search<'a> {
     meter: &'a Meter<'a>,
     /// The distances of the slots that each of the query's vectors has found.
     distances: Vec<HashMap<u32, f64>>,
+    /// Whether it divides the scores of `BM25STD.NORM` by the best one, or only notes that.
+    normalizes: bool,
+    best_score: Option<f64>,
 }
 
 impl Search<'_> {
@@ -290,7 +299,10 @@ impl Search<'_> {
         }
         let mut matches = match selection.nearest {
             Some(place) if is_unfiltered => self.nearest_of_all(place)?,
-            Some(place) => self.nearest_among(place, &self.filter()?)?,
+            Some(place) => {
+                let matches = self.filter()?;
+                self.nearest_among(place, &matches)?
+            }
             None => self.filter()?,
         };
         let count = matches.len();
@@ -335,7 +347,7 @@ impl Search<'_> {
     }
 
     /// Returns the scored matches of the query without its KNN clause.
-    fn filter(&self) -> Result<Vec<Match>> {
+    fn filter(&mut self) -> Result<Vec<Match>> {
         let (index, branch) = (self.index, self.branch);
         let scoring = &Scoring::new(branch.scorer, index);
         let (plan, evaluator) = (self.plan(scoring)?, self.evaluator(scoring));
@@ -360,7 +372,10 @@ impl Search<'_> {
                 .iter()
                 .map(|found| found.score)
                 .fold(f64::MIN_POSITIVE, f64::max);
-            matches.iter_mut().for_each(|found| found.score /= best);
+            match self.normalizes {
+                true => matches.iter_mut().for_each(|found| found.score /= best),
+                false => self.best_score = Some(best),
+            }
         }
         Ok(matches)
     }

@@ -28,7 +28,7 @@ use crate::content::Content;
 use crate::error::{Error, Result};
 use crate::matching::{Hit, Matches, Scope};
 use crate::meter::Meter;
-use crate::query::{Branch, Origin, Query, Window};
+use crate::query::{Branch, Origin, Query, Rank, Window};
 use crate::reader::Reader;
 use crate::value::{Value, compare_keys};
 
@@ -90,6 +90,7 @@ impl Rows<'_> {
             is_complete: self.is_complete,
             total: total.unwrap_or(matches.total.saturating_sub(self.omitted)),
             skipped: matches.skipped,
+            best_score: matches.best_score,
             rows,
         })
     }
@@ -172,6 +173,7 @@ impl Query {
         if let Some(whole) = partials.pop_if(|it| it.is_complete) {
             return Ok(results(whole.total, whole.rows));
         }
+        self.normalize(&mut partials);
         let (meter, mut pipeline) = (Meter::new(pool, stop), Pipeline::after_merge(self, pool));
         let matches = match &self.fusion {
             Some(fusion) => {
@@ -191,6 +193,27 @@ impl Query {
         };
         let (rows, total) = pipeline.finish(&meter)?;
         Ok(results(total.unwrap_or(matches), rows))
+    }
+
+    /// Divides the text scores of all nodes by the best one, if the nodes have left that undone.
+    fn normalize(&self, partials: &mut [Partial]) {
+        let bests = partials.iter().filter_map(|it| it.best_score);
+        let Some(best) = bests.reduce(f64::max) else {
+            return;
+        };
+        let is_ranked = matches!(self.branches[0].rank, Rank::Score);
+        for partial in partials {
+            for row in partial.rows.rows_mut() {
+                let columns = (self.origins.iter().zip(&mut row.values))
+                    .filter_map(|(origin, value)| matches!(origin, Origin::Score).then_some(value));
+                let scores = columns.chain(is_ranked.then_some(&mut row.rank));
+                for score in scores.filter(|_| row.branch == 0) {
+                    if let Some(Value::Number(score)) = score {
+                        *score /= best;
+                    }
+                }
+            }
+        }
     }
 
     /// Merges each search of a hybrid query, and combines the two.

@@ -12,6 +12,8 @@ use crate::value::Value;
 /// The first number tells whether the rows have yet to be merged. Only queries with pushdown have complete results.
 const PARTIAL: u64 = 1;
 const COMPLETE: u64 = 2;
+/// As `PARTIAL`, and followed by the best score.
+const UNNORMALIZED: u64 = 3;
 
 const ABSENT: u64 = 0;
 const NULL: u64 = 1;
@@ -32,6 +34,8 @@ pub struct Partial {
     pub(super) is_complete: bool,
     pub(super) total: u64,
     pub(super) skipped: usize,
+    /// The best score of the node's matches, if the scores of its rows have yet to be normalized.
+    pub(super) best_score: Option<f64>,
     pub(super) rows: RowQueue,
 }
 
@@ -39,8 +43,14 @@ impl Partial {
     /// Encodes it for the node that answers, and adds those bytes to a reservation.
     pub fn encode(self, memory: &mut Reservation) -> Result<Vec<u8>> {
         let mut out = Vec::with_capacity(HEADER_BYTES);
+        let form: &[u64] = match self.best_score {
+            Some(best) => &[UNNORMALIZED, best.to_bits()],
+            None if self.is_complete => &[COMPLETE],
+            None => &[PARTIAL],
+        };
+        form.iter()
+            .for_each(|&number| push_number(&mut out, number));
         for number in [
-            if self.is_complete { COMPLETE } else { PARTIAL },
             self.total,
             self.skipped as u64,
             self.rows.rows().len() as u64,
@@ -195,11 +205,15 @@ impl<'a> Reader<'a> {
 
     /// Returns a result without its rows, and their number.
     fn header(&mut self, pool: &Arc<MemoryPool>) -> Option<(Partial, usize)> {
-        let form = self
-            .number()
-            .filter(|it| [PARTIAL, COMPLETE].contains(it))?;
+        let form = self.number()?;
+        let best_score = match form {
+            PARTIAL | COMPLETE => None,
+            UNNORMALIZED => Some(f64::from_bits(self.number()?)),
+            _ => return None,
+        };
         let partial = Partial {
             is_complete: form == COMPLETE,
+            best_score,
             total: self.number()?,
             skipped: self.size()?,
             rows: RowQueue::new(pool),

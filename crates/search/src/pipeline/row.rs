@@ -79,6 +79,11 @@ impl RowQueue {
         &self.rows
     }
 
+    /// Returns the rows for changes that leave their memory as it is.
+    pub fn rows_mut(&mut self) -> impl Iterator<Item = &mut Row> {
+        self.rows.iter_mut()
+    }
+
     pub fn push(&mut self, row: Row) -> Result<()> {
         if self.rows.len() == self.rows.capacity() {
             let more = (self.rows.len() / 2).max(16);

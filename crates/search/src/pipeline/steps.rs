@@ -44,12 +44,12 @@ pub(super) fn compare(keys: &[(usize, bool)], one: &Row, other: &Row) -> Orderin
 
 impl Query {
     /// Returns the steps that each node runs on its own rows, and the rest. Returns `None` if only the merge can tell which
-    /// hits are rows at all.
+    /// hits are rows at all, or what their scores are.
     pub(super) fn split_steps(&self) -> Option<(&[Step], &[Step])> {
         let is_cut = (self.branches.iter()).any(|it| it.window.is_some() || it.nearest().is_some());
         let is_local =
             |step: &&Step| self.has_pushdown && matches!(step, Step::Apply(..) | Step::Filter(_));
-        (!is_cut).then(|| {
+        (!is_cut && !self.normalizes_after_merge()).then(|| {
             self.steps
                 .split_at(self.steps.iter().take_while(is_local).count())
         })

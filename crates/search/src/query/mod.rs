@@ -44,6 +44,8 @@ pub struct Settings {
     pub min_prefix: usize,
     /// Whether each node runs as many steps of an aggregation as it can. All nodes of a query must agree on this.
     pub has_pushdown: bool,
+    /// Whether `BM25STD.NORM` divides by the best score of all nodes, and not by each node's own. All must agree on this too.
+    pub has_global_norm: bool,
 }
 
 impl Default for Settings {
@@ -53,6 +55,7 @@ impl Default for Settings {
             max_results: 1_000_000,
             min_prefix: 2,
             has_pushdown: true,
+            has_global_norm: true,
         }
     }
 }
@@ -175,6 +178,7 @@ pub struct Query {
     pub(crate) loads_hash: bool,
     /// See [`Settings::has_pushdown`].
     pub(crate) has_pushdown: bool,
+    has_global_norm: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
@@ -192,11 +196,20 @@ impl Query {
         settings: &Settings,
     ) -> Result<Query> {
         let args = Args::new(args);
-        match command {
+        let query = match command {
             Command::Search => search::parse(args, definition, settings),
             Command::Aggregate => aggregate::parse(args, definition, settings),
             Command::Hybrid => hybrid::parse(args, definition, settings),
-        }
+        }?;
+        Ok(Query {
+            has_global_norm: settings.has_global_norm,
+            ..query
+        })
+    }
+
+    /// Returns whether nodes that share it leave the normalization of scores to the merge.
+    pub(crate) fn normalizes_after_merge(&self) -> bool {
+        self.has_global_norm && self.branches[0].scorer == Scorer::Bm25Normalized
     }
 
     /// Makes a query of one branch.
@@ -225,6 +238,7 @@ impl Query {
             origins,
             loads_hash,
             has_pushdown: false,
+            has_global_norm: false,
             steps,
             output,
             shape,

@@ -4,7 +4,7 @@ use coterie_protocol::RespVersion;
 use serde_json::json;
 
 use super::store::{Store, Stored, reply, split};
-use crate::Command::Search;
+use crate::Command::{Aggregate, Search};
 use crate::{Error, Scope};
 
 fn products() -> Store {
@@ -294,4 +294,19 @@ fn long_queries_are_foreseen_and_stopped() {
 fn all_documents_are_ranked_by_their_score_field() {
     let lines = ["a t x s 0.2", "b t x s 0.9", "c t x s 0.5"];
     Store::with("SCORE_FIELD s SCHEMA t TEXT", &lines).check(&[("*", "b c a")]);
+}
+
+#[test]
+fn scores_are_normalized_by_the_best_of_all_leaders() {
+    let lines = ["a t `x y y y` n 1", "b t `x x` n 2", "c t `x y` n 3"];
+    let store = Store::with("SCHEMA t TEXT n NUMERIC", &lines);
+    // Each of these compares the layouts.
+    store.check(&[("x SCORER BM25STD.NORM", "b c a")]);
+    let first = store.ask(
+        Search,
+        "x SCORER BM25STD.NORM WITHSCORES SORTBY n LIMIT 0 1",
+    );
+    assert!(first[2].as_str().is_some_and(|it| it.starts_with("0.")));
+    let best = "x SCORER BM25STD.NORM ADDSCORES FILTER @__score==1 GROUPBY 0 REDUCE COUNT 0 AS n";
+    assert_eq!(store.ask(Aggregate, best), json!([1, ["n", "1"]]));
 }
