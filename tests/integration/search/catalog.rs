@@ -41,7 +41,8 @@ fn a_flush_drops_the_indexes_of_its_databases() {
     let (mut server, mut client) = indexed(options());
     run(&mut client, &["FT.ALIASADD other idx", "SELECT 1", CREATE]);
     run(&mut client, &["HSET doc:a n 1", "SELECT 0", "FLUSHDB"]);
-    refuses(&mut client, "FT.SEARCH idx *", "no such index");
+    let missing = "ERR Index not found: idx: no such index";
+    refuses(&mut client, "FT.SEARCH idx *", missing);
     refuses(&mut client, "FT.ALIASDEL other", "Alias does not exist");
     client.expect_ok("SELECT 1");
     refuses(&mut client, "FLUSHALL now", "syntax");

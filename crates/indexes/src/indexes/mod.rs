@@ -191,9 +191,9 @@ fn find(node: &Node, database: DatabaseId, name: &[u8]) -> Result<Arc<LiveIndex>
         .ok_or_else(|| no_such_index(name))
 }
 
-/// Clients look for these words.
+/// Some libraries look for the words before the name, and others for those after it.
 fn no_such_index(name: &[u8]) -> CommandError {
-    CommandError::quoting("ERR ", name, ": no such index")
+    CommandError::quoting("ERR Index not found: ", name, ": no such index")
 }
 
 fn parse_stored(stored: &StoredIndex) -> Result<Definition, CommandError> {
