@@ -31,6 +31,8 @@ enum Cause {
     EndInObject,
     #[error("expected value")]
     NoValue,
+    #[error("expected value, but found a byte-order mark")]
+    ByteOrderMark,
     #[error("expected ident")]
     NoLiteral,
     #[error("expected `:`")]
@@ -53,6 +55,8 @@ enum Cause {
     InvalidEscape,
     #[error("invalid unicode code point")]
     InvalidUtf8,
+    #[error("expected UTF-8, but found the byte-order mark of UTF-16")]
+    Utf16,
     #[error("lone leading surrogate in hex escape")]
     LoneSurrogate,
     #[error("unexpected end of hex escape")]
@@ -80,8 +84,13 @@ impl SyntaxError {
 
 /// Returns bytes as text, if they are UTF-8.
 pub fn utf8(bytes: &[u8]) -> Result<&str, SyntaxError> {
-    str::from_utf8(bytes)
-        .map_err(|error| SyntaxError::after(&bytes[..=error.valid_up_to()], Cause::InvalidUtf8))
+    str::from_utf8(bytes).map_err(|error| {
+        let cause = match bytes {
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Cause::Utf16,
+            _ => Cause::InvalidUtf8,
+        };
+        SyntaxError::after(&bytes[..=error.valid_up_to()], cause)
+    })
 }
 
 /// Returns the encoding of the value in a text. Of members with one name, the last value takes the first position.
@@ -94,6 +103,10 @@ pub fn parse(text: &str) -> Result<Vec<u8>, SyntaxError> {
     };
     match parser.document() {
         Ok(()) => Ok(parser.out),
+        Err(_) if text.starts_with('\u{feff}') => Err(SyntaxError::after(
+            &text.as_bytes()[..1],
+            Cause::ByteOrderMark,
+        )),
         Err(cause) => Err(SyntaxError::after(&text.as_bytes()[..parser.at], cause)),
     }
 }
@@ -378,5 +391,18 @@ fn short_number(is_negative: bool, mantissa: u64, places: usize) -> Number {
         (0, true) if mantissa > 0 => Number::Integer(-(mantissa as i64)),
         (_, false) => Number::Float(mantissa as f64 / POWERS_OF_TEN[places]),
         (_, true) => Number::Float(-(mantissa as f64) / POWERS_OF_TEN[places]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Document;
+
+    #[test]
+    fn a_byte_order_mark_is_named() {
+        for text in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe{\0}\0", b"\xfe\xff\0{\0}"] {
+            let error = Document::parse(text).unwrap_err().to_string();
+            assert!(error.contains("byte-order mark"), "{error}");
+        }
     }
 }
