@@ -2,6 +2,9 @@
 
 use super::{Beam, Candidate, Distances, Graph, Links, MAX_LEVEL, Node, State, Update, Vectors};
 
+/// Number of farther candidates from which a neighbor that is nearer to all of them counts as a hub.
+const HUB_CANDIDATES_MIN: usize = 3;
+
 /// The planned addition of a node.
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -131,18 +134,32 @@ impl Graph {
         mut candidates: Vec<Candidate>,
     ) -> Vec<Candidate> {
         candidates.sort_unstable();
-        for candidate in candidates {
+        // Zeros among unit vectors are nearer to each than the others are, and would be the only neighbor of every node.
+        let is_hub = |neighbor: &Candidate| {
+            let nearer = candidates.partition_point(|it| it.distance <= neighbor.distance);
+            let (farther, distances) = (&candidates[nearer..], vectors.distances_from(neighbor.id));
+            farther.len() >= HUB_CANDIDATES_MIN
+                && farther.iter().all(|it| distances.to(it.id) < it.distance)
+        };
+        // This is found out for a neighbor when it first covers a candidate.
+        let mut hubs = vec![None; chosen.len().max(self.capacity(layer))];
+        for &candidate in &candidates {
             if chosen.len() >= self.capacity(layer) {
                 break;
             }
             let distances = vectors.distances_from(candidate.id);
-            let is_covered_by = |neighbor: &Candidate| {
+            let is_covered_by = |(neighbor, hub): (&Candidate, &mut Option<bool>)| {
                 let between = distances.to(neighbor.id);
-                // Without the second rule, copies of one vector would link only to each other.
-                between < candidate.distance
-                    || (between == candidate.distance && between == neighbor.distance)
+                match neighbor.distance == candidate.distance {
+                    // Without the case of equality, copies of one vector would link only to each other.
+                    true => between <= candidate.distance,
+                    false => {
+                        between < candidate.distance
+                            && !*hub.get_or_insert_with(|| is_hub(neighbor))
+                    }
+                }
             };
-            if !chosen.iter().any(is_covered_by) {
+            if !chosen.iter().zip(&mut hubs).any(is_covered_by) {
                 chosen.push(candidate);
             }
         }

@@ -580,3 +580,34 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn zeros_among_unit_vectors_hide_none_of_them() {
+    let mut source = Source::new(Metric::L2);
+    let space = Space::new(Element::Float32, 3 * DIMENSIONS, Metric::L2).unwrap();
+    let units = Vec::from_iter((0..1000).map(|_| {
+        let numbers = [(); 3].map(|()| source.numbers()).concat();
+        let length = numbers.iter().map(|it| it * it).sum::<f64>().sqrt();
+        let unit = Vec::from_iter(numbers.iter().map(|it| it / length));
+        space.parse_numbers(&unit).unwrap()
+    }));
+    for zeros in [1, 10] {
+        let mut index = hnsw(space, 8, 60);
+        let zero = space.parse_numbers(&[0.0; 3 * DIMENSIONS]).unwrap();
+        (1000..1000 + zeros).for_each(|it| index.insert(it, vec![zero.clone()]));
+        settle(&mut index);
+        for (document, vector) in (0..).zip(&units) {
+            index.insert(document, vec![vector.clone()]);
+        }
+        settle(&mut index);
+        let found = (0..).zip(&units).filter(|(document, vector)| {
+            let query = Query {
+                ef_runtime: Some(100),
+                ..Query::new(vector)
+            };
+            knn(&index, query, 1)[0].document == *document
+        });
+        let found = found.count();
+        assert!(found >= 950, "{found} are found beside {zeros} zeros");
+    }
+}
