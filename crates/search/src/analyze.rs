@@ -8,7 +8,7 @@ use crate::error::{Result, at_most, invalid, shown};
 use crate::extract::{Extract, Part};
 use crate::geo::Point;
 use crate::index::{Coordinates, Occurrence, Space};
-use crate::text::{Language, lower, push_lower, words};
+use crate::text::{Language, Role, for_each_term, lower, push_lower};
 use crate::value::Value;
 
 /// The positions that are left free between the values of one field, so that no phrase spans two.
@@ -109,8 +109,7 @@ impl Parts {
 
     /// Adds the empty term of a space.
     fn mark(&mut self, space: Space) {
-        self.keys.extend(space.prefix());
-        self.tokens.push((self.keys.len(), Occurrence::default()));
+        self.push(space, b"", Occurrence::default());
     }
 
     fn mark_missing(&mut self, definition: &Definition, places: std::ops::Range<usize>) {
@@ -195,21 +194,30 @@ impl Parts {
         if text.is_empty() && definition.fields[place].has(Flag::IndexEmpty) {
             self.mark(Space::Tags(place));
         }
-        for word in words(text, self.language) {
-            let start = self.keys.len();
-            self.keys.extend(Space::Words.prefix());
-            push_lower(&word, &mut self.keys);
-            if definition.stop_words.contains(&self.keys[start + 2..]) {
-                self.keys.truncate(start);
-                continue;
-            }
-            self.position += 1;
-            check(self.position)?;
-            self.length += weight;
-            self.tokens
-                .push((self.keys.len(), Occurrence::new(place, self.position)));
-        }
-        Ok(())
+        for_each_term(
+            text,
+            (self.language, &definition.stop_words),
+            |_, term, role| {
+                match role {
+                    Role::StopWord => return Ok(()),
+                    Role::Word => {
+                        self.position += 1;
+                        self.length += weight;
+                    }
+                    // It shares the position of its last word.
+                    Role::Token => {}
+                }
+                check(self.position)?;
+                self.push(Space::Words, term, Occurrence::new(place, self.position));
+                Ok(())
+            },
+        )
+    }
+
+    fn push(&mut self, space: Space, term: &[u8], occurrence: Occurrence) {
+        self.keys.extend(space.prefix());
+        self.keys.extend_from_slice(term);
+        self.tokens.push((self.keys.len(), occurrence));
     }
 
     fn add_tags(&mut self, field: &Field, place: usize, text: &[u8], separator: Option<u8>) {

@@ -1,7 +1,7 @@
 //! Copies the indexed values out of a hash or a document, which is all that needs the caller's lock.
 
 use coterie_json::{Array, Node};
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::content::{Content, Form, Selector};
 use crate::definition::{Definition, Field, FilterInput, Kind, Source};
@@ -10,6 +10,9 @@ use crate::reader::Reader;
 use crate::value::Value;
 
 const HEADER_BYTES: usize = 11;
+/// Rises when text beyond ASCII gets other terms, also through a new version of Unicode in ICU. A saved index then keeps its
+/// other documents, and all of its graphs.
+const UNICODE_TERMS: u64 = 1;
 
 /// The meaning of the bytes of a copied value.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,9 +56,11 @@ impl Extract {
         self.bytes.capacity()
     }
 
-    /// Returns a hash that changes whenever an indexed value does.
+    /// Returns a hash that changes whenever an indexed value does, or the terms that it has.
     pub fn fingerprint(&self) -> u128 {
-        xxh3_128(&self.bytes)
+        let is_ascii =
+            (self.values()).all(|(part, _, value)| part != Part::Text || value.is_ascii());
+        xxh3_128_with_seed(&self.bytes, if is_ascii { 0 } else { UNICODE_TERMS })
     }
 
     /// Returns the values in the order of the schema, after the language and the score.
@@ -216,6 +221,22 @@ impl Definition {
         match reader.evaluate(&filter.expression, &row) {
             Err(Error::Exhausted) => Err(Error::Exhausted),
             outcome => Ok(outcome.is_ok_and(|value| value.is_true())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Indexes of data format 11 have the hash without a seed for every document.
+    #[test]
+    fn a_saved_index_is_outdated_only_in_documents_beyond_ascii() {
+        for (text, is_current) in [("plain", true), ("“quoted”", false)] {
+            let mut extract = Extract { bytes: Vec::new() };
+            extract.push(Part::Text, 200, text.as_bytes());
+            let saved = xxhash_rust::xxh3::xxh3_128(&extract.bytes);
+            assert_eq!(extract.fingerprint() == saved, is_current);
         }
     }
 }

@@ -28,6 +28,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unicode;
 mod value;
 
 pub use analyze::Analyzed;

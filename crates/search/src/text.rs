@@ -1,13 +1,19 @@
-//! Splits text into words, folds their case and stems them.
+//! Splits text into terms, folds their case and stems them.
+//!
+//! A *token* ends at ASCII punctuation and spaces, as in Redis. One with other characters can have several *words*, or none.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use frostem::{Algorithm, Stemmer};
+
+use crate::error::Result;
+use crate::unicode;
 
 /// Longer words are identifiers rather than language.
 const STEMMED_BYTES_MAX: usize = 64;
 
-/// Chinese has no stemmer. Each of its ideographs is a word, and a query for several is a phrase.
+/// Chinese has no stemmer. Each of its ideographs is a word, and a query for a longer word is their phrase.
 const LANGUAGES: [(&str, Option<Algorithm>); 29] = [
     ("english", Some(Algorithm::English)),
     ("arabic", Some(Algorithm::Arabic)),
@@ -97,6 +103,11 @@ impl StopWords {
         StopWords::Listed(words)
     }
 
+    /// Returns whether it is a list with a word, which need not be in lower case.
+    fn lists(&self, word: &[u8]) -> bool {
+        matches!(self, StopWords::Listed(_)) && self.contains(&lower(word))
+    }
+
     #[rustfmt::skip]
     pub fn contains(&self, word: &[u8]) -> bool {
         match self {
@@ -163,21 +174,91 @@ pub(crate) fn lower(text: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Returns the words of a text, unescaped but in their own case.
-pub(crate) fn words(mut text: &[u8], language: Language) -> impl Iterator<Item = Cow<'_, [u8]>> {
-    let chinese = language.is_chinese();
+/// The part that a term has in its text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Word,
+    StopWord,
+    /// A token in lower case that differs from its words, which it follows. Patterns with punctuation need it, and so do
+    /// stemmers that tell letters apart that are folded into one.
+    Token,
+}
+
+/// Calls `visit` with the place, the text and the role of each term of a text.
+#[inline]
+pub(crate) fn for_each_term(
+    text: &[u8],
+    (language, stop_words): (Language, &StopWords),
+    mut visit: impl FnMut(Range<usize>, &[u8], Role) -> Result<()>,
+) -> Result<()> {
+    let mut lowered = Vec::new();
+    for place in tokens(text, language) {
+        let token = unescape(&text[place.clone()]);
+        lowered.clear();
+        push_lower(&token, &mut lowered);
+        if stop_words.contains(&lowered) {
+            visit(place, &lowered, Role::StopWord)?;
+        } else if let Some(token) = beyond_ascii(&token) {
+            let mut is_word = false;
+            for (part, word, role) in words(token, stop_words) {
+                is_word |= word == lowered;
+                // Escapes have moved the parts.
+                let own = match token.len() == place.len() {
+                    true => place.start + part.start..place.start + part.end,
+                    false => place.clone(),
+                };
+                visit(own, &word, role)?;
+            }
+            if !is_word {
+                visit(place, &lowered, Role::Token)?;
+            }
+        } else {
+            visit(place, &lowered, Role::Word)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a token if it is UTF-8 but not ASCII. Any other is one word.
+pub(crate) fn beyond_ascii(token: &[u8]) -> Option<&str> {
+    (!token.is_ascii()).then(|| str::from_utf8(token).ok())?
+}
+
+/// Returns the place, the folded text and the role of each word of a token.
+pub(crate) fn words<'a>(
+    token: &'a str,
+    stop_words: &'a StopWords,
+) -> impl Iterator<Item = (Range<usize>, Vec<u8>, Role)> {
+    unicode::split(token).filter_map(|place| {
+        let written = &token[place.clone()];
+        let word = unicode::fold(written).into_bytes();
+        let is_stop_word = stop_words.contains(&word) || stop_words.lists(written.as_bytes());
+        let role = if is_stop_word {
+            Role::StopWord
+        } else {
+            Role::Word
+        };
+        (!word.is_empty()).then_some((place, word, role))
+    })
+}
+
+/// Returns the places of the tokens of a text.
+fn tokens(text: &[u8], language: Language) -> impl Iterator<Item = Range<usize>> {
+    let (chinese, mut at) = (language.is_chinese(), 0);
     std::iter::from_fn(move || {
-        loop {
+        while at < text.len() {
+            let (start, rest) = (at, &text[at..]);
             let length = if chinese {
-                chinese_word_length(text)
+                chinese_word_length(rest)
             } else {
-                word_length(text)
+                word_length(rest)
             };
-            let word = text.split_off(..length.max(1))?;
-            if length > 0 && !(chinese && is_wide_punctuation(word)) {
-                return Some(unescape(word));
+            at += length.max(1);
+            if length > 0 && !(chinese && is_wide_punctuation(&rest[..length])) {
+                return Some(start..at);
             }
         }
+        None
     })
 }
 

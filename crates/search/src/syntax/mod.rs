@@ -5,6 +5,7 @@ mod explain;
 mod parser;
 mod scanner;
 mod tags;
+mod words;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -132,6 +133,24 @@ pub(crate) enum Node {
     Not(Box<Node>),
     Optional(Box<Node>),
     Weighted(f64, Box<Node>),
+}
+
+impl Node {
+    /// Returns the intersection of some nodes, unless there are none.
+    fn all(mut children: Vec<Node>, proximity: Proximity) -> Option<Node> {
+        match children.len() {
+            0 | 1 => children.pop(),
+            _ => Some(Node::And(children, proximity)),
+        }
+    }
+
+    /// The same for their union.
+    fn any(mut children: Vec<Node>) -> Option<Node> {
+        match children.len() {
+            0 | 1 => children.pop(),
+            _ => Some(Node::Or(children)),
+        }
+    }
 }
 
 /// The options of a command that change the meaning of its query.

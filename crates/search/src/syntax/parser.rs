@@ -3,12 +3,12 @@
 //! From dialect 2 on, `-`, `~` and a field apply to the next operand, and intersections bind tighter than unions. In
 //! dialect 1, a run of plain words binds tightest, then unions, and `-` and `~` apply to the rest of their group.
 
-use super::{Context, Fields, Node, Proximity, Scanner, Selection};
+use super::{Context, Fields, Node, Scanner, Selection};
 use crate::definition::Flag;
 use crate::error::{Error, Result, at_most, invalid, shown};
 use crate::index::{Space, VectorQuery};
 use crate::pattern::Pattern;
-use crate::text::{is_word_byte, lower, unescape, word_length, words};
+use crate::text::{is_word_byte, unescape, word_length};
 
 /// Matching a wildcard or a fuzzy term takes time proportional to its length for each term of the index.
 pub(super) const PATTERN_BYTES_MAX: usize = 1024;
@@ -24,7 +24,7 @@ pub(super) struct Parser<'a> {
 }
 
 /// An operand, which is `None` if it has only stop words and so is left out of its query.
-type Operand = Option<Node>;
+pub(super) type Operand = Option<Node>;
 
 impl Selection {
     pub fn parse(text: &[u8], context: &Context<'_>) -> Result<Selection> {
@@ -130,11 +130,7 @@ impl<'a> Parser<'a> {
         while self.eat("|") {
             children.extend(operand(self)?);
         }
-        Ok(if children.len() > 1 {
-            Some(Node::Or(children))
-        } else {
-            children.pop()
-        })
+        Ok(Node::any(children))
     }
 
     fn intersection(
@@ -146,11 +142,7 @@ impl<'a> Parser<'a> {
         while more(self) {
             children.extend(operand(self)?);
         }
-        Ok(if children.len() > 1 {
-            Some(Node::And(children, self.context.proximity))
-        } else {
-            children.pop()
-        })
+        Ok(self.intersect(children))
     }
 
     fn unary(&mut self) -> Result<Operand> {
@@ -206,12 +198,12 @@ impl<'a> Parser<'a> {
                 let text = self.scanner.quoted()?;
                 self.phrase(text)
             }
-            Some(b'%') => self.fuzzy().map(Some),
+            Some(b'%') => self.fuzzy(),
             Some(b'w')
                 if modern && self.scanner.rest().starts_with(b"w'") && self.has_closing_quote() =>
             {
-                let pattern = self.wildcard(true)?;
-                Ok(Some(self.word_pattern(pattern)))
+                let text = self.wildcard()?;
+                Ok(self.in_each_form(text, |it| self.word_pattern(Pattern::wildcard(&it))))
             }
             _ if modern && self.scanner.eat_adjacent("ismissing(") => self.missing().map(Some),
             _ => self.term(),
@@ -222,17 +214,13 @@ impl<'a> Parser<'a> {
         Scanner::length_until(&self.scanner.rest()[2..], b"'").is_some()
     }
 
-    /// Parses `w'...'`.
-    pub fn wildcard(&mut self, fold_case: bool) -> Result<Pattern> {
+    /// Takes `w'...'`, and returns its pattern.
+    pub fn wildcard(&mut self) -> Result<&'a [u8]> {
         self.scanner.at += 1;
         let text = self.scanner.quoted()?;
         let text = self.context.params.resolve(text)?;
         at_most(text.len(), PATTERN_BYTES_MAX, "The length of a pattern")?;
-        Ok(Pattern::wildcard(&if fold_case {
-            lower(text)
-        } else {
-            text.to_vec()
-        }))
+        Ok(text)
     }
 
     /// Parses a word or a parameter, either of which may have stars, or else a star alone.
@@ -251,7 +239,7 @@ impl<'a> Parser<'a> {
         };
         let after = self.scanner.eat_adjacent("*");
         if before || after {
-            return Ok(Some(self.affix(Space::Words, lower(&text), before, after)));
+            return self.word_affix(&text, before, after);
         }
         self.word(&text, is_param)
     }
@@ -265,51 +253,11 @@ impl<'a> Parser<'a> {
         Ok((!word.is_empty()).then(|| unescape(word).into_owned()))
     }
 
-    fn fields(&self) -> Fields {
+    pub(super) fn fields(&self) -> Fields {
         self.fields.as_ref().unwrap_or(&self.context.fields).clone()
     }
 
-    fn is_stop_word(&self, word: &[u8]) -> bool {
-        self.context.stop_words && self.context.definition.stop_words.contains(word)
-    }
-
-    fn word(&mut self, text: &[u8], is_param: bool) -> Result<Operand> {
-        if text.is_empty() || (self.context.language.is_chinese() && !text.is_ascii()) {
-            return self.phrase(text);
-        }
-        let text = lower(text);
-        let kept = is_param || !self.is_stop_word(&text);
-        Ok(kept.then(|| Node::Word {
-            text,
-            fields: self.fields(),
-            stemmed: !self.context.verbatim,
-        }))
-    }
-
-    fn phrase(&mut self, text: &[u8]) -> Result<Operand> {
-        if text.is_empty() {
-            return self.empty_text().map(Some);
-        }
-        let mut children = Vec::new();
-        for word in words(text, self.context.language) {
-            self.count_operand()?;
-            let text = lower(&word);
-            if !self.is_stop_word(&text) {
-                children.push(Node::Word {
-                    text,
-                    fields: self.fields(),
-                    stemmed: false,
-                });
-            }
-        }
-        Ok(if children.len() > 1 {
-            Some(Node::And(children, Proximity::PHRASE))
-        } else {
-            children.pop()
-        })
-    }
-
-    fn empty_text(&mut self) -> Result<Node> {
+    pub(super) fn empty_text(&mut self) -> Result<Node> {
         let sought = self.fields();
         let mut children = Vec::new();
         for (place, field) in self.context.definition.fields.iter().enumerate() {
@@ -352,7 +300,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn fuzzy(&mut self) -> Result<Node> {
+    fn fuzzy(&mut self) -> Result<Operand> {
         let distance = (0..3).take_while(|_| self.eat("%")).count();
         self.peek();
         let text = self.literal()?.ok_or_else(|| self.scanner.error())?;
@@ -360,8 +308,10 @@ impl<'a> Parser<'a> {
         if !(0..distance).all(|_| self.eat("%")) {
             return Err(self.scanner.error());
         }
-        let word = String::from_utf8_lossy(&lower(&text)).chars().collect();
-        Ok(self.word_pattern(Pattern::Fuzzy { word, distance }))
+        Ok(self.in_each_form(&text, |form| {
+            let word = String::from_utf8_lossy(&form).chars().collect();
+            self.word_pattern(Pattern::Fuzzy { word, distance })
+        }))
     }
 
     fn missing(&mut self) -> Result<Node> {

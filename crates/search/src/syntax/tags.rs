@@ -45,7 +45,7 @@ impl Parser<'_> {
         };
         self.scanner.skip_spaces();
         if self.scanner.rest().starts_with(b"w'") {
-            return self.wildcard(fold_case).map(pattern);
+            return Ok(pattern(Pattern::wildcard(&fold(self.wildcard()?))));
         }
         let start = self.scanner.at;
         let before = self.scanner.eat_adjacent("*");

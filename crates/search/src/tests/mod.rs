@@ -14,3 +14,4 @@ mod scan;
 mod searching;
 mod store;
 mod vectors;
+mod words;
