@@ -95,6 +95,8 @@ pub(crate) enum StopWords {
     Listed(Vec<Vec<u8>>),
 }
 
+pub(crate) static NO_STOP_WORDS: StopWords = StopWords::Listed(Vec::new());
+
 impl StopWords {
     pub fn listed(words: &[&[u8]]) -> StopWords {
         let mut words: Vec<_> = words.iter().map(|word| lower(word)).collect();

@@ -368,6 +368,11 @@ impl Definition {
         self.places.get(name).copied()
     }
 
+    /// The same, or else by its hash field or path.
+    pub(crate) fn place_or_identifier(&self, name: &[u8]) -> Option<usize> {
+        (self.place(name)).or_else(|| self.fields.iter().position(|it| it.selector.name == name))
+    }
+
     /// Returns the selector of a field of the schema, or else takes the name as a hash field or a path.
     pub(crate) fn selector(&self, name: &[u8]) -> Result<Selector> {
         match self.place(name) {

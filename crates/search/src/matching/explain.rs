@@ -1,4 +1,4 @@
-//! Tells why a document is a hit, for `EXPLAINSCORE` and `matched_terms`, by matching each part of the plan against it.
+//! Tells why a document is a hit, for `EXPLAINSCORE`, `matched_terms` and snippets, by matching each part of the plan against it.
 
 use super::evaluate::Evaluator;
 use super::plan::{Match, Plan};
@@ -32,11 +32,8 @@ impl Search<'_> {
         for (origin, column) in origins.zip(&mut hit.values) {
             let value = match origin {
                 Origin::Explanation => tree(self.summary(found), reason.as_slice()),
-                Origin::Terms => {
-                    let mut terms = Vec::new();
-                    reason.iter().for_each(|it| it.push_terms(&mut terms));
-                    Value::List(terms.into())
-                }
+                Origin::Terms => terms(&reason, true, TERMS_MAX),
+                Origin::Words => terms(&reason, false, usize::MAX),
                 _ => continue,
             };
             self.meter.tick(value.memory() / 16)?;
@@ -83,14 +80,13 @@ impl<'p> Reason<'p> {
         })
     }
 
-    fn push_terms(&self, terms: &mut Vec<Value>) {
-        let text = match self.plan {
-            Plan::Word(word) => word.term.text(),
-            Plan::Exact(term) => term.text(),
-            _ => return self.parts.iter().for_each(|part| part.push_terms(terms)),
-        };
-        if terms.len() < TERMS_MAX && !text.is_empty() {
-            terms.push(Value::text(text));
+    fn push_terms<'r>(&'r self, with_tags: bool, terms: &mut Vec<&'r [u8]>) {
+        match self.plan {
+            Plan::Word(word) => terms.push(word.term.text()),
+            Plan::Exact(term) => {
+                terms.extend(Some(term.text()).filter(|it| with_tags && !it.is_empty()))
+            }
+            _ => (self.parts.iter()).for_each(|part| part.push_terms(with_tags, terms)),
         }
     }
 
@@ -107,6 +103,15 @@ impl<'p> Reason<'p> {
             _ => format!("Condition: {score:.2}"),
         }
     }
+}
+
+/// Returns a list of the first terms that have matched.
+fn terms(reason: &Option<Reason<'_>>, with_tags: bool, count: usize) -> Value {
+    let mut terms = Vec::new();
+    reason
+        .iter()
+        .for_each(|it| it.push_terms(with_tags, &mut terms));
+    Value::List(terms.into_iter().take(count).map(Value::text).collect())
 }
 
 /// Returns a line alone, or with the list of its parts.

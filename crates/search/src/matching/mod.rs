@@ -214,8 +214,8 @@ impl Search<'_> {
             grow(&mut matches.memory, &mut matches.hits, count)?;
         }
         let scoring = Scoring::new(self.branch.scorer, self.index);
-        let is_explained =
-            (query.origins.iter()).any(|it| matches!(it, Origin::Explanation | Origin::Terms));
+        let is_explained = (query.origins.iter())
+            .any(|it| matches!(it, Origin::Explanation | Origin::Terms | Origin::Words));
         let plan = is_explained.then(|| self.plan(&scoring)).transpose()?;
         for found in found {
             self.meter.tick(16 + query.origins.len())?;

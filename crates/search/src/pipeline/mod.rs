@@ -8,6 +8,7 @@ mod partial;
 mod reducers;
 mod results;
 mod row;
+mod snippets;
 mod stages;
 mod steps;
 
@@ -21,6 +22,7 @@ pub(crate) use reducers::Reducer;
 pub use results::Results;
 pub(crate) use results::{SearchShape, Shape};
 use row::{HashCopy, Row, RowQueue};
+pub(crate) use snippets::{Snippets, Style, Summary, Tags};
 use stages::Pipeline;
 pub(crate) use steps::{Step, parse_sort_keys};
 

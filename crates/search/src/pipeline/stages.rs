@@ -6,7 +6,7 @@ use coterie_base::working_memory::MemoryPool;
 
 use super::groups::{Groups, Phase};
 use super::steps::{SortKeys, compare};
-use super::{Row, RowQueue, Step};
+use super::{Row, RowQueue, Snippets, Step};
 use crate::error::Result;
 use crate::expression::Expression;
 use crate::meter::Meter;
@@ -31,6 +31,7 @@ enum Stage<'q> {
         rows: RowQueue,
     },
     Sort(&'q SortKeys, RowQueue),
+    Snippets(&'q Snippets),
 }
 
 pub(super) struct Pipeline<'q> {
@@ -99,7 +100,7 @@ impl<'q> Pipeline<'q> {
         let mut total = None;
         while !self.stages.is_empty() {
             match self.stages.remove(0) {
-                Stage::Apply(..) | Stage::Limit { .. } => {}
+                Stage::Apply(..) | Stage::Limit { .. } | Stage::Snippets(_) => {}
                 Stage::Filter { passed, .. } => total = Some(passed),
                 Stage::Group(groups) => {
                     total = Some(groups.count() as u64);
@@ -134,6 +135,7 @@ impl<'q> Stage<'q> {
             Step::Group(keys, reducers) => Stage::Group(Groups::new(phase, keys, reducers, pool)),
             Step::Sort(keys) => Stage::Sort(keys, RowQueue::new(pool)),
             &Step::Limit(window) => Stage::Limit { window, seen: 0 },
+            Step::Snippets(snippets) => Stage::Snippets(snippets),
         }
     }
 
@@ -180,6 +182,7 @@ impl<'q> Stage<'q> {
                 rows.push(row).map(|()| None)
             }
             Stage::Sort(_, rows) => rows.push(row).map(|()| None),
+            Stage::Snippets(snippets) => snippets.apply(&mut row, meter).map(|()| Some(row)),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Reducer, Row};
+use super::{Reducer, Row, Snippets};
 use crate::args::{Args, property};
 use crate::error::{Result, at_most};
 use crate::expression::Expression;
@@ -21,6 +21,8 @@ pub(crate) enum Step {
     Group(Vec<usize>, Vec<Reducer>),
     Sort(SortKeys),
     Limit(Window),
+    /// `HIGHLIGHT` and `SUMMARIZE`, which come last.
+    Snippets(Box<Snippets>),
 }
 
 /// Parses properties, each of which `ASC` or `DESC` may follow.

@@ -22,6 +22,8 @@ pub(crate) enum Origin {
     Explanation,
     /// The list of the terms that matched.
     Terms,
+    /// The same for all of the words, without tags.
+    Words,
     Distance(usize),
     /// A field whose value the index holds.
     Stored(usize),

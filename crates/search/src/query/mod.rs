@@ -5,6 +5,7 @@ mod columns;
 mod hybrid;
 mod options;
 mod search;
+mod snippets;
 
 use std::sync::Arc;
 

@@ -85,14 +85,7 @@ impl<'a> Options<'a> {
             // The total is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             _ => {
-                let lacking = [
-                    "HIGHLIGHT",
-                    "SUMMARIZE",
-                    "EXPLAINSCORE",
-                    "EXPANDER",
-                    "PAYLOAD",
-                    "WITHCURSOR",
-                ];
+                let lacking = ["EXPLAINSCORE", "EXPANDER", "PAYLOAD", "WITHCURSOR"];
                 return Err(lacking
                     .into_iter()
                     .find(|name| *name == option)

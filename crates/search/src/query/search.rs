@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::options::Options;
+use super::snippets::SnippetRequest;
 use super::{Branch, Columns, Origin, Query, Rank, Settings, Window};
 use crate::args::{self, Args};
 use crate::content::Form;
@@ -27,6 +28,7 @@ struct Request<'a> {
     sort: Option<(&'a [u8], bool)>,
     window: Option<Window>,
     conditions: Vec<Node>,
+    snippets: SnippetRequest,
 }
 
 pub(super) fn parse<'a>(
@@ -49,6 +51,7 @@ pub(super) fn parse<'a>(
     let mut columns = options.columns()?;
     columns.add_distances(&selection, request.returned.is_none())?;
     let sort = request.sort_column(definition, &mut columns)?;
+    let returned = request.returned_columns(&mut columns)?;
     let shape = request.shape(definition, &mut columns, sort)?;
     let mut steps = Vec::from_iter(
         sort.zip(request.sort)
@@ -58,6 +61,11 @@ pub(super) fn parse<'a>(
         steps.extend(request.compare_payloads(definition, &mut columns, shape.score)?);
     }
     steps.push(Step::Limit(request.window.unwrap_or(Window::DEFAULT)));
+    if shape.content {
+        let snippets =
+            (request.snippets).into_step(definition, &mut columns, returned.as_deref())?;
+        steps.extend(snippets.map(|it| Step::Snippets(it.into())));
+    }
 
     let is_unranked = matches!(selection.root, Node::All)
         && options.scorer != Scorer::Document
@@ -91,6 +99,8 @@ impl<'a> Request<'a> {
             "PAYLOAD" => self.payload = Some(args.value(option)?),
             "RETURN" => self.returned = Some(args.list(option)?),
             "SORTBY" => self.sort = Some((args::property(args.value(option)?), args.descending())),
+            "HIGHLIGHT" => self.snippets.parse_highlight(args, definition)?,
+            "SUMMARIZE" => self.snippets.parse_summarize(args, definition)?,
             "LIMIT" => self.window = Some(options.window(args)?),
             "INKEYS" => self.conditions.push(Node::Keys(
                 args.list(option)?.iter().map(|key| key.to_vec()).collect(),
@@ -184,6 +194,27 @@ impl<'a> Request<'a> {
         Ok(Some(column))
     }
 
+    /// Adds the content to the reply. Returns the names and columns of `RETURN`, unless that is all of it.
+    fn returned_columns(
+        &self,
+        columns: &mut Columns<'_>,
+    ) -> Result<Option<Vec<(&'a [u8], usize)>>> {
+        let mut names = match (self.has_content(), self.returned) {
+            (false, _) => return Ok(Some(Vec::new())),
+            (true, None) => return columns.load_all().map(|()| None),
+            (true, Some(names)) => Args::new(names),
+        };
+        let mut returned = Vec::new();
+        while let Some(name) = names.next() {
+            let column = columns
+                .named(name)
+                .map_or_else(|| columns.add_returned(name), Ok)?;
+            columns.show(names.alias()?.unwrap_or(name), column);
+            returned.push((name, column));
+        }
+        Ok(Some(returned))
+    }
+
     fn shape(
         &self,
         definition: &Definition,
@@ -191,20 +222,6 @@ impl<'a> Request<'a> {
         sort: Option<usize>,
     ) -> Result<SearchShape> {
         let loads_all = self.has_content() && self.returned.is_none();
-        if loads_all {
-            columns.load_all()?;
-        }
-        let mut names = Args::new(
-            self.returned
-                .filter(|_| self.has_content())
-                .unwrap_or_default(),
-        );
-        while let Some(name) = names.next() {
-            let column = columns
-                .named(name)
-                .map_or_else(|| columns.add_returned(name), Ok)?;
-            columns.show(names.alias()?.unwrap_or(name), column);
-        }
         let payload = definition
             .payload_field
             .clone()

@@ -4,7 +4,7 @@ use super::parser::{Operand, Parser};
 use super::{Node, Proximity};
 use crate::error::Result;
 use crate::index::Space;
-use crate::text::{Role, StopWords, beyond_ascii, for_each_term, lower, words};
+use crate::text::{NO_STOP_WORDS, Role, StopWords, beyond_ascii, for_each_term, lower, words};
 use crate::unicode::{chinese_words, fold};
 
 /// A longer Chinese token is sought only as one phrase, which bounds the time for parsing it.
@@ -12,10 +12,9 @@ const SEGMENTED_BYTES_MAX: usize = 1024;
 
 impl<'a> Parser<'a> {
     fn stop_words(&self) -> &'a StopWords {
-        static NONE: StopWords = StopWords::Listed(Vec::new());
         match self.context.stop_words {
             true => &self.context.definition.stop_words,
-            false => &NONE,
+            false => &NO_STOP_WORDS,
         }
     }
 

@@ -12,6 +12,7 @@ mod recorded;
 mod saving;
 mod scan;
 mod searching;
+mod snippets;
 mod store;
 mod vectors;
 mod words;
