@@ -48,8 +48,7 @@ pub fn has_memory_for(node: &Node, bytes: u64) -> bool {
     let limit = config.maxmemory;
     let used = || {
         // A query may be building an index faster than the indexer publishes the sizes.
-        let indexes = Search::of(node).indexes.load();
-        let built: usize = indexes.iter().map(|it| it.sizes.live_bytes()).sum();
+        let built = Search::of(node).agenda.live_bytes();
         let keys = node.engine.store().allocated_bytes() as u64;
         keys + node.index_bytes().max(built as u64) + node.memory_reserve(&config)
     };

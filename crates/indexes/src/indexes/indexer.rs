@@ -1,15 +1,14 @@
 //! The background task that keeps indexes up to date, so that queries find little left to do.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::Search;
 use super::drain::Drained;
-use super::live::{LiveIndex, SizeRequest, Sizes};
+use super::live::{LiveIndex, SizeRequest};
 use super::pace::{Interrupt, MOMENT, Pace};
 use crate::aside::aside;
 use crate::node::Node;
@@ -37,36 +36,46 @@ enum Progress {
 }
 
 pub async fn keep_indexing(node: Arc<Node>) {
-    let search = Search::of(&node);
-    if search.indexes.load().is_empty() {
-        // A node without indexes needs no thread for them.
-        search.work.notified().await;
-    }
+    let (changed, mut cursors_due) = (&Search::of(&node).agenda.changed, None);
+    // A node without indexes needs no thread for them.
+    changed.notified().await;
     loop {
         preempt().await;
         let own = node.clone();
-        match aside(move || take_turn(&own)).await {
-            Progress::Working | Progress::Lagging => continue,
-            Progress::Blocked => {}
-            Progress::Idle if (search.indexes.load().iter()).any(|it| it.cursors.len() > 0) => {
-                let _due = tokio::time::timeout(CURSORS_EVERY, search.work.notified()).await;
-            }
-            Progress::Idle => search.work.notified().await,
+        let are_cursors_due = cursors_due.take_if(|it| *it <= Instant::now()).is_some();
+        let (progress, has_cursors) = aside(move || {
+            let indexes = Search::of(&own).agenda.take_pending();
+            let has_cursors = indexes.iter().any(|it| it.cursors.len() > 0);
+            let progress = take_turn(&own, &indexes);
+            (
+                progress,
+                are_cursors_due && drop_idle_cursors(&own) || has_cursors,
+            )
+        })
+        .await;
+        cursors_due = cursors_due.or_else(|| has_cursors.then(|| Instant::now() + CURSORS_EVERY));
+        match (progress, cursors_due) {
+            (Progress::Working | Progress::Lagging, _) => continue,
+            (Progress::Blocked, _) => {}
+            (Progress::Idle, Some(due)) => _ = timeout_at(due, changed.notified()).await,
+            (Progress::Idle, None) => changed.notified().await,
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Works on all indexes in turn, until the time is over or none has more than new marks. Those have woken the next turn.
-fn take_turn(node: &Node) -> Progress {
-    let (indexes, began) = (Search::of(node).all(), Instant::now());
-    for index in indexes.iter() {
-        index.cursors.drop_idle(node.now_ms());
-    }
-    let pending = indexes
+/// Returns whether any cursor remains.
+fn drop_idle_cursors(node: &Node) -> bool {
+    let indexes = Search::of(node).indexes.load_full();
+    indexes
         .iter()
-        .filter(|it| it.work.is_pending.swap(false, AcqRel));
-    let (mut busy, mut outcome) = (Vec::from_iter(pending), Progress::Idle);
+        .for_each(|it| it.cursors.drop_idle(node.now_ms()));
+    indexes.iter().any(|it| it.cursors.len() > 0)
+}
+
+/// Works on some indexes in turn, until the time is over or none has more than new marks. Those have woken the next turn.
+fn take_turn(node: &Node, indexes: &[Arc<LiveIndex>]) -> Progress {
+    let (mut busy, mut outcome, began) = (Vec::from_iter(indexes), Progress::Idle, Instant::now());
     loop {
         let mut lagging = Vec::new();
         busy.retain(|index| {
@@ -87,15 +96,10 @@ fn take_turn(node: &Node) -> Progress {
         }
     }
     busy.iter().for_each(|it| it.work.notify_one());
-    if Search::of(node)
-        .indexes
-        .load()
-        .iter()
-        .any(|it| it.unsaved.lock().is_due())
-    {
+    if indexes.iter().any(|it| it.unsaved.lock().is_due()) {
         Search::of(node).saving_due.notify_one();
     }
-    publish_sizes(node, &indexes);
+    publish_sizes(node, indexes);
     if busy.is_empty() {
         outcome
     } else {
@@ -104,17 +108,9 @@ fn take_turn(node: &Node) -> Progress {
 }
 
 fn publish_sizes(node: &Node, indexes: &[Arc<LiveIndex>]) {
-    let sum = |of: fn(&Sizes) -> &AtomicUsize| {
-        indexes
-            .iter()
-            .map(|it| of(&it.sizes).load(Relaxed))
-            .sum::<usize>()
-    };
-    let (all, garbage) = (sum(|it| &it.bytes), sum(|it| &it.garbage_bytes));
-    node.indexes.garbage_bytes.store(garbage, Relaxed);
-    node.indexes
-        .live_bytes
-        .store(all.saturating_sub(garbage), Relaxed);
+    let agenda = &Search::of(node).agenda;
+    (node.indexes.garbage_bytes).store(agenda.garbage_bytes.load(Relaxed), Relaxed);
+    node.indexes.live_bytes.store(agenda.live_bytes(), Relaxed);
     for index in indexes {
         (index.sizes).advance(SizeRequest::Applied, SizeRequest::Served);
     }

@@ -4,15 +4,15 @@
 //! order. Whoever needs the contents applies them. No thread waits for a partition while it holds the contents.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Definition, Index, Source};
-use tokio::sync::Notify;
 
+use super::agenda::{Agenda, Work};
 use super::contents::{Batch, Contents};
 use super::cursors::Cursors;
 use super::pace::{Interrupt, MOMENT, Pace};
@@ -42,20 +42,6 @@ pub struct LiveIndex {
     pub sizes: Sizes,
     pub unsaved: Mutex<Unsaved>,
     pub work: Arc<Work>,
-}
-
-/// Tells the indexer that one index has work, so that it need not look at the others.
-pub struct Work {
-    pub is_pending: AtomicBool,
-    indexer: Arc<Notify>,
-}
-
-impl Work {
-    pub fn notify_one(&self) {
-        if !self.is_pending.swap(true, AcqRel) {
-            self.indexer.notify_one();
-        }
-    }
 }
 
 #[derive(Default)]
@@ -182,12 +168,21 @@ impl LiveIndex {
         id: u64,
         database: DatabaseId,
         index: Index,
-        indexer: Arc<Notify>,
+        agenda: &Arc<Agenda>,
+    ) -> Arc<LiveIndex> {
+        let work = |own: &Weak<LiveIndex>| Arc::new(Work::new(own.clone(), agenda.clone()));
+        let index = Arc::new_cyclic(|own| LiveIndex::with(node, id, database, index, work(own)));
+        index.work.notify_one();
+        index
+    }
+
+    fn with(
+        node: &Node,
+        id: u64,
+        database: DatabaseId,
+        index: Index,
+        work: Arc<Work>,
     ) -> LiveIndex {
-        let work = Arc::new(Work {
-            is_pending: true.into(),
-            indexer,
-        });
         let (definition, waker) = (index.definition().clone(), work.clone());
         let (prefixes, layout) = (definition.prefixes().to_vec(), node.engine.store().layout());
         let is_for_items = definition.source() == Source::Item;
@@ -321,8 +316,25 @@ impl LiveIndex {
         unsaved.work += began.elapsed();
         self.sizes.unlinked_vectors.store(index.unlinked(), Relaxed);
         self.sizes.documents.store(index.len(), Relaxed);
-        self.sizes.bytes.store(contents.memory(), Relaxed);
-        self.sizes.garbage_bytes.store(index.garbage(), Relaxed);
         self.sizes.failures.store(index.failures(), Relaxed);
+        self.set_bytes(contents.memory(), index.garbage());
+    }
+
+    fn set_bytes(&self, all: usize, garbage: usize) {
+        let (sizes, agenda) = (&self.sizes, &self.work.agenda);
+        for (own, sum, bytes) in [
+            (&sizes.bytes, &agenda.bytes, all),
+            (&sizes.garbage_bytes, &agenda.garbage_bytes, garbage),
+        ] {
+            sum.fetch_add(bytes.wrapping_sub(own.swap(bytes, Relaxed)), Relaxed);
+        }
+    }
+}
+
+impl Drop for LiveIndex {
+    fn drop(&mut self) {
+        self.subscription.cancel();
+        self.set_bytes(0, 0);
+        self.work.agenda.changed.notify_one();
     }
 }

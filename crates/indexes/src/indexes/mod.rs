@@ -4,6 +4,7 @@
 //! the cluster.
 
 mod access;
+mod agenda;
 mod checkpoint;
 pub mod cluster;
 mod contents;
@@ -37,14 +38,16 @@ use arc_swap::ArcSwap;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion};
 use coterie_search::{Definition, Index};
+use hashbrown::HashSet;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::executor::{CommandError, reply_limit};
 use crate::lock::{Mutex, place};
 use crate::node::Node;
-use crate::node::indexes::{Catalog, Indexer, StoredIndex};
+use crate::node::indexes::{Catalog, IndexName, Indexer, StoredIndex};
 use crate::node::reply_memory::ReplyMemory;
+use agenda::Agenda;
 use live::{LiveIndex, SizeRequest};
 use pace::{Interrupt, Pace};
 
@@ -57,11 +60,11 @@ const THREADS_MAX: usize = 8;
 
 /// The indexes of a node.
 struct Search {
+    /// In the order of the catalog.
     indexes: ArcSwap<Vec<Arc<LiveIndex>>>,
     /// The indexes of labels, for the databases that have been queried. They are neither in the catalog nor saved.
     labels: Mutex<BTreeMap<DatabaseId, Arc<LiveIndex>>>,
-    /// Wakes the indexer.
-    work: Arc<Notify>,
+    agenda: Arc<Agenda>,
     /// Is held while an index is saved.
     saving: Mutex<(), { place::TURN }>,
     saving_due: Notify,
@@ -82,7 +85,7 @@ impl Default for Search {
         Search {
             indexes: ArcSwap::default(),
             labels: Mutex::default(),
-            work: Arc::default(),
+            agenda: Arc::default(),
             saving: Mutex::default(),
             saving_due: Notify::new(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
@@ -124,14 +127,27 @@ impl Search {
         self.indexes.load().iter().find(|it| it.id == id).cloned()
     }
 
-    fn create(&self, node: &Node, database: DatabaseId, stored: &StoredIndex) -> Option<LiveIndex> {
+    fn by_name(&self, (database, name): &IndexName) -> Option<Arc<LiveIndex>> {
+        let indexes = self.indexes.load();
+        let place = indexes.binary_search_by_key(&(*database, &name[..]), |it| {
+            (it.database, it.definition.name())
+        });
+        place.ok().map(|it| indexes[it].clone())
+    }
+
+    fn create(
+        &self,
+        node: &Node,
+        database: DatabaseId,
+        stored: &StoredIndex,
+    ) -> Option<Arc<LiveIndex>> {
         let definition = parse_stored(stored).inspect_err(|error| {
             tracing::error!(%error, "this version can't read the definition of an index");
         });
         let (id, definition) = (stored.id, Arc::new(definition.ok()?));
         let contents =
             checkpoint::load(node, id, &definition).unwrap_or_else(|| Index::new(definition));
-        let index = LiveIndex::new(node, id, database, contents, self.work.clone());
+        let index = LiveIndex::new(node, id, database, contents, &self.agenda);
         // Documents that are written from now on keep their order. If a partition is busy, the indexer subscribes later.
         let _busy = index.drain(node, &Pace::brief());
         Some(index)
@@ -140,20 +156,15 @@ impl Search {
 
 impl Indexer for Search {
     fn adopt(&self, node: &Node, catalog: &Catalog) {
-        let indexes = catalog
-            .indexes
-            .iter()
-            .filter_map(|((database, _), stored)| {
-                let create = || self.create(node, *database, stored).map(Arc::new);
-                self.by_id(stored.id).or_else(create)
-            });
-        let indexes: Arc<Vec<_>> = Arc::new(indexes.collect());
-        for old in self.indexes.swap(indexes.clone()).iter() {
-            if !indexes.iter().any(|it| it.id == old.id) {
-                old.subscription.cancel();
-            }
+        let indexes = catalog.indexes.iter().filter_map(|(name, stored)| {
+            let known = self.by_name(name).filter(|it| it.id == stored.id);
+            known.or_else(|| self.create(node, name.0, stored))
+        });
+        let before = self.indexes.swap(Arc::new(indexes.collect()));
+        let kept = HashSet::<u64>::from_iter(catalog.indexes.values().map(|it| it.id));
+        for old in before.iter().filter(|it| !kept.contains(&it.id)) {
+            old.subscription.cancel();
         }
-        self.work.notify_one();
     }
 
     fn save(&self, node: &Node) {
@@ -181,11 +192,8 @@ impl Indexer for Search {
 /// Returns the index with a name or an alias, as far as this node knows.
 fn find(node: &Node, database: DatabaseId, name: &[u8]) -> Result<Arc<LiveIndex>, CommandError> {
     let (catalog, search) = (node.indexes.catalog(), Search::of(node));
-    let found = catalog.find(database, name).and_then(|((_, own), _)| {
-        // The indexes are replaced just before the catalog, so its id may be out of date.
-        let is_it = |it: &&Arc<LiveIndex>| it.database == database && it.definition.name() == own;
-        search.indexes.load().iter().find(is_it).cloned()
-    });
+    // The indexes are replaced just before the catalog, so its id may be out of date.
+    let found = (catalog.find(database, name)).and_then(|(own, _)| search.by_name(own));
     found
         .inspect(|it| it.usage.count_lookup())
         .ok_or_else(|| no_such_index(name))

@@ -35,22 +35,10 @@ pub(super) fn index_of(node: &Node, database: DatabaseId) -> Arc<LiveIndex> {
         return index.clone();
     }
     let contents = Index::new(tags::definition().into());
-    let new = LiveIndex::new(
-        node,
-        database.0.into(),
-        database,
-        contents,
-        search.work.clone(),
-    );
-    let index = search
-        .labels
-        .lock()
-        .entry(database)
-        .or_insert(new.into())
-        .clone();
     // The query subscribes, since its transaction may hold the partitions already.
-    search.work.notify_one();
-    index
+    let new = LiveIndex::new(node, database.0.into(), database, contents, &search.agenda);
+    let mut all = search.labels.lock();
+    all.entry(database).or_insert_with(|| new.clone()).clone()
 }
 
 pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, CommandError> {

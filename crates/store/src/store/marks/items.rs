@@ -68,15 +68,15 @@ impl Partition {
         };
         let subscribers = self.subscribers(database);
         subscribers.marks_items = true;
-        for marks in subscribers.covering(key) {
+        subscribers.for_each_covering(key, |marks| {
             if marks.subscription.is_for_items {
                 parts.iter().for_each(|part| marks.add(key, part.clone()));
             }
-        }
+        });
         result
     }
 
-    fn subscribers(&mut self, database: DatabaseId) -> &mut Subscribers {
+    pub(super) fn subscribers(&mut self, database: DatabaseId) -> &mut Subscribers {
         let keyspace = self.databases[database.index()].as_deref_mut();
         &mut keyspace.expect("a change of one key keeps it").subscribers
     }

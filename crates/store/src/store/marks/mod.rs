@@ -4,6 +4,7 @@
 //! its place, as in a flush, a swap or a full resynchronization. The index then starts over in that partition.
 
 mod items;
+mod subscribers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
-use super::{Entry, Kind, Partition, ValueType};
+use super::{Entry, Partition, ValueType};
+pub(super) use subscribers::Subscribers;
 
 /// Number of marks in a keyspace from which duplicates are looked for.
 const DEDUPLICATED_FROM: usize = 4096;
@@ -19,7 +21,8 @@ const DEDUPLICATED_FROM: usize = 4096;
 /// The interest of one index in the keys of one type with some prefixes.
 pub struct Subscription {
     value_type: ValueType,
-    prefixes: Vec<Vec<u8>>,
+    /// In ascending order. None begins with another, so a key has at most one.
+    prefixes: Vec<Arc<[u8]>>,
     /// Whether its documents are the fields of hashes, and not keys.
     is_for_items: bool,
     /// For each partition, whether it has marks to take or has lost them. A flag is set and cleared only under the
@@ -39,14 +42,16 @@ impl Subscription {
     /// Every partition counts as changed at first. `wake` is called under a partition's lock when that changes again.
     pub fn new(
         value_type: ValueType,
-        prefixes: Vec<Vec<u8>>,
+        mut prefixes: Vec<Vec<u8>>,
         is_for_items: bool,
         partitions: Partitions,
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         Arc::new(Subscription {
             value_type,
-            prefixes,
+            prefixes: prefixes.into_iter().map(Arc::from).collect(),
             is_for_items,
             changed: partitions.iter().map(|_| AtomicBool::new(true)).collect(),
             is_cancelled: AtomicBool::new(false),
@@ -203,117 +208,6 @@ impl Drop for Marks {
     }
 }
 
-/// The bits in which the first eight bytes of some prefixes agree. They reject most other keys without a cache miss.
-#[derive(Clone, Copy)]
-struct Heads {
-    bits: u64,
-    mask: u64,
-}
-
-#[inline(always)]
-fn head(key: &[u8]) -> u64 {
-    match key.first_chunk() {
-        Some(first) => u64::from_le_bytes(*first),
-        None => key.iter().rfold(0, |head, &it| head << 8 | u64::from(it)),
-    }
-}
-
-impl Heads {
-    fn of(prefix: &[u8]) -> Heads {
-        let (bits, mask) = (head(prefix), head(&[u8::MAX; 8][..prefix.len().min(8)]));
-        Heads { bits, mask }
-    }
-
-    fn or(self, other: Heads) -> Heads {
-        let mask = self.mask & other.mask & !(self.bits ^ other.bits);
-        Heads { mask, ..self }
-    }
-
-    #[inline(always)]
-    fn fit(self, key: &[u8]) -> bool {
-        (head(key) ^ self.bits) & self.mask == 0
-    }
-}
-
-/// The marks of all subscriptions in a keyspace.
-#[derive(Default)]
-pub(super) struct Subscribers {
-    all: Vec<Marks>,
-    /// Those of all their prefixes; `None` without a subscription.
-    heads: Option<Heads>,
-    /// Whether there are subscriptions for items that need to hear of the present change.
-    marks_items: bool,
-}
-
-impl Subscribers {
-    /// Returns the type of an entry, if any index may care about a change from or to it.
-    #[inline(always)]
-    pub fn wanted_type(&self, entry: &Entry) -> Option<ValueType> {
-        let may_want = self.heads.is_some_and(|it| it.fit(entry.key())) && is_document(entry);
-        may_want.then(|| entry.stored_type())
-    }
-
-    /// Marks the key of an entry that is added, changed or removed.
-    #[inline(always)]
-    pub fn note(&mut self, entry: &Entry) {
-        if let Some(value_type) = self.wanted_type(entry) {
-            self.mark(entry.key(), &|it| it == value_type);
-        }
-    }
-
-    /// Marks a key for the indexes of some types.
-    #[inline(never)]
-    pub fn mark(&mut self, key: &[u8], concerns: &dyn Fn(ValueType) -> bool) {
-        let marks_items = self.marks_items;
-        for marks in self
-            .covering(key)
-            .filter(|it| concerns(it.subscription.value_type))
-        {
-            if marks_items || !marks.subscription.is_for_items {
-                marks.add(key, Part::Whole);
-            }
-        }
-    }
-
-    fn covering(&mut self, key: &[u8]) -> impl Iterator<Item = &mut Marks> {
-        if self.all.iter().any(|it| it.subscription.is_cancelled()) {
-            self.review();
-        }
-        self.all.iter_mut().filter(|it| it.subscription.covers(key))
-    }
-
-    fn add(&mut self, marks: Marks) {
-        self.all.push(marks);
-        self.review();
-    }
-
-    /// Drops the cancelled subscriptions, and sums up the others.
-    #[cold]
-    fn review(&mut self) {
-        self.all.retain(|it| !it.subscription.is_cancelled());
-        let prefixes = self.all.iter().flat_map(|it| &it.subscription.prefixes);
-        self.heads = prefixes.map(|it| Heads::of(it)).reduce(Heads::or);
-        self.marks_items = self.all.iter().any(|it| it.subscription.is_for_items);
-    }
-
-    /// Drops the marks of a key, as an injected bug.
-    #[allow(dead_code, reason = "only builds for tests have injected bugs")]
-    pub fn forget(&mut self, key: &[u8]) {
-        (self.all.iter_mut()).for_each(|it| it.forget(key));
-    }
-
-    /// Ends all subscriptions here, because the keyspace leaves its place.
-    pub fn clear(&mut self) {
-        *self = Subscribers::default();
-    }
-}
-
-/// Returns whether an entry has a type that indexes read.
-#[inline]
-fn is_document(entry: &Entry) -> bool {
-    entry.kind() == Kind::Hash || entry.module_tag().is_some()
-}
-
 impl Partition {
     /// Returns the marks of a subscription in a database; `None` if it has yet to [subscribe](Self::subscribe) here.
     pub fn marks(
@@ -322,8 +216,7 @@ impl Partition {
         subscription: &Arc<Subscription>,
     ) -> Option<&mut Marks> {
         let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
-        let mut all = keyspace.subscribers.all.iter_mut();
-        all.find(|marks| Arc::ptr_eq(&marks.subscription, subscription))
+        keyspace.subscribers.get_mut(subscription)
     }
 
     /// The same for reading.
@@ -332,8 +225,7 @@ impl Partition {
         database: DatabaseId,
         subscription: &Arc<Subscription>,
     ) -> Option<&Marks> {
-        let mut all = self.keyspace(database)?.subscribers.all.iter();
-        all.find(|marks| Arc::ptr_eq(&marks.subscription, subscription))
+        self.keyspace(database)?.subscribers.get(subscription)
     }
 
     /// Has the later changes of a database marked. Returns whether it has keys already, which the index has to scan.
@@ -367,7 +259,7 @@ mod tests {
 
     use super::*;
     use crate::store::effect::Effect;
-    use crate::store::{AccessClock, Store};
+    use crate::store::{AccessClock, Kind, Store};
 
     const DATABASE: DatabaseId = DatabaseId(0);
     const ID: PartitionId = PartitionId(0);
@@ -452,16 +344,6 @@ mod tests {
             .map(|it| it.part);
         let [f, g] = [b"f", b"g"].map(|it| Part::Field(it[..].into()));
         assert_eq!(Vec::from_iter(parts), [f, g, Part::Expiry, Part::Whole]);
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn heads_reject_no_key_with_a_prefix(prefixes in proptest::collection::vec("[a-c]{0,10}", 1..4), rest in ".{0,9}") {
-            let heads = prefixes.iter().map(|it| Heads::of(it.as_bytes())).reduce(Heads::or).unwrap();
-            for prefix in prefixes {
-                assert!(heads.fit((prefix + &rest).as_bytes()));
-            }
-        }
     }
 
     #[test]
