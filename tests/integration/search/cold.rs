@@ -53,7 +53,7 @@ fn a_damaged_value_is_an_error_until_its_key_is_replaced() {
         "DAMAGED The value of key 'doc:1'",
     );
     client.expect_ok("FT.ALTER idx SCHEMA ADD more TAG");
-    refuses(client, "FT.SEARCH idx * LIMIT 0 0", "doc:1");
+    refuses(client, "FT.SEARCH idx -@more:{x} LIMIT 0 0", "doc:1");
     run(client, &["DEL doc:1"]);
     assert_eq!(found(client, "*"), "2 doc:0 doc:2");
 }

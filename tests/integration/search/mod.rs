@@ -1,6 +1,7 @@
 //! Secondary indexes in real servers. `crates/search` tests the query language; these test the rules Q1 to Q10.
 
 mod access;
+mod altered;
 mod budget;
 mod catalog;
 mod cluster;

@@ -44,15 +44,20 @@ pub fn now_ms(node: &Node) -> u64 {
 
 /// The limit is well above `maxmemory`, because an index that did fit before a restart must be built again even at that.
 pub fn has_memory_for(node: &Node, bytes: u64) -> bool {
-    let config = node.config.load();
-    let limit = config.maxmemory;
-    let used = || {
-        // A query may be building an index faster than the indexer publishes the sizes.
-        let built = Search::of(node).agenda.live_bytes();
-        let keys = node.engine.store().allocated_bytes() as u64;
-        keys + node.index_bytes().max(built as u64) + node.memory_reserve(&config)
-    };
-    limit == 0 || used() + bytes <= limit.saturating_add(limit / 4)
+    let limit = node.config.load().maxmemory;
+    limit == 0 || used_memory(node) + bytes <= limit.saturating_add(limit / 4)
+}
+
+pub fn fits_in_maxmemory(node: &Node, bytes: u64) -> bool {
+    let limit = node.config.load().maxmemory;
+    limit == 0 || used_memory(node) + bytes <= limit
+}
+
+fn used_memory(node: &Node) -> u64 {
+    // A query may be building an index faster than the indexer publishes the sizes.
+    let built = Search::of(node).agenda.live_bytes() as u64;
+    let keys = node.engine.store().allocated_bytes() as u64;
+    keys + node.index_bytes().max(built) + node.memory_reserve(&node.config.load())
 }
 
 impl LiveIndex {

@@ -141,6 +141,7 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     }
     let request = *index.sizes.request.lock();
     let drained = index.drain(node, &pace)?;
+    index.review_predecessor(node);
     if let SizeRequest::Open | SizeRequest::Drained = request
         && !matches!(drained, Drained::Behind(_))
     {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwapOption;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Definition, Index, Source};
 
@@ -42,6 +43,8 @@ pub struct LiveIndex {
     pub sizes: Sizes,
     pub unsaved: Mutex<Unsaved>,
     pub work: Arc<Work>,
+    /// The index of an earlier definition, which answers while this one is built.
+    pub predecessor: ArcSwapOption<LiveIndex>,
 }
 
 #[derive(Default)]
@@ -209,6 +212,7 @@ impl LiveIndex {
             sizes: Sizes::default(),
             unsaved: Mutex::default(),
             work,
+            predecessor: ArcSwapOption::empty(),
         }
     }
 

@@ -77,6 +77,7 @@ impl Data<'_, '_> {
 }
 
 /// A question to this node.
+#[derive(Clone)]
 pub struct Task {
     pub index: Arc<LiveIndex>,
     pub question: Arc<Question>,
@@ -107,6 +108,16 @@ pub struct Found {
 impl Task {
     /// Answers on this thread as far as that is quick. Waits without a thread while the index is built (Q7).
     pub async fn run(self: Arc<Self>, node: &Arc<Node>) -> Result<Found, Interrupt> {
+        if let Some(earlier) = self.for_predecessor().map(Arc::new) {
+            match earlier.run_on_own_index(node).await {
+                Err(_) if earlier.index.subscription.is_cancelled() => {}
+                done => return done,
+            }
+        }
+        self.run_on_own_index(node).await
+    }
+
+    async fn run_on_own_index(self: &Arc<Self>, node: &Arc<Node>) -> Result<Found, Interrupt> {
         let (search, mut threads) = (Search::of(node), None);
         let offloads = search.offloads.load(SeqCst);
         let began_alone = search.threads.available_permits() == THREADS_MAX;
@@ -161,6 +172,12 @@ impl Task {
         data: &mut Data<'_, '_>,
         pace: &Pace,
     ) -> Result<Found, Interrupt> {
+        if let Some(earlier) = self.for_predecessor() {
+            match earlier.answer(node, data, pace) {
+                Err(_) if earlier.index.subscription.is_cancelled() => {}
+                done => return done,
+            }
+        }
         match self.examine(node, data, pace)? {
             Examined::Answered(found) => Ok(found),
             Examined::Matched(matched) => {

@@ -299,7 +299,7 @@ pub(super) async fn list_documents(
     origin: &Origin,
     index: Arc<LiveIndex>,
 ) -> Result<Answers, CommandError> {
-    let inquiry = prepare(node, index, OwnedRequest::new(&["keys"])).await?;
+    let inquiry = prepare(node, index, OwnedRequest::new(&["keys"]).into()).await?;
     inquiry.ask(node, origin).await?.whole()
 }
 

@@ -23,6 +23,7 @@ mod load;
 mod local;
 pub mod manage;
 mod pace;
+mod predecessor;
 pub mod query;
 mod question;
 pub mod settings;
@@ -156,14 +157,19 @@ impl Search {
 
 impl Indexer for Search {
     fn adopt(&self, node: &Node, catalog: &Catalog) {
+        let mut kept = HashSet::<u64>::from_iter(catalog.indexes.values().map(|it| it.id));
         let indexes = catalog.indexes.iter().filter_map(|(name, stored)| {
-            let known = self.by_name(name).filter(|it| it.id == stored.id);
-            known.or_else(|| self.create(node, name.0, stored))
+            let known = self.by_name(name);
+            if known.as_ref().is_some_and(|it| it.id == stored.id) {
+                return known;
+            }
+            let index = self.create(node, name.0, stored)?;
+            kept.extend(known.filter(|it| index.succeed(node, it)).map(|it| it.id));
+            Some(index)
         });
         let before = self.indexes.swap(Arc::new(indexes.collect()));
-        let kept = HashSet::<u64>::from_iter(catalog.indexes.values().map(|it| it.id));
         for old in before.iter().filter(|it| !kept.contains(&it.id)) {
-            old.subscription.cancel();
+            old.end();
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::access::{Permissions, READ};
 use super::cluster::{self, Inquiry, deadline_in};
 use super::live::LiveIndex;
-use super::local::{Data, Task};
+use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, GLOBAL_NORM, PUSHDOWN, Question, settings};
 use super::{Search, build_reply, find, info, refusal};
@@ -24,6 +24,9 @@ use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus,
 use crate::node::Node;
 
 type Outcome = Result<Deferred, CommandError>;
+
+/// Number of times that a query is asked while its index keeps being altered.
+const ATTEMPTS: usize = 3;
 
 const CURSOR_IN_TRANSACTION: CommandError =
     CommandError::line("ERR WITHCURSOR is not allowed in a transaction or a script");
@@ -70,13 +73,23 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     }
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
-    let ticket = WholeReplica::ticket(call.node, call.session);
+    let words = Arc::new(words);
+    let mut ticket = WholeReplica::ticket(call.node, call.session);
     Ok(call.defer_encoded(async move {
         let began = Instant::now();
-        let index = find_latest(&node, &origin, &name).await?;
-        permissions.admit(&node, &index.definition, READ)?;
-        let inquiry = prepare(&node, index, words).await?;
-        let answers = inquiry.ask_with(ticket, &node, &origin).await?;
+        let mut attempts_left = ATTEMPTS;
+        let (inquiry, answers) = loop {
+            let index = find_latest(&node, &origin, &name).await?;
+            permissions.admit(&node, &index.definition, READ)?;
+            let inquiry = prepare(&node, index, words.clone()).await?;
+            attempts_left -= 1;
+            match inquiry.ask_with(ticket.take(), &node, &origin).await {
+                Err(error) if attempts_left > 0 && error.to_string() == CHANGED.to_string() => {
+                    catch_up(&node).await?;
+                }
+                answers => break (inquiry, answers?),
+            }
+        };
         let finish = Finish {
             limit: reply_limit::of_clients(&node.config.load()),
             node,
@@ -106,21 +119,26 @@ pub async fn find_latest(
     origin: &Origin,
     name: &[u8],
 ) -> Result<Arc<LiveIndex>, CommandError> {
-    match find(node, origin.database, name) {
-        Err(_) if node.agreed.is_begun() && node.others().is_some() => {
-            consensus::catch_up(node).await?;
-            find(node, origin.database, name)
-        }
-        found => found,
+    if let Ok(index) = find(node, origin.database, name) {
+        return Ok(index);
+    }
+    catch_up(node).await?;
+    find(node, origin.database, name)
+}
+
+/// Waits until this node has the cluster's latest catalog.
+async fn catch_up(node: &Node) -> CommandResult {
+    match node.agreed.is_begun() && node.others().is_some() {
+        true => consensus::catch_up(node).await,
+        false => Ok(()),
     }
 }
 
 pub async fn prepare(
     node: &Node,
     index: Arc<LiveIndex>,
-    words: OwnedRequest,
+    words: Arc<OwnedRequest>,
 ) -> Result<Inquiry, CommandError> {
-    let words = Arc::new(words);
     let question = cluster::parse(node, &index, words.clone()).await?;
     Ok(Inquiry {
         deadline: deadline_of(&question, &node.config.load()),

@@ -264,6 +264,20 @@ impl Definition {
         Ok(altered)
     }
 
+    /// Returns whether it is another definition with further fields, or none, and indexes that one's fields alike.
+    pub fn extends(&self, earlier: &Definition) -> bool {
+        let mut cut = self.clone();
+        cut.fields.truncate(earlier.fields.len());
+        // A name in the filter may now be that of a field.
+        cut == *earlier
+            && (self.filtered().map(|it| &it.name)).eq(earlier.filtered().map(|it| &it.name))
+    }
+
+    /// Returns the number of its text fields.
+    pub fn text_fields(&self) -> usize {
+        self.fields.iter().filter(|it| it.is_text()).count()
+    }
+
     /// Returns the arguments of an `FT.CREATE` that makes this index, here or in Redis.
     pub fn to_args(&self) -> Vec<Vec<u8>> {
         let mut args = vec![self.name.clone(), "ON".into(), self.source.name().into()];
@@ -350,17 +364,21 @@ impl Definition {
 
     /// Returns whether indexing reads this field of a hash.
     pub fn reads_field(&self, name: &[u8]) -> bool {
-        let inputs = self.filter.iter().flat_map(|filter| &filter.inputs);
-        let filtered = inputs.filter_map(|input| match input {
-            FilterInput::Key => None,
-            FilterInput::Value(selector) => Some(selector),
-        });
         let indexed = self.fields.iter().map(|field| &field.selector);
         let mut all = indexed
             .chain(&self.language_field)
             .chain(&self.score_field)
-            .chain(filtered);
+            .chain(self.filtered());
         all.any(|selector| selector.name == name)
+    }
+
+    /// Returns the fields or paths that its filter reads.
+    fn filtered(&self) -> impl Iterator<Item = &Selector> {
+        let inputs = self.filter.iter().flat_map(|filter| &filter.inputs);
+        inputs.filter_map(|input| match input {
+            FilterInput::Key => None,
+            FilterInput::Value(selector) => Some(selector),
+        })
     }
 
     /// Returns the place of a field in the schema, by its name in queries.

@@ -119,7 +119,7 @@ pub struct Matches {
 }
 
 impl Index {
-    /// Finds the hits of a query that was parsed with this index's definition.
+    /// Finds the hits of a query that was parsed with this index's definition, or that [fits](Query::fits) it.
     pub fn find(&self, query: &Query, scope: &Scope<'_>) -> Result<Matches> {
         self.search(query, scope, None)
     }
@@ -137,9 +137,7 @@ impl Index {
         scope: &Scope<'_>,
         mut rows: Option<&mut Rows<'_>>,
     ) -> Result<Matches> {
-        if !Arc::ptr_eq(self.definition(), &query.definition)
-            && *self.definition() != query.definition
-        {
+        if !Arc::ptr_eq(self.definition(), &query.definition) && !query.fits(self.definition()) {
             return Err(invalid!("ERR the index has changed during the query"));
         }
         let meter = Meter::new(scope.pool, scope.stop);

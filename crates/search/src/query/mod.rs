@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod columns;
+mod earlier;
 mod hybrid;
 mod options;
 mod search;

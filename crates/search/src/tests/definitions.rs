@@ -5,7 +5,7 @@ use coterie_protocol::RespVersion;
 use serde_json::{Value as Json, json};
 
 use super::store::{Store, define, reply, slices, split};
-use crate::{Definition, InfoValue, Scope, Status};
+use crate::{Command, Definition, InfoValue, Query, Scope, Status};
 
 const FULL: &str = "idx ON JSON PREFIX 2 a: b: FILTER `@n > 1` LANGUAGE german LANGUAGE_FIELD $.l SCORE 0.5 SCORE_FIELD $.s \
     NOFREQS STOPWORDS 1 Der SCHEMA $.t AS t TEXT WEIGHT 2.5 NOSTEM SORTABLE UNF $.n AS n NUMERIC SORTABLE NOINDEX \
@@ -197,4 +197,56 @@ fn a_bad_document_is_removed_counted_and_named() {
         info["attributes"],
         json!([{"identifier": "n", "attribute": "n", "type": "NUMERIC", "flags": ["SORTABLE", "UNF"]}])
     );
+}
+
+#[test]
+fn an_earlier_index_answers_the_queries_that_name_no_added_field() {
+    let store = Store::with("SCHEMA t TEXT g TAG", &["a t red g x u red n 1"]);
+    let earlier = store.index.definition();
+    let added = split(
+        "SCHEMA ADD u TEXT h TAG INDEXMISSING n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+    );
+    let altered = earlier.alter(&slices(&added), false).unwrap().into();
+    let total = |line: &str| {
+        let args = split(&format!("{line} PARAMS 2 q <1> DIALECT 2"));
+        let query = Query::parse(
+            Command::Search,
+            &slices(&args),
+            &altered,
+            &Default::default(),
+        );
+        let matches = store.index.find(&query.unwrap(), &Scope::all(0));
+        matches.ok().map(|it| it.total)
+    };
+    for line in ["red", "@t:re*", "@g:{x} RETURN 2 u n", "* SORTBY u"] {
+        assert_eq!(total(line), Some(1), "{line}");
+    }
+    for line in [
+        "@u:red",
+        "`red -@h:{x*}`",
+        "ismissing(@h)",
+        "@n>0",
+        "* SORTBY n",
+        "red INFIELDS 1 u",
+        "`*=>[KNN 1 @v $q]`",
+    ] {
+        assert_eq!(total(line), None, "{line}");
+    }
+}
+
+#[test]
+fn a_definition_extends_only_one_that_indexes_the_same() {
+    let earlier = define("i FILTER @f>0 SCHEMA t TEXT").unwrap();
+    for (options, extends) in [
+        ("FILTER @f>0 SCHEMA t TEXT f NUMERIC", true),
+        ("FILTER @f>0 SCHEMA t TEXT other AS f NUMERIC", false),
+        ("FILTER @f>0 SCHEMA t TEXT SORTABLE", false),
+        ("SCHEMA t TEXT f NUMERIC", false),
+    ] {
+        assert_eq!(
+            define(&format!("i {options}")).unwrap().extends(&earlier),
+            extends,
+            "{options}"
+        );
+    }
 }

@@ -68,7 +68,7 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
     let mut ticket = WholeReplica::ticket(call.node, call.session);
     Ok(call.defer_encoded(async move {
         loop {
-            let inquiry = prepare(&node, index.clone(), asked.words(&round)).await?;
+            let inquiry = prepare(&node, index.clone(), asked.words(&round).into()).await?;
             let mut answers = inquiry
                 .ask_with(ticket.take(), &node, &origin)
                 .await?
