@@ -53,6 +53,12 @@ pub(crate) fn split(token: &str) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
+/// Returns whether a text has a symbol such as `€` or `★`, which people search for, unlike punctuation.
+pub(crate) fn has_symbol(text: &str) -> bool {
+    let categories = CodePointMapData::<GeneralCategory>::new();
+    (text.chars()).any(|it| GeneralCategoryGroup::Symbol.contains(categories.get(it)))
+}
+
 /// Returns a word in NFKC with its case folded, and without invisible characters. It may be empty then.
 pub(crate) fn fold(word: &str) -> String {
     let invisible = CodePointSetData::new::<DefaultIgnorableCodePoint>();

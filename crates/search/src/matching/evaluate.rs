@@ -244,7 +244,7 @@ impl Evaluator<'_> {
         filters
             .iter()
             .try_for_each(|filter| self.retain(filter, matches))?;
-        if proximity == Proximity::default() {
+        if proximity.slop.is_none() && !proximity.in_order {
             Ok(())
         } else {
             self.retain_near(children, proximity, matches)

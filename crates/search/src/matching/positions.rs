@@ -19,7 +19,7 @@ impl Evaluator<'_> {
         proximity: Proximity,
         matches: &mut Vec<Match>,
     ) -> Result<()> {
-        let slop = proximity.slop.unwrap_or(usize::MAX);
+        let slop = (proximity.slop.unwrap_or(usize::MAX)).saturating_add(proximity.inner_words);
         let mut verdicts = Vec::with_capacity(matches.len());
         self.visit_positions(children, matches, |_, lists| {
             verdicts.push(

@@ -60,7 +60,7 @@ impl<'a> Params<'a> {
 }
 
 /// The text fields in which a word is sought.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) enum Fields {
     #[default]
     All,
@@ -94,12 +94,15 @@ pub(crate) struct Proximity {
     /// The most words that may lie between them, in all.
     pub slop: Option<usize>,
     pub in_order: bool,
+    /// The further words that may lie between them, because a token such as `dog’s` has several.
+    pub inner_words: usize,
 }
 
 impl Proximity {
     pub const PHRASE: Proximity = Proximity {
         slop: Some(0),
         in_order: true,
+        inner_words: 0,
     };
 }
 

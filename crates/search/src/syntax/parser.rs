@@ -3,7 +3,7 @@
 //! From dialect 2 on, `-`, `~` and a field apply to the next operand, and intersections bind tighter than unions. In
 //! dialect 1, a run of plain words binds tightest, then unions, and `-` and `~` apply to the rest of their group.
 
-use super::{Context, Fields, Node, Scanner, Selection};
+use super::{Context, Fields, Node, Proximity, Scanner, Selection};
 use crate::definition::Flag;
 use crate::error::{Error, Result, at_most, invalid, shown};
 use crate::index::{Space, VectorQuery};
@@ -21,6 +21,8 @@ pub(super) struct Parser<'a> {
     /// The fields of the enclosing `@field:`, if there is one.
     fields: Option<Fields>,
     operands: usize,
+    /// The number of words so far that follow another in their token.
+    pub inner_words: usize,
 }
 
 /// An operand, which is `None` if it has only stop words and so is left out of its query.
@@ -34,6 +36,7 @@ impl Selection {
             vectors: Vec::new(),
             fields: None,
             operands: 0,
+            inner_words: 0,
         };
         let root = if parser.peek().is_some() {
             parser.group()?
@@ -138,11 +141,17 @@ impl<'a> Parser<'a> {
         operand: fn(&mut Self) -> Result<Operand>,
         more: fn(&mut Self) -> bool,
     ) -> Result<Operand> {
+        let before = self.inner_words;
         let mut children = Vec::from_iter(operand(self)?);
         while more(self) {
             children.extend(operand(self)?);
         }
-        Ok(self.intersect(children))
+        self.drop_punctuation(&mut children);
+        let proximity = Proximity {
+            inner_words: self.inner_words - before,
+            ..self.context.proximity
+        };
+        Ok(Node::all(children, proximity))
     }
 
     fn unary(&mut self) -> Result<Operand> {

@@ -1,14 +1,30 @@
 //! Turns the tokens and phrases of a query into the terms that documents with them have.
 
 use super::parser::{Operand, Parser};
-use super::{Node, Proximity};
+use super::{Fields, Node, Proximity};
 use crate::error::Result;
 use crate::index::Space;
 use crate::text::{NO_STOP_WORDS, Role, StopWords, beyond_ascii, for_each_term, lower, words};
-use crate::unicode::{chinese_words, fold};
+use crate::unicode::{chinese_words, fold, has_symbol};
 
 /// A longer Chinese token is sought only as one phrase, which bounds the time for parsing it.
 const SEGMENTED_BYTES_MAX: usize = 1024;
+/// A longer token is always sought, so that nested groups don't look at much text again.
+const PUNCTUATION_BYTES_MAX: usize = 32;
+
+/// Returns the fields in which a node, or its first part, seeks a word.
+fn text_fields(node: &Node) -> Option<&Fields> {
+    match node {
+        Node::Word { fields, .. }
+        | Node::Pattern {
+            space: Space::Words,
+            fields,
+            ..
+        } => Some(fields),
+        Node::And(children, _) | Node::Or(children) => text_fields(children.first()?),
+        _ => None,
+    }
+}
 
 impl<'a> Parser<'a> {
     fn stop_words(&self) -> &'a StopWords {
@@ -48,25 +64,29 @@ impl<'a> Parser<'a> {
                 parts.push(self.node(word, stemmed));
             }
         }
+        self.inner_words += parts.len().saturating_sub(1);
         let mut forms = vec![self.node(lowered, stemmed)];
         forms.extend(Node::all(parts, self.context.proximity));
         Ok(Node::any(forms))
     }
 
-    /// Returns the intersection of some nodes. Tokens of punctuation and stop words count only if nothing else is sought.
-    pub(super) fn intersect(&self, mut children: Vec<Node>) -> Operand {
-        if !children.iter().all(|it| self.is_wordless(it)) {
-            children.retain(|it| !self.is_wordless(it));
+    /// Drops the tokens of punctuation and stop words from an intersection that seeks words in the same fields.
+    pub(super) fn drop_punctuation(&self, children: &mut Vec<Node>) {
+        let mut others = children.iter().filter(|it| !self.is_punctuation(it));
+        if children.len() > 1
+            && let Some(fields) = others.find_map(text_fields).cloned()
+        {
+            children.retain(|it| !self.is_punctuation(it) || text_fields(it) != Some(&fields));
         }
-        Node::all(children, self.context.proximity)
     }
 
-    fn is_wordless(&self, node: &Node) -> bool {
+    fn is_punctuation(&self, node: &Node) -> bool {
         let Node::Word { text, .. } = node else {
             return false;
         };
-        beyond_ascii(text)
-            .is_some_and(|it| words(it, self.stop_words()).all(|it| it.2 != Role::Word))
+        let lacks_words = |it| words(it, self.stop_words()).all(|it| it.2 != Role::Word);
+        text.len() <= PUNCTUATION_BYTES_MAX
+            && beyond_ascii(text).is_some_and(|it| !has_symbol(it) && lacks_words(it))
     }
 
     /// The index has single ideographs, so a token matches as their phrase, or by a phrase for each of its words.
@@ -78,7 +98,8 @@ impl<'a> Parser<'a> {
             for word in words {
                 phrases.extend(self.phrase(word.as_bytes())?);
             }
-            forms.extend(self.intersect(phrases));
+            self.drop_punctuation(&mut phrases);
+            forms.extend(Node::all(phrases, self.context.proximity));
         }
         Ok(Node::any(forms))
     }
@@ -116,7 +137,10 @@ impl<'a> Parser<'a> {
     /// Returns the union of a pattern's nodes for tokens and for words.
     pub(super) fn in_each_form(&self, pattern: &[u8], node: impl Fn(Vec<u8>) -> Node) -> Operand {
         let mut forms = vec![lower(pattern)];
-        forms.extend(beyond_ascii(pattern).map(|it| fold(it).into_bytes()));
+        // Wide stars and question marks must not become wildcards.
+        let wildcards = |text: &[u8]| text.iter().filter(|it| b"*?\\".contains(it)).count();
+        let folded = beyond_ascii(pattern).map(|it| fold(it).into_bytes());
+        forms.extend(folded.filter(|it| wildcards(it) == wildcards(pattern)));
         forms.dedup();
         Node::any(forms.into_iter().map(node).collect())
     }

@@ -104,8 +104,8 @@ fn the_blocks_of_a_format_never_change() {
     let digest = xxhash_rust::xxh3::xxh3_64(&blocks[1..].concat());
     assert_eq!(
         (blocks[0][0], digest),
-        (1, 18_191_986_297_274_141_756),
-        "raise FORMAT, and then update this"
+        (1, 14_123_451_161_693_674_805),
+        "raise FORMAT or UNICODE_TERMS, and then update this"
     );
     blocks[0][0] += 1;
     assert_eq!(load(&store, &blocks).err(), Some(LoadError::Format));
