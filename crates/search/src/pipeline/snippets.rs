@@ -214,23 +214,20 @@ impl Writer<'_> {
             words[range.start].place.start
         };
         let Tags { open, close } = &self.options.tags;
-        let between = |gap: &[u8], out: &mut Vec<u8>| match style.summarizes {
-            true => self.append_in_one_line(gap, out),
-            false => self.append(gap, out),
+        let copy = |part: &[u8], out: &mut Vec<u8>| match style.summarizes {
+            true => self.append_in_one_line(part, out),
+            false => self.append(part, out),
         };
         for Word { place, term } in &words[range.clone()] {
-            between(&text[at..place.start], out)?;
-            let (word, is_marked) = (&text[place.clone()], style.highlights && term.is_some());
-            let parts: &[&[u8]] = if is_marked {
-                &[open, word, close]
-            } else {
-                &[word]
-            };
-            parts.iter().try_for_each(|part| self.append(part, out))?;
+            copy(&text[at..place.start], out)?;
+            let is_marked = style.highlights && term.is_some();
+            self.append(if is_marked { open } else { b"" }, out)?;
+            copy(&text[place.clone()], out)?;
+            self.append(if is_marked { close } else { b"" }, out)?;
             at = place.end;
         }
         match range.end == words.len() {
-            true => between(&text[at..], out),
+            true => copy(&text[at..], out),
             false => Ok(()),
         }
     }
@@ -239,15 +236,10 @@ impl Writer<'_> {
     fn append_in_one_line(&self, text: &[u8], out: &mut Vec<u8>) -> Result<()> {
         let mut runs =
             text.chunk_by(|one, other| one.is_ascii_whitespace() == other.is_ascii_whitespace());
-        runs.try_for_each(|run| {
-            self.append(
-                if run[0].is_ascii_whitespace() {
-                    b" "
-                } else {
-                    run
-                },
-                out,
-            )
+        runs.try_for_each(|run| match run[0].is_ascii_whitespace() {
+            true if out.ends_with(b" ") => Ok(()),
+            true => self.append(b" ", out),
+            false => self.append(run, out),
         })
     }
 

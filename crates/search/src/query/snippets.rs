@@ -7,6 +7,9 @@ use crate::definition::Definition;
 use crate::error::{Result, invalid, shown};
 use crate::pipeline::{Snippets, Style, Summary, Tags};
 
+/// A name in `RETURN`, and its column.
+pub(super) type Returned<'a> = (&'a [u8], usize);
+
 /// An option, with the places of the fields that it names; without any, it applies to all.
 struct Chosen<T> {
     fields: Vec<usize>,
@@ -55,12 +58,12 @@ impl SnippetRequest {
         Ok(())
     }
 
-    /// Returns the step, if either option was given. `returned` has the names and columns of `RETURN`; without it, all fields are.
+    /// Returns the step, if either option was given. Without `returned`, the reply has all fields.
     pub fn into_step(
         self,
         definition: &Definition,
         columns: &mut Columns<'_>,
-        returned: Option<&[(&[u8], usize)]>,
+        returned: Option<&[Returned<'_>]>,
     ) -> Result<Option<Snippets>> {
         if self.highlight.is_none() && self.summarize.is_none() {
             return Ok(None);
