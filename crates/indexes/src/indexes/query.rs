@@ -13,7 +13,7 @@ use super::cluster::{self, Inquiry, deadline_in};
 use super::live::LiveIndex;
 use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
-use super::question::{Answers, GLOBAL_NORM, PUSHDOWN, Question, settings};
+use super::question::{Answers, GLOBAL_SCORES, PUSHDOWN, Question, settings};
 use super::{Search, build_reply, find, info, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
@@ -46,7 +46,7 @@ pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
 
 fn ask_for_rows(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     match all_have(call.node, Capability::GlobalScoreNorm) {
-        true => ask(call, &[question, GLOBAL_NORM].concat()),
+        true => ask(call, &[question, GLOBAL_SCORES].concat()),
         false => ask(call, question),
     }
 }

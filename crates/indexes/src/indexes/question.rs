@@ -41,8 +41,8 @@ pub struct Count {
 
 /// The name of an aggregation with [`Settings::has_pushdown`].
 pub const PUSHDOWN: &str = "pushdown";
-/// The suffix of the name of a query with [`Settings::has_global_norm`].
-pub const GLOBAL_NORM: &str = "+norm";
+/// The suffix of the name of a query with [`Settings::has_global_scores`].
+pub const GLOBAL_SCORES: &str = "+scores";
 
 pub const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
 
@@ -54,7 +54,7 @@ impl Question {
         config: &Config,
     ) -> Result<Question, CommandError> {
         let arguments = Vec::from_iter(words.iter().skip(1));
-        let stem = words.name().strip_suffix(GLOBAL_NORM.as_bytes());
+        let stem = words.name().strip_suffix(GLOBAL_SCORES.as_bytes());
         let name = stem.unwrap_or(words.name());
         let has_pushdown = name == PUSHDOWN.as_bytes();
         let command = match (name, &arguments[..]) {
@@ -74,7 +74,7 @@ impl Question {
         };
         let settings = Settings {
             has_pushdown,
-            has_global_norm: stem.is_some(),
+            has_global_scores: stem.is_some(),
             ..settings(config)
         };
         let query = Query::parse(command, &arguments, definition, &settings);

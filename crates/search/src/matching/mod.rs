@@ -311,10 +311,11 @@ impl Search<'_> {
         Ok((count, matches))
     }
 
-    /// Returns a match of `*`, which scores like a word that occurs once.
+    /// Returns a match of `*`, which scores like a word that occurs once unless its own score is to rank it.
     fn unfiltered(&self, slot: u32) -> Match {
         let record = self.index.record(slot);
-        let score = if self.branch.scorer == Scorer::Document {
+        let has_own_score = self.index.definition().score_field.is_some();
+        let score = if has_own_score || self.branch.scorer == Scorer::Document {
             1.0
         } else {
             record.top_frequency.max(1.0)

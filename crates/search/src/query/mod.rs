@@ -46,8 +46,9 @@ pub struct Settings {
     pub min_prefix: usize,
     /// Whether each node runs as many steps of an aggregation as it can. All nodes of a query must agree on this.
     pub has_pushdown: bool,
-    /// Whether `BM25STD.NORM` divides by the best score of all nodes, and not by each node's own. All must agree on this too.
-    pub has_global_norm: bool,
+    /// Whether the merge can rank all scores: `BM25STD.NORM` divides by the best one of all nodes, and the matches of `*` are
+    /// ranked by `SCORE_FIELD`. All nodes must agree on this too.
+    pub has_global_scores: bool,
 }
 
 impl Default for Settings {
@@ -57,7 +58,7 @@ impl Default for Settings {
             max_results: 1_000_000,
             min_prefix: 2,
             has_pushdown: true,
-            has_global_norm: true,
+            has_global_scores: true,
         }
     }
 }
@@ -180,7 +181,7 @@ pub struct Query {
     pub(crate) loads_hash: bool,
     /// See [`Settings::has_pushdown`].
     pub(crate) has_pushdown: bool,
-    has_global_norm: bool,
+    has_global_scores: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
@@ -204,14 +205,14 @@ impl Query {
             Command::Hybrid => hybrid::parse(args, definition, settings),
         }?;
         Ok(Query {
-            has_global_norm: settings.has_global_norm,
+            has_global_scores: settings.has_global_scores,
             ..query
         })
     }
 
     /// Returns whether nodes that share it leave the normalization of scores to the merge.
     pub(crate) fn normalizes_after_merge(&self) -> bool {
-        self.has_global_norm && self.branches[0].scorer == Scorer::Bm25Normalized
+        self.has_global_scores && self.branches[0].scorer == Scorer::Bm25Normalized
     }
 
     /// Makes a query of one branch.
@@ -240,7 +241,7 @@ impl Query {
             origins,
             loads_hash,
             has_pushdown: false,
-            has_global_norm: false,
+            has_global_scores: false,
             steps,
             output,
             shape,

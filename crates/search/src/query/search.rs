@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::options::Options;
-use super::snippets::SnippetRequest;
+use super::snippets::{Returned, SnippetRequest};
 use super::{Branch, Columns, Origin, Query, Rank, Settings, Window};
 use crate::args::{self, Args};
 use crate::content::Form;
@@ -69,7 +69,7 @@ pub(super) fn parse<'a>(
 
     let is_unranked = matches!(selection.root, Node::All)
         && options.scorer != Scorer::Document
-        && definition.score_field.is_none();
+        && !(definition.score_field.is_some() && settings.has_global_scores);
     let rank = if sort.is_some() || is_unranked {
         Rank::Written
     } else {
@@ -195,10 +195,7 @@ impl<'a> Request<'a> {
     }
 
     /// Adds the content to the reply. Returns the names and columns of `RETURN`, unless that is all of it.
-    fn returned_columns(
-        &self,
-        columns: &mut Columns<'_>,
-    ) -> Result<Option<Vec<(&'a [u8], usize)>>> {
+    fn returned_columns(&self, columns: &mut Columns<'_>) -> Result<Option<Vec<Returned<'a>>>> {
         let mut names = match (self.has_content(), self.returned) {
             (false, _) => return Ok(Some(Vec::new())),
             (true, None) => return columns.load_all().map(|()| None),

@@ -292,7 +292,7 @@ fn long_queries_are_foreseen_and_stopped() {
 
 #[test]
 fn all_documents_are_ranked_by_their_score_field() {
-    let lines = ["a t x s 0.2", "b t x s 0.9", "c t x s 0.5"];
+    let lines = ["a t x s 0.2", "b t `x x x` s 0.9", "c t x s 0.5"];
     Store::with("SCORE_FIELD s SCHEMA t TEXT", &lines).check(&[("*", "b c a")]);
 }
 
