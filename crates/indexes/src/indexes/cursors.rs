@@ -159,6 +159,8 @@ pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
     let page = build_reply(call.node, (call.reply.version(), limit), |reply| {
         if cursor.results.write_page(cursor.page_rows, id, reply) {
             index.cursors.0.lock().insert(id, cursor);
+            // The indexer may have stopped looking for idle cursors while this one was out.
+            index.work.notify_one();
         }
     });
     call.reply.raw(&page);

@@ -221,6 +221,12 @@ impl LiveIndex {
         self.queue.lock().unscanned.len()
     }
 
+    /// Returns whether it has subscribed, and no partition remains to be scanned.
+    pub fn is_built(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.pushed > 0 && queue.unscanned.is_empty()
+    }
+
     /// Returns `true` only if no covered key of a locked partition has changed since the batch with this number was copied.
     pub fn is_unchanged_since(&self, number: u64, partition: &Partition) -> bool {
         self.subscription.is_settled(partition) && self.queue.lock().pushed == number

@@ -19,7 +19,7 @@ impl LiveIndex {
         let earlier = (replaced.predecessor.load_full()).unwrap_or_else(|| replaced.clone());
         let adds_text = self.definition.text_fields() > earlier.definition.text_fields();
         let is_useful = self.definition.extends(&earlier.definition)
-            && earlier.unscanned() == 0
+            && earlier.is_built()
             && (!adds_text || earlier.sizes.documents.load(Relaxed) > AWAITED_DOCUMENTS)
             && fits_in_maxmemory(node, earlier.sizes.live_bytes() as u64);
         if !is_useful {
@@ -35,11 +35,9 @@ impl LiveIndex {
         !is_inherited
     }
 
-    /// Ends its predecessor once it is built, or before the two would evict keys or refuse writes. It must have subscribed.
+    /// Ends its predecessor once it is built, or before the two would evict keys or refuse writes.
     pub fn review_predecessor(&self, node: &Node) {
-        if self.predecessor.load().is_some()
-            && (self.unscanned() == 0 || !fits_in_maxmemory(node, 0))
-        {
+        if self.predecessor.load().is_some() && (self.is_built() || !fits_in_maxmemory(node, 0)) {
             self.end_predecessor();
         }
     }
@@ -60,7 +58,7 @@ impl LiveIndex {
 impl Task {
     /// Returns the same task for the predecessor of its index, if that can answer it. It fails if the predecessor ends meanwhile.
     pub(super) fn for_predecessor(&self) -> Option<Task> {
-        let index = self.index.predecessor.load_full()?;
+        let index = (self.index.predecessor.load_full()).filter(|_| !self.index.is_built())?;
         let fits =
             matches!(&*self.question, Question::Rows(query) if query.fits(&index.definition));
         fits.then(|| Task {

@@ -223,7 +223,7 @@ fn an_earlier_index_answers_the_queries_that_name_no_added_field() {
     }
     for line in [
         "@u:red",
-        "`red -@h:{x*}`",
+        "`red -@h:{xy*}`",
         "ismissing(@h)",
         "@n>0",
         "* SORTBY n",
