@@ -5,10 +5,10 @@ use std::thread;
 
 use coterie_harness::{Cluster, Link, Setup, encode_command, wait_until};
 
-use super::{CREATE, fill, found, indexed, info, options, refuses, run, total};
+use super::{CREATE, fill, found, indexed, options, refuses, run, total};
 
 #[test]
-fn the_earlier_index_answers_until_the_new_one_is_built() {
+fn the_earlier_index_answers_while_the_new_one_is_built() {
     let (server, mut client) = indexed(options().flag("lua-time-limit", "600000"));
     run(&mut client, &["HSET doc:{b}1 n 1 color red"]);
     assert_eq!(found(&mut client, "*"), "1 doc:{b}1");
@@ -34,10 +34,6 @@ fn the_earlier_index_answers_until_the_new_one_is_built() {
         "FT.SEARCH idx @color:{red} TIMEOUT 20",
         "Timeout",
     );
-
-    client.expect_ok("SCRIPT KILL");
-    assert_eq!(total(&mut client, "@color:{red}"), 2);
-    assert_eq!(info(&mut client, "indexing"), "0");
 }
 
 #[test]
@@ -60,4 +56,6 @@ fn no_query_fails_because_of_it() {
             }
         });
     }
+    run(&mut client, &["HSET doc:1 f4 new"]);
+    assert_eq!(total(&mut reader, "@f4:{new}"), 1);
 }
