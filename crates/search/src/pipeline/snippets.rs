@@ -237,7 +237,7 @@ impl Writer<'_> {
         let mut runs =
             text.chunk_by(|one, other| one.is_ascii_whitespace() == other.is_ascii_whitespace());
         runs.try_for_each(|run| match run[0].is_ascii_whitespace() {
-            true if out.ends_with(b" ") => Ok(()),
+            true if out.is_empty() || out.ends_with(b" ") => Ok(()),
             true => self.append(b" ", out),
             false => self.append(run, out),
         })

@@ -57,7 +57,7 @@ fn the_words_that_matched_are_marked_in_text_fields() {
 fn a_summary_has_the_best_fragments_in_their_order() {
     let store = Store::with(
         "SCHEMA t TEXT u TEXT",
-        &["a t `1 cat 2 3 4 5 6 cat\n\n dog 7 8 9 10 11 12 dog dog 13.` u `p q r s t u`"],
+        &["a t `1 cat 2 3 4 5 6 cat\n\n dog 7 8 9 10 11 12 dog dog 13.` u ` p q r s t u`"],
     );
     for (options, expected) in [
         ("LEN 4", "1 cat 2... 6 cat dog 7... 12 dog dog 13.... "),
@@ -72,7 +72,7 @@ fn a_summary_has_the_best_fragments_in_their_order() {
     assert_eq!(first(&store, "cat SUMMARIZE LEN 3")[3], "p q r");
     assert_eq!(
         first(&store, "cat SUMMARIZE FIELDS 1 t LEN 3")[3],
-        "p q r s t u"
+        " p q r s t u"
     );
 }
 
