@@ -5,7 +5,7 @@
 //! | 0 | 4 | number of bytes from offset 8 on: 10 + the length of the body |
 //! | 4 | 4 | CRC-32 (IEEE) of the length field and of everything from offset 8 on |
 //! | 8 | 1 | kind ([`Kind`]) |
-//! | 9 | 1 | service ([`Service`](super::Service)), 0 for the frames of the connection itself |
+//! | 9 | 1 | service ([`Service`](super::Service)), 0 for the frames of the connection itself and for most replies |
 //! | 10 | 8 | call number, the same in a `Call` and its `Reply`; sequence number of a `Ping`; otherwise 0 |
 //! | 18 | … | body |
 

@@ -111,7 +111,7 @@ impl Handler for Dispatch {
                         Service::Join => admit(&cluster, from.version(), &body).await,
                         _ => topology.handle_topology(from.node(), &body).await,
                     };
-                    from.reply(call, &answer);
+                    from.reply_in(service, call, &answer);
                 });
             }
             (Service::Membership, None, Some(cluster)) => {

@@ -117,6 +117,11 @@ impl Inbound {
         self.queue(Kind::Reply, 0, call, body);
     }
 
+    /// The same, with the service of the call in its header. That only tells the dialler's counters what the reply is for.
+    pub fn reply_in(&self, service: Service, call: CallId, body: &[u8]) {
+        self.queue(Kind::Reply, service as u8, call, body);
+    }
+
     /// Returns whether the dialler has read enough for further replies.
     pub fn has_room_for_replies(&self) -> bool {
         self.output.is_writable()

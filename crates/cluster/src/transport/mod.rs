@@ -64,7 +64,7 @@ pub use outdated::outdated;
 use refusals::{Refusals, Refused};
 pub use secrets::Secrets;
 use tolerance::Tolerance;
-pub use traffic::{Counters, sending_time};
+pub use traffic::{Counters, LEASE_GRANT, sending_time};
 use traffic::{Counts, Traffic};
 
 use crate::lasting::lasting;
@@ -479,7 +479,7 @@ impl Transport {
         self.shared.datagrams.send(&self.shared, to, payload)
     }
 
-    /// Returns the number of frames received over TCP since the start, without pings and pongs.
+    /// Returns the number of frames received over TCP since the start, without pings, leases, gossip and Raft.
     #[doc(hidden)]
     pub fn messages_received(&self) -> u64 {
         self.shared.traffic.messages_received()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
-use coterie_protocol::internal::{Frame, Kind, Reason, Refusal};
+use coterie_protocol::internal::{Frame, Reason, Refusal};
 use futures_util::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -83,9 +83,7 @@ impl FrameReader {
                     tell(missing);
                 }
                 Event::Frame(frame, body) => {
-                    if !matches!(frame.kind, Kind::Ping | Kind::Pong) {
-                        traffic.add_message();
-                    }
+                    traffic.add_frame(&frame, &body);
                     if is_told {
                         tell(0);
                     }

@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use coterie_protocol::internal::{Frame, Kind, Service};
+
+/// First byte of the pushes in `Service::Order` that grant a lease.
+pub const LEASE_GRANT: u8 = 1;
 /// Minimum throughput that is expected between nodes, in bytes per millisecond: 10 MiB/s.
 const BYTES_PER_MS: usize = 10 * 1024 * 1024 / 1000;
 
@@ -12,12 +16,24 @@ pub fn sending_time(bytes: usize) -> Duration {
     Duration::from_millis((bytes / BYTES_PER_MS) as u64)
 }
 
+/// Returns whether a frame is of a kind that timers send. Those of Raft are, even if they carry an entry.
+fn is_periodic(frame: &Frame, body: &[u8]) -> bool {
+    let is = |service: Service| frame.service == service as u8;
+    match frame.kind {
+        Kind::Ping | Kind::Pong => true,
+        // Heartbeats, and the leases that a busy node asks for on its links.
+        Kind::Send if is(Service::Order) => true,
+        Kind::Push if is(Service::Order) => body.first() == Some(&LEASE_GRANT),
+        _ => is(Service::Raft) || is(Service::Membership),
+    }
+}
+
 /// Bytes over TCP with one peer, which are also added to a total.
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     received: AtomicU64,
     sent: AtomicU64,
-    /// The frames other than pings and pongs, which go by the clock. Counted only in the total.
+    /// The frames that are not periodic. Counted only in the total.
     messages_received: AtomicU64,
     total: Option<Arc<Traffic>>,
 }
@@ -45,8 +61,10 @@ impl Traffic {
         }
     }
 
-    pub(super) fn add_message(&self) {
-        Counts::one(&self.total.as_deref().unwrap_or(self).messages_received);
+    pub(super) fn add_frame(&self, frame: &Frame, body: &[u8]) {
+        if !is_periodic(frame, body) {
+            Counts::one(&self.total.as_deref().unwrap_or(self).messages_received);
+        }
     }
 
     pub(super) fn messages_received(&self) -> u64 {

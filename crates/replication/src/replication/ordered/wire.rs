@@ -505,6 +505,12 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn the_transport_recognizes_grants() {
+        let message = Renewal::Granted(Grant::default()).encode();
+        assert_eq!(message[LEASE.len()], crate::transport::LEASE_GRANT);
+    }
+
     fn item(tag: u8, number: u64, bytes: &[u8]) -> Item<'_> {
         let (partition, term) = (PartitionId(number as u16), Term::from_bits(number));
         let (end, database) = (LogOffset::from_u64(number), DatabaseId(number as u16));
