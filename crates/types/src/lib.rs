@@ -10,6 +10,7 @@ pub mod codec;
 pub mod command;
 pub mod cow_map;
 pub mod native;
+pub mod paged_vec;
 pub mod testing;
 
 use std::any::Any;
@@ -24,6 +25,7 @@ use codec::Writer;
 use command::{Call, Outcome};
 pub use cow_map::CowMap;
 use defragment::{Defragment, Defragmenter, Progress};
+pub use paged_vec::PagedVec;
 
 /// The size at which a [slice](Value::slices) should end.
 pub const SLICE_BYTES: usize = 64 << 10;

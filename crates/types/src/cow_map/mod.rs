@@ -16,21 +16,21 @@ pub use iter::Iter;
 const FANOUT: usize = if cfg!(test) { 4 } else { 32 };
 
 /// An ordered map. Keys and values should be cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct CowMap<K, V> {
     root: Option<Arc<Node<K, V>>>,
     len: usize,
 }
 
 /// No node is empty, and all leaves have one depth.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 enum Node<K, V> {
     Leaf(Vec<(K, V)>),
     /// Each child with its lowest key.
     Branch(Vec<(K, Child<K, V>)>),
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 struct Child<K, V> {
     len: usize,
     node: Arc<Node<K, V>>,

@@ -7,6 +7,7 @@ use smallvec::{Array, SmallVec};
 
 use super::{Defragment, Defragmenter, Progress};
 
+crate::defragment_fields!(());
 crate::defragment_fields!(u8);
 crate::defragment_fields!(u32);
 crate::defragment_fields!(u64);
