@@ -1,6 +1,6 @@
 //! Adding a node to the graph, and choosing neighbors.
 
-use super::{Beam, Candidate, Distances, Graph, Links, MAX_LEVEL, Node, State, Update, Vectors};
+use super::{Beam, Candidate, Distances, Graph, MAX_LEVEL, Node, State, Update, Vectors};
 
 /// Number of farther candidates from which a neighbor that is nearer to all of them counts as a hub.
 const HUB_CANDIDATES_MIN: usize = 3;
@@ -69,7 +69,7 @@ impl Graph {
         self.release(node);
         let index = node as usize;
         if index >= self.links.len() {
-            self.links.resize_with(index + 1, Links::default);
+            self.links.grow_to(index + 1);
             self.states.resize(index + 1, State::Absent);
         }
         self.links[index].upper = vec![Box::default(); level].into();

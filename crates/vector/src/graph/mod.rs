@@ -16,6 +16,8 @@ mod sweep;
 
 use std::cmp::Ordering;
 
+use coterie_types::PagedVec;
+
 use crate::kernel;
 pub use exchange::Layers;
 pub(crate) use link::Link;
@@ -137,7 +139,7 @@ pub(crate) struct Update {
 #[derive(Clone, Debug)]
 pub(crate) struct Graph {
     m: usize,
-    links: Vec<Links>,
+    links: PagedVec<Links>,
     states: Vec<State>,
     /// Searches begin at this node, which has the highest level.
     entry: Option<Node>,
@@ -159,7 +161,7 @@ impl Graph {
         let m = m.max(2);
         Self {
             m,
-            links: Vec::new(),
+            links: PagedVec::default(),
             states: Vec::new(),
             entry: None,
             live: 0,
@@ -196,7 +198,12 @@ impl Graph {
     }
 
     pub fn memory(&self) -> usize {
-        self.links.capacity() * size_of::<Links>() + self.states.capacity() + self.heap_size
+        self.links.allocated_bytes() + self.states.capacity() + self.heap_size
+    }
+
+    /// Estimates the part of its memory that a later version does not share.
+    pub fn unshared_memory(&self, later: &Graph) -> usize {
+        self.links.unshared_part(&later.links, self.memory())
     }
 
     /// Marks a live node as removed. Its vector must stay until a sweep returns the node.

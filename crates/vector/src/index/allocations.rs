@@ -1,7 +1,8 @@
 //! Lends the allocations of an index to defragmentation, which may replace them by copies.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+
+use coterie_types::CowMap;
 
 use super::Index;
 use crate::graph::{LinkAllocations, Node};
@@ -20,7 +21,7 @@ impl Index {
         self.graph.allocations_mut(node)
     }
 
-    pub fn document_allocations_mut(&mut self) -> &mut BTreeMap<u32, Box<[Node]>> {
+    pub fn document_allocations_mut(&mut self) -> &mut CowMap<u32, Box<[Node]>> {
         &mut self.documents
     }
 }

@@ -9,7 +9,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use coterie_types::CowMap;
 
 pub use parameters::{Algorithm, Hnsw, ParameterError};
 pub use query::{Filter, Neighbor, Query, Stopped};
@@ -23,18 +23,19 @@ use storage::{Slot, Storage};
 ///
 /// Changes are visible to the next query, and never search the graph. An HNSW index leaves that
 /// work to [`Index::prepare`] and [`Index::apply`], and is correct but slower without them.
+/// A clone shares most of its memory with the original.
 #[derive(Clone, Debug)]
 pub struct Index {
     algorithm: Algorithm,
     storage: Storage,
     /// The nodes of each document, of which there is at least one.
-    documents: BTreeMap<u32, Box<[Node]>>,
+    documents: CowMap<u32, Box<[Node]>>,
     /// The number of nodes that belong to documents.
     vectors: usize,
     /// The graph of a flat index stays empty.
     graph: Graph,
     /// The nodes of an HNSW index that belong to documents and are not yet in the graph.
-    unlinked: BTreeSet<Node>,
+    unlinked: CowMap<Node, ()>,
     /// The removed nodes that have left the graph, and are not yet freed.
     garbage: Vec<Node>,
     /// The number of steps that were applied.
@@ -53,10 +54,10 @@ impl Index {
         Self {
             algorithm,
             storage: Storage::new(space),
-            documents: BTreeMap::new(),
+            documents: CowMap::default(),
             vectors: 0,
             graph: Graph::new(algorithm.hnsw().m),
-            unlinked: BTreeSet::new(),
+            unlinked: CowMap::default(),
             garbage: Vec::new(),
             steps: 0,
         }
@@ -80,12 +81,12 @@ impl Index {
     }
 
     pub fn contains(&self, document: u32) -> bool {
-        self.documents.contains_key(&document)
+        self.documents.get(&document).is_some()
     }
 
     /// Returns the documents in ascending order.
     pub fn documents(&self) -> impl Iterator<Item = u32> {
-        self.documents.keys().copied()
+        self.documents.iter().map(|it| it.0)
     }
 
     /// Returns the vectors of a document, in the order in which they were given.
@@ -102,10 +103,14 @@ impl Index {
 
     /// Estimates the allocated bytes, in constant time.
     pub fn memory(&self) -> usize {
-        // The nodes of a B-tree are about half full when its keys arrive in order.
-        let trees = 2 * self.documents.len() * size_of::<(u32, Box<[Node]>)>();
-        let nodes = self.vectors + 2 * self.unlinked.len() + self.garbage.capacity();
+        let trees = self.documents.allocated_bytes() + self.unlinked.allocated_bytes();
+        let nodes = self.vectors + self.garbage.capacity();
         self.storage.memory() + self.graph.memory() + trees + nodes * size_of::<Node>()
+    }
+
+    /// Estimates the part of [`Index::memory`] that a clone no longer shares after its changes.
+    pub fn unshared_memory(&self, later: &Index) -> usize {
+        self.storage.unshared_memory(&later.storage) + self.graph.unshared_memory(&later.graph)
     }
 
     /// Returns the part of [`Index::memory`] that removed vectors still hold. Steps free it once
@@ -124,11 +129,8 @@ impl Index {
     pub fn insert(&mut self, document: u32, vectors: Vec<Vector>) {
         let size = self.space().blob_size();
         assert!(vectors.iter().all(|vector| vector.blob().len() == size));
-        let mut old = self
-            .documents
-            .remove(&document)
-            .unwrap_or_default()
-            .into_iter();
+        let old = self.documents.remove(&document).unwrap_or_default();
+        let mut old = old.1.into_iter();
         let mut nodes = Vec::with_capacity(vectors.len());
         for vector in vectors {
             match old.next() {
@@ -147,7 +149,7 @@ impl Index {
 
     /// Removes a document, and returns whether it existed.
     pub fn remove(&mut self, document: u32) -> bool {
-        let Some(nodes) = self.documents.remove(&document) else {
+        let Some((_, nodes)) = self.documents.remove(&document) else {
             return false;
         };
         nodes.into_iter().for_each(|node| self.remove_node(node));
@@ -172,14 +174,14 @@ impl Index {
         });
         self.vectors += 1;
         if self.algorithm != Algorithm::Flat {
-            self.unlinked.insert(node);
+            self.unlinked.insert(node, ());
         }
         node
     }
 
     fn remove_node(&mut self, node: Node) {
         self.vectors -= 1;
-        if self.algorithm == Algorithm::Flat || self.unlinked.remove(&node) {
+        if self.algorithm == Algorithm::Flat || self.unlinked.remove(&node).is_some() {
             self.free(node);
         } else {
             self.storage.set_document(node, None);

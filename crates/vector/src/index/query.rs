@@ -315,7 +315,7 @@ impl<'a> Search<'a> {
     /// Scans the vectors that the graph has not covered, and returns the results.
     fn finish(mut self, through_graph: bool) -> Result<Vec<Neighbor>, Stopped> {
         if through_graph {
-            self.scan_nodes(self.index.unlinked.iter().copied());
+            self.scan_nodes(self.index.unlinked.iter().map(|it| it.0));
         } else {
             self.scan();
         }

@@ -40,7 +40,7 @@ impl Index {
         } else if sweeps {
             Work::Sweep(self.graph.plan_sweep(&self.storage))
         } else {
-            let node = *self.unlinked.first()?;
+            let node = self.unlinked.first()?.0;
             let ef = self.algorithm.hnsw().ef_construction;
             let link = self
                 .graph
@@ -64,14 +64,14 @@ impl Index {
             Work::Link(link, vector) => {
                 let slot = self.storage.get(link.node);
                 let is_unchanged = slot.is_some_and(|slot| slot.vector == vector);
-                if is_unchanged && self.unlinked.remove(&link.node) {
+                if is_unchanged && self.unlinked.remove(&link.node).is_some() {
                     self.graph.link(link);
                 }
             }
             Work::Sweep(sweep) => {
                 for node in self.graph.sweep(sweep) {
                     if self.storage.document(node).is_some() {
-                        self.unlinked.insert(node);
+                        self.unlinked.insert(node, ());
                     } else {
                         self.garbage.push(node);
                     }

@@ -1,5 +1,7 @@
 //! The vectors of an index, by node.
 
+use coterie_types::PagedVec;
+
 use crate::graph::{Distances, Node, Vectors};
 use crate::space::{Space, Vector};
 
@@ -14,7 +16,8 @@ pub(super) struct Slot {
 #[derive(Clone, Debug)]
 pub(super) struct Storage {
     pub space: Space,
-    slots: Vec<Option<Slot>>,
+    /// The pages are small, because the copy of one copies its vectors.
+    slots: PagedVec<Option<Slot>, 512>,
     vacant: Vec<Node>,
 }
 
@@ -22,7 +25,7 @@ impl Storage {
     pub fn new(space: Space) -> Self {
         Self {
             space,
-            slots: Vec::new(),
+            slots: PagedVec::default(),
             vacant: Vec::new(),
         }
     }
@@ -44,9 +47,14 @@ impl Storage {
     }
 
     pub fn memory(&self) -> usize {
-        self.slots.capacity() * size_of::<Option<Slot>>()
+        self.slots.allocated_bytes()
             + self.vacant.capacity() * size_of::<Node>()
             + self.len() * self.space.blob_size()
+    }
+
+    /// Estimates the part of its memory that a later version does not share.
+    pub fn unshared_memory(&self, later: &Storage) -> usize {
+        self.slots.unshared_part(&later.slots, self.memory())
     }
 
     pub fn get(&self, node: Node) -> Option<&Slot> {

@@ -1,6 +1,7 @@
 //! Tests of an index through its public interface.
 
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use coterie_base::seams::unit_tests::quick_or_full;
