@@ -67,6 +67,11 @@ impl<'a> Meter<'a> {
         grow(&mut self.memory.borrow_mut(), items, additional)
     }
 
+    /// Returns a reservation for memory that outlives the present scope.
+    pub fn reservation(&self) -> Reservation {
+        self.memory.borrow().pool().reservation(Consumer::Query)
+    }
+
     pub fn reserved(&self) -> usize {
         self.memory.borrow().bytes()
     }

@@ -195,7 +195,13 @@ pub(crate) fn for_each_term(
 ) -> Result<()> {
     let mut lowered = Vec::new();
     for place in tokens(text, language) {
-        let token = unescape(&text[place.clone()]);
+        let written = &text[place.clone()];
+        // Most words are their own terms.
+        if written.iter().all(u8::is_ascii_lowercase) && !stop_words.contains(written) {
+            visit(place, written, Role::Word)?;
+            continue;
+        }
+        let token = unescape(written);
         lowered.clear();
         push_lower(&token, &mut lowered);
         if stop_words.contains(&lowered) {

@@ -1,15 +1,16 @@
 //! The terms of an index with their postings, their stems, and the compaction of their lists.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::BuildHasher;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
-use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use smallvec::SmallVec;
+use coterie_types::{CowMap, PagedVec};
+use hashbrown::DefaultHashBuilder;
+use smallvec::{SmallVec, smallvec};
 
-use super::postings::{Doc, Occurrence, Postings};
+use super::postings::{Doc, Occurrence, Postings, Usage};
+use super::{CowTable, PATH_BYTES};
 use crate::text::Language;
 
 /// Shorter words are not stemmed, as in Redis.
@@ -49,6 +50,7 @@ impl Space {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Term {
     key: Arc<[u8]>,
     pub postings: Postings,
@@ -87,31 +89,34 @@ impl Term {
     }
 }
 
-#[derive(Default)]
+/// A stem with the terms that have it and differ from it.
+type Inflections = (Box<[u8]>, SmallVec<[u32; 4]>);
+
+#[derive(Clone, Default)]
 pub(crate) struct Dictionary {
-    terms: Vec<Option<Term>>,
+    terms: PagedVec<Option<Term>>,
     free: Vec<u32>,
     hasher: DefaultHashBuilder,
-    by_hash: HashTable<u32>,
-    by_order: BTreeMap<Arc<[u8]>, u32>,
-    /// The terms that have a stem other than themselves, by that stem.
-    by_stem: HashMap<Box<[u8]>, SmallVec<[u32; 4]>>,
+    by_hash: CowTable<u32>,
+    by_order: CowMap<Arc<[u8]>, u32>,
+    by_stem: CowTable<Inflections>,
     /// The terms to compact. A term stays in the dictionary while it is queued, even without documents.
     queue: VecDeque<u32>,
-    /// The bytes of keys, stems and postings.
+    /// The bytes of keys and stems.
     memory: usize,
+    postings: Usage,
     words: usize,
     live_entries: usize,
     dead_entries: usize,
 }
 
-fn term(terms: &[Option<Term>], id: u32) -> &Term {
+fn term(terms: &PagedVec<Option<Term>>, id: u32) -> &Term {
     terms[id as usize]
         .as_ref()
         .expect("an identifier in use has a term")
 }
 
-fn term_mut(terms: &mut [Option<Term>], id: u32) -> &mut Term {
+fn term_mut(terms: &mut PagedVec<Option<Term>>, id: u32) -> &mut Term {
     terms[id as usize]
         .as_mut()
         .expect("an identifier in use has a term")
@@ -131,7 +136,19 @@ impl Dictionary {
     }
 
     pub fn memory(&self) -> usize {
-        self.memory + self.terms.len() * size_of::<Option<Term>>()
+        self.memory + self.postings.all + self.terms.len() * size_of::<Option<Term>>()
+    }
+
+    /// Estimates the part of its memory that a later version does not share.
+    pub fn unshared_memory(&self, later: &Dictionary) -> usize {
+        let added = later.terms.len().saturating_sub(self.terms.len());
+        let Usage {
+            sealed, unsealed, ..
+        } = self.postings;
+        self.terms
+            .unshared_part(&later.terms, self.memory() - sealed)
+            + (later.postings.unsealed - unsealed).min(sealed as u64) as usize
+            + (self.len() * TERM_OVERHEAD).min(added * PATH_BYTES)
     }
 
     pub fn garbage(&self) -> usize {
@@ -155,20 +172,17 @@ impl Dictionary {
         prefix: &[u8],
     ) -> impl Iterator<Item = (&[u8], &Term)> + use<'_> {
         let start = space.key(prefix);
-        let range = self
-            .by_order
-            .range::<[u8], _>((Bound::Included(&start[..]), Bound::Unbounded));
-        range
+        let first = self.by_order.partition_point(|key| **key < *start);
+        (self.by_order.between(first..usize::MAX))
             .take_while(move |(key, _)| key.starts_with(&start))
-            .map(|(key, &id)| (&key[2..], term(&self.terms, id)))
+            .map(|(key, id)| (&key[2..], term(&self.terms, *id)))
     }
 
     /// Returns the words that have this stem and differ from it.
     pub fn inflections(&self, stem: &[u8]) -> impl Iterator<Item = &Term> + Clone + use<'_> {
-        self.by_stem
-            .get(stem)
-            .into_iter()
-            .flatten()
+        let hash = self.hasher.hash_one(stem);
+        (self.by_stem.find(hash, |it| *it.0 == *stem).into_iter())
+            .flat_map(|it| &it.1)
             .map(|&id| term(&self.terms, id))
     }
 
@@ -209,7 +223,7 @@ impl Dictionary {
     /// Adds an occurrence at the end of a term's list, and returns how often the term occurs in that document.
     pub fn push(&mut self, id: u32, doc: Doc, occurrence: Occurrence) -> u32 {
         let term = term_mut(&mut self.terms, id);
-        let count = term.postings.push(doc, occurrence, &mut self.memory);
+        let count = term.postings.push(doc, occurrence, &mut self.postings);
         if count == 1 {
             term.live += 1;
             self.live_entries += 1;
@@ -223,8 +237,8 @@ impl Dictionary {
 
     /// Returns the terms from an identifier on. A term keeps its identifier while it has documents.
     pub fn starting_at(&self, first: u32) -> impl Iterator<Item = (u32, &Term)> {
-        let all = (first..).zip(self.terms.iter().skip(first as usize));
-        all.filter_map(|(id, term)| Some((id, term.as_ref()?)))
+        let ids = first..self.terms.len() as u32;
+        ids.filter_map(|id| Some((id, self.terms[id as usize].as_ref()?)))
     }
 
     fn insert(&mut self, hash: u64, key: &[u8]) -> u32 {
@@ -255,12 +269,16 @@ impl Dictionary {
         let Some(stem) = stem_of(key, language) else {
             return;
         };
-        let listed = self.by_stem.entry(stem).or_insert_with_key(|stem| {
-            self.memory += STEM_OVERHEAD + stem.len();
-            SmallVec::new()
-        });
-        if !listed.contains(&id) {
-            listed.push(id);
+        let hash = self.hasher.hash_one(&*stem);
+        match self.by_stem.find_mut(hash, |it| it.0 == stem) {
+            Some((_, listed)) if listed.contains(&id) => {}
+            Some((_, listed)) => listed.push(id),
+            None => {
+                self.memory += STEM_OVERHEAD + stem.len();
+                let hash_of = |it: &Inflections| self.hasher.hash_one(&*it.0);
+                self.by_stem
+                    .insert_unique(hash, (stem, smallvec![id]), hash_of);
+            }
         }
     }
 
@@ -293,23 +311,21 @@ impl Dictionary {
             .take()
             .expect("an identifier in use has a term");
         self.free.push(id);
-        self.memory -= TERM_OVERHEAD + term.key.len() + term.postings.memory();
+        self.memory -= TERM_OVERHEAD + term.key.len();
+        term.postings.free(&mut self.postings);
         self.dead_entries -= term.dead as usize;
         self.words -= usize::from(term.key.starts_with(&Space::Words.prefix()));
         self.by_order.remove(&term.key);
-        if let Ok(entry) = self
-            .by_hash
-            .find_entry(self.hasher.hash_one(&*term.key), |&other| other == id)
-        {
-            entry.remove();
-        }
+        let hash = self.hasher.hash_one(&*term.key);
+        self.by_hash.remove(hash, |&other| other == id);
         for stem in term.stems() {
-            let Some(listed) = self.by_stem.get_mut(&stem) else {
+            let hash = self.hasher.hash_one(&*stem);
+            let Some((_, listed)) = self.by_stem.find_mut(hash, |it| it.0 == stem) else {
                 continue;
             };
             listed.retain(|other| *other != id);
             if listed.is_empty() {
-                self.by_stem.remove(&stem);
+                self.by_stem.remove(hash, |it| it.0 == stem);
                 self.memory -= STEM_OVERHEAD + stem.len();
             }
         }
@@ -320,14 +336,14 @@ impl Dictionary {
         while let Some(&id) = self.queue.front().filter(|_| budget > 0) {
             let term = term_mut(&mut self.terms, id);
             let at = term.sweeping.expect("a queued term is being swept") as usize;
-            let Some(block) = term.postings.blocks().get(at) else {
+            let Some(block) = term.postings.block(at) else {
                 term.sweeping = None;
                 self.queue.pop_front();
                 self.review(id);
                 continue;
             };
             budget = budget.saturating_sub(block.len());
-            let (dropped, next) = term.postings.sweep(at, &is_live, &mut self.memory);
+            let (dropped, next) = term.postings.sweep(at, &is_live, &mut self.postings);
             term.dead -= dropped as u32;
             self.dead_entries -= dropped;
             term.sweeping = Some(next as u32);
@@ -335,17 +351,18 @@ impl Dictionary {
     }
 
     fn move_terms(&mut self, defragmenter: &mut Defragmenter) -> Progress {
-        defragmenter.each(&mut self.terms, |term, it| {
-            let Some(term) = term else { return Ok(()) };
-            if it.should_move_shared(&term.key)
-                && let Some(id) = self.by_order.remove(&term.key)
-            {
+        defragmenter.each(0..self.terms.len(), |id, it| {
+            let Some(term) = &mut self.terms[id] else {
+                return Ok(());
+            };
+            if it.should_move_shared(&term.key) {
                 term.key = Arc::from(&term.key[..]);
-                self.by_order.insert(term.key.clone(), id);
+                self.by_order.insert(term.key.clone(), id as u32);
                 // Stems are allocated with their terms, and so are as scattered.
                 for stem in term.stems() {
-                    if let Some(listed) = self.by_stem.remove(&stem) {
-                        self.by_stem.insert(stem, listed);
+                    let hash = self.hasher.hash_one(&*stem);
+                    if let Some(listed) = self.by_stem.find_mut(hash, |it| it.0 == stem) {
+                        listed.0 = stem;
                     }
                 }
             }

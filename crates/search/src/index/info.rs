@@ -186,8 +186,9 @@ impl Index {
         let is_answered = |partition| scope.partitions.is_none_or(|it| it(partition));
         let sizes = (0..=u16::MAX).zip(&self.partition_sizes);
         let all: usize = sizes.filter(|it| is_answered(it.0)).map(|it| it.1).sum();
-        let expired = self.expiries.range(..=(scope.now, u32::MAX));
-        let expired = expired.filter(|it| is_answered(self.summaries[it.1 as usize].partition));
+        let end = self.expiries.partition_point(|it| it.0 <= scope.now);
+        let expired = (self.expiries.between(0..end))
+            .filter(|((_, slot), ())| is_answered(self.summaries[*slot as usize].partition));
         all - expired.count()
     }
 

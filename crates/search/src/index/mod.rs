@@ -6,20 +6,24 @@ mod info;
 mod points;
 mod postings;
 mod saving;
+mod table;
 mod vectors;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use coterie_types::{CowMap, PagedVec};
+use hashbrown::DefaultHashBuilder;
 
 use dictionary::Dictionary;
 pub(crate) use dictionary::{Space, Term};
 pub use info::Status;
 pub(crate) use points::{Coordinates, Points, Region};
-pub(crate) use postings::{Doc, Occurrence};
+use postings::Run;
+pub(crate) use postings::{Doc, EVERY_NUMBER, Numbers, Occurrence};
 pub use saving::{LoadError, Loader, Saved, Saver};
+use table::CowTable;
 pub(crate) use vectors::{Reach, VectorQuery};
 
 use crate::analyze::{Analyzed, Parts};
@@ -31,6 +35,8 @@ use crate::value::Value;
 const SWEPT_PER_RELEASE: usize = 4;
 /// The entries that `maintain` sweeps at a time.
 const SWEPT_PER_STEP: usize = 32_768;
+/// The bytes of a sorted map that a new entry may unshare.
+const PATH_BYTES: usize = 1024;
 
 /// The facts that the caller records with a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +65,7 @@ const SLOT_BYTES: usize = size_of::<Option<Record>>() + size_of::<Summary>() + s
 /// No document has this number.
 const VACANT: u64 = 0;
 
+#[derive(Clone)]
 pub(crate) struct Record {
     pub key: Arc<[u8]>,
     pub stamp: Stamp,
@@ -81,7 +88,7 @@ impl Record {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Failures {
     count: u64,
     /// The last key that failed, with the reason.
@@ -89,15 +96,18 @@ struct Failures {
 }
 
 /// The indexed documents of one definition.
+///
+/// All large parts are copy-on-write. A clone is therefore a snapshot, which takes a few nanoseconds for each document.
+#[derive(Clone)]
 pub struct Index {
     definition: Arc<Definition>,
-    pub(crate) summaries: Vec<Summary>,
+    pub(crate) summaries: PagedVec<Summary>,
     /// The weighted number of words in each document. Scoring reads it for each posting, so it has a dense table.
-    pub(crate) lengths: Vec<f32>,
-    records: Vec<Option<Record>>,
+    pub(crate) lengths: PagedVec<f32>,
+    records: PagedVec<Option<Record>>,
     free: Vec<u32>,
     hasher: DefaultHashBuilder,
-    slots: HashTable<u32>,
+    slots: CowTable<u32>,
     last_number: u64,
     /// How often the last document was removed, which renews all tables.
     emptied: u64,
@@ -108,14 +118,14 @@ pub struct Index {
     pub(crate) weights: Vec<f64>,
     pub(crate) total_length: f64,
     /// The expiry times of the documents that have one, with their slots.
-    expiries: BTreeSet<(u64, u32)>,
+    expiries: CowMap<(u64, u32), ()>,
     /// The number of documents in each partition, including those that have expired.
     partition_sizes: Vec<usize>,
     record_bytes: usize,
     failures: Failures,
 }
 
-fn record(records: &[Option<Record>], slot: u32) -> &Record {
+fn record(records: &PagedVec<Option<Record>>, slot: u32) -> &Record {
     records[slot as usize]
         .as_ref()
         .expect("a slot in use has a record")
@@ -137,12 +147,12 @@ impl Index {
         }
         Index {
             definition,
-            summaries: Vec::new(),
-            lengths: Vec::new(),
-            records: Vec::new(),
+            summaries: PagedVec::default(),
+            lengths: PagedVec::default(),
+            records: PagedVec::default(),
             free: Vec::new(),
             hasher: DefaultHashBuilder::default(),
-            slots: HashTable::new(),
+            slots: CowTable::default(),
             last_number: VACANT,
             emptied: 0,
             dictionary: Dictionary::default(),
@@ -150,7 +160,7 @@ impl Index {
             vectors,
             weights,
             total_length: 0.0,
-            expiries: BTreeSet::new(),
+            expiries: CowMap::default(),
             partition_sizes: Vec::new(),
             record_bytes: 0,
             failures: Failures::default(),
@@ -169,7 +179,7 @@ impl Index {
 
     /// Returns whether it has no documents.
     pub fn is_empty(&self) -> bool {
-        self.slots.is_empty()
+        self.len() == 0
     }
 
     /// Returns the number of writes that could not be indexed.
@@ -184,7 +194,9 @@ impl Index {
 
     /// Returns whether any document has expired by a time.
     pub fn has_expired(&self, now: u64) -> bool {
-        self.expiries.first().is_some_and(|first| first.0 <= now)
+        self.expiries
+            .first()
+            .is_some_and(|((at, _), ())| *at <= now)
     }
 
     /// Returns the stamp of an indexed key.
@@ -209,9 +221,7 @@ impl Index {
     }
 
     fn table_memory(&self) -> usize {
-        self.records.len() * SLOT_BYTES
-            + self.record_bytes
-            + self.expiries.len() * points::ENTRY_BYTES
+        self.records.len() * SLOT_BYTES + self.record_bytes + self.expiries.allocated_bytes()
     }
 
     fn vector_memory(&self) -> usize {
@@ -230,6 +240,26 @@ impl Index {
                 .values()
                 .map(coterie_vector::Index::removed_memory)
                 .sum::<usize>()
+    }
+
+    /// Estimates the part of [`Index::memory`] that a clone no longer shares after its changes.
+    pub fn unshared_memory(&self, later: &Index) -> usize {
+        if later.emptied != self.emptied {
+            return self.memory();
+        }
+        let points = (self.points.values().zip(later.points.values()))
+            .map(|(own, later)| own.unshared_memory(later));
+        let vectors = (self.vectors.values().zip(later.vectors.values()))
+            .map(|(own, later)| own.unshared_memory(later));
+        let new_expiries = later.expiries.len().saturating_sub(self.expiries.len());
+        self.records
+            .unshared_part(&later.records, self.table_memory())
+            + self
+                .expiries
+                .allocated_bytes()
+                .min(new_expiries * PATH_BYTES)
+            + self.dictionary.unshared_memory(&later.dictionary)
+            + points.chain(vectors).sum::<usize>()
     }
 
     /// Brings the documents of some keys into the cache. A lookup has three misses in a row, and here those of all keys overlap.
@@ -306,7 +336,7 @@ impl Index {
     fn move_expiry(&mut self, slot: u32, from: Option<u64>, to: Option<u64>) {
         if from != to {
             from.inspect(|&at| _ = self.expiries.remove(&(at, slot)));
-            self.expiries.extend(to.map(|at| (at, slot)));
+            to.inspect(|&at| _ = self.expiries.insert((at, slot), ()));
         }
     }
 
@@ -445,11 +475,10 @@ impl Index {
 
     /// Removes a document, and returns whether it was there.
     pub fn remove(&mut self, key: &[u8]) -> bool {
-        let entry = self.slots.find_entry(self.hasher.hash_one(key), |&slot| {
-            *record(&self.records, slot).key == *key
-        });
-        let Ok(entry) = entry else { return false };
-        let (slot, _) = entry.remove();
+        let is_it = |&slot: &u32| *record(&self.records, slot).key == *key;
+        let Some(slot) = self.slots.remove(self.hasher.hash_one(key), is_it) else {
+            return false;
+        };
         let record = self.vacate(slot);
         self.free.push(slot);
         self.set_values(slot, Vec::new(), Vec::new());
@@ -540,24 +569,26 @@ impl Index {
 
     /// Returns the documents that have a term, in the order of writing.
     pub(crate) fn docs_with<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = Doc> {
-        let entries = term.postings.blocks().iter().flat_map(|block| block.iter());
+        let entries = term.postings.within(EVERY_NUMBER).flat_map(Run::iter);
         entries.map(|(doc, _)| doc).filter(|&doc| self.is_live(doc))
     }
 
     /// Returns the first value of a numeric or sortable field.
     pub(crate) fn stored(&self, field: usize, slot: u32) -> Option<Value> {
-        match self.definition.fields[field].kind {
-            Kind::Numeric => self.points[&field]
-                .get(slot)
-                .first()
-                .copied()
-                .map(Value::Number),
-            _ => self
-                .record(slot)
-                .sort_keys
-                .iter()
-                .find(|(place, _)| *place == field)
-                .map(|(_, value)| value.clone()),
+        match self.numbers(field) {
+            Some(points) => points.get(slot).first().copied().map(Value::Number),
+            None => self.sort_key(field, slot).cloned(),
         }
+    }
+
+    /// Returns the values of a field if it is numeric.
+    pub(crate) fn numbers(&self, field: usize) -> Option<&Points> {
+        matches!(self.definition.fields[field].kind, Kind::Numeric).then(|| &self.points[&field])
+    }
+
+    /// Returns the value of a sortable field that is not numeric.
+    pub(crate) fn sort_key(&self, field: usize, slot: u32) -> Option<&Value> {
+        let mut sort_keys = self.record(slot).sort_keys.iter();
+        sort_keys.find(|it| it.0 == field).map(|it| &it.1)
     }
 }

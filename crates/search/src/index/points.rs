@@ -1,14 +1,13 @@
 //! The values of a numeric or geo field, by document and in order.
 
-use std::collections::BTreeSet;
+use std::ops::Range;
 
+use coterie_types::{CowMap, PagedVec};
 use smallvec::SmallVec;
 
+use super::PATH_BYTES;
 use crate::geo::{Circle, Point};
 use crate::value::ordered_bits;
-
-/// The bytes of an entry in the tree, whose nodes are partly empty.
-pub(super) const ENTRY_BYTES: usize = 28;
 
 /// A document's numbers, or its latitudes and longitudes in turn.
 pub(crate) type Coordinates = SmallVec<[f64; 2]>;
@@ -34,12 +33,13 @@ impl Region {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Points {
     /// The coordinates of each value: 1 for numbers, and 2 for places.
     width: usize,
-    by_slot: Vec<Coordinates>,
+    by_slot: PagedVec<Coordinates>,
     /// The first coordinate of each value, with its slot.
-    by_value: BTreeSet<(u64, u32)>,
+    by_value: CowMap<(u64, u32), ()>,
     spilled_bytes: usize,
 }
 
@@ -47,22 +47,31 @@ impl Points {
     pub fn new(width: usize) -> Points {
         Points {
             width,
-            by_slot: Vec::new(),
-            by_value: BTreeSet::new(),
+            by_slot: PagedVec::default(),
+            by_value: CowMap::default(),
             spilled_bytes: 0,
         }
     }
 
     pub fn memory(&self) -> usize {
         self.by_slot.len() * size_of::<Coordinates>()
-            + self.by_value.len() * ENTRY_BYTES
+            + self.by_value.allocated_bytes()
             + self.spilled_bytes
     }
 
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.by_value.len()
     }
 
+    /// Estimates the part of its memory that a later version does not share.
+    pub fn unshared_memory(&self, later: &Points) -> usize {
+        let added = later.by_value.len().saturating_sub(self.by_value.len());
+        let changed = self.by_slot.unshared_part(&later.by_slot, self.memory());
+        self.memory().min(changed + added * PATH_BYTES)
+    }
+
+    #[inline]
     pub fn get(&self, slot: u32) -> &[f64] {
         self.by_slot.get(slot as usize).map_or(&[], |values| values)
     }
@@ -72,52 +81,56 @@ impl Points {
         if self.get(slot) == &values[..] {
             return;
         }
-        if self.by_slot.len() <= slot as usize {
-            self.by_slot.resize(slot as usize + 1, Coordinates::new());
-        }
-        let spilled = |values: &Coordinates| {
-            if values.spilled() {
-                values.capacity() * 8
-            } else {
-                0
-            }
+        self.by_slot.grow_to(slot as usize + 1);
+        let spilled = |values: &Coordinates| match values.len() > values.inline_size() {
+            true => size_of_val(&values[..]),
+            false => 0,
         };
         let held = &mut self.by_slot[slot as usize];
         for value in held.iter().step_by(self.width) {
             self.by_value.remove(&(ordered_bits(*value), slot));
         }
-        self.by_value.extend(
-            values
-                .iter()
-                .step_by(self.width)
-                .map(|value| (ordered_bits(*value), slot)),
-        );
+        for value in values.iter().step_by(self.width) {
+            self.by_value.insert((ordered_bits(*value), slot), ());
+        }
         self.spilled_bytes = self.spilled_bytes + spilled(&values) - spilled(held);
         *held = values;
     }
 
-    /// Returns the slots that may be in a region, some perhaps twice. A circle has those of its band of latitudes.
-    pub fn candidates(&self, region: Region) -> impl Iterator<Item = u32> {
+    /// Returns the ranks of the values that may be in a region. A circle has those of its band of latitudes.
+    pub fn ranks(&self, region: Region) -> Range<usize> {
         let (low, high) = match region {
             Region::Range(low, high) => (low, high),
             Region::Circle(circle) => circle.latitudes(),
         };
-        let range = (low <= high).then(|| {
-            self.by_value
-                .range((ordered_bits(low), 0)..=(ordered_bits(high), u32::MAX))
-        });
-        range.into_iter().flatten().map(|&(_, slot)| slot)
+        let (low, high) = (ordered_bits(low), ordered_bits(high));
+        let start = self.by_value.partition_point(|it| it.0 < low);
+        start..start.max(self.by_value.partition_point(|it| it.0 <= high))
     }
 
+    /// Returns the slots of the values with some ranks. One that has several values can come twice.
+    pub fn slots(&self, ranks: Range<usize>) -> impl Iterator<Item = u32> {
+        self.by_value.between(ranks).map(|((_, slot), ())| *slot)
+    }
+
+    /// Returns the `ordered_bits` of the first number in each slot that has one, with that slot, in ascending order.
+    pub fn sorted(&self) -> impl DoubleEndedIterator<Item = (u64, u32)> {
+        let entries = self.by_value.iter().map(|it| it.0);
+        entries.filter(|&(bits, slot)| ordered_bits(self.get(slot)[0]) == bits)
+    }
+
+    #[inline]
     pub fn is_in(&self, slot: u32, region: Region) -> bool {
         let values = self.get(slot);
         match region {
             Region::Range(low, high) => values.iter().any(|value| (low..=high).contains(value)),
             Region::Circle(circle) => values.chunks_exact(2).any(|pair| {
-                circle.center.distance(Point {
-                    latitude: pair[0],
-                    longitude: pair[1],
-                }) <= circle.meters
+                let (south, north) = circle.latitudes();
+                (south..=north).contains(&pair[0])
+                    && circle.center.distance(Point {
+                        latitude: pair[0],
+                        longitude: pair[1],
+                    }) <= circle.meters
             }),
         }
     }

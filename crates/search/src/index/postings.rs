@@ -1,6 +1,7 @@
 //! The documents that have a term, in the order of writing, with the term's occurrences in each.
 
-use smallvec::SmallVec;
+use std::ops::Range;
+use std::sync::Arc;
 
 /// A block is the unit of growth and of compaction, so neither takes long.
 const BLOCK_ENTRIES: usize = 1024;
@@ -8,6 +9,10 @@ const BLOCK_OCCURRENCES: usize = 1 << 16;
 const POSITION_BITS: u32 = 21;
 /// The bit of a payload that tells an offset into `Block::occurrences` from a single occurrence.
 const SEVERAL: u32 = 1 << 31;
+
+/// A range of document numbers.
+pub(crate) type Numbers = Range<u64>;
+pub(crate) const EVERY_NUMBER: Numbers = 0..u64::MAX;
 
 /// One indexed version of a key.
 #[derive(Clone, Copy)]
@@ -38,6 +43,7 @@ impl Occurrence {
     }
 }
 
+#[derive(Clone, Copy)]
 struct Entry {
     /// The document's number above the block's base.
     offset: u32,
@@ -55,34 +61,80 @@ pub(crate) struct Block {
     occurrences: Vec<Occurrence>,
 }
 
-impl Block {
-    pub fn len(&self) -> usize {
+/// A copy has the same capacities, on which the count of memory relies.
+impl Clone for Block {
+    fn clone(&self) -> Block {
+        let mut copy = Block {
+            entries: Vec::with_capacity(self.entries.capacity()),
+            occurrences: Vec::with_capacity(self.occurrences.capacity()),
+            ..*self
+        };
+        copy.entries.extend(&self.entries);
+        copy.occurrences.extend(&self.occurrences);
+        copy
+    }
+}
+
+/// Some consecutive entries of a block.
+#[derive(Clone, Copy)]
+pub(crate) struct Run<'a> {
+    block: &'a Block,
+    entries: &'a [Entry],
+}
+
+impl<'a> Run<'a> {
+    pub fn len(self) -> usize {
         self.entries.len()
     }
 
     #[inline]
-    pub fn iter(&self) -> impl Iterator<Item = (Doc, &[Occurrence])> {
-        self.entries.iter().map(|entry| {
-            (
-                Doc {
-                    number: self.base + u64::from(entry.offset),
-                    slot: entry.slot,
-                },
-                self.occurrences(entry),
-            )
+    pub fn iter(self) -> impl Iterator<Item = (Doc, &'a [Occurrence])> {
+        self.entries.iter().map(move |entry| {
+            let (number, slot) = (self.block.number(entry), entry.slot);
+            (Doc { number, slot }, self.block.occurrences(entry))
         })
     }
 
     /// Returns the entries whose numbers are wanted, and reads no occurrences of the others.
     #[inline]
     pub fn select(
-        &self,
+        self,
         is_wanted: impl Fn(u64) -> bool,
-    ) -> impl Iterator<Item = (u64, &[Occurrence])> {
+    ) -> impl Iterator<Item = (u64, &'a [Occurrence])> {
         self.entries.iter().filter_map(move |entry| {
-            let number = self.base + u64::from(entry.offset);
-            is_wanted(number).then(|| (number, self.occurrences(entry)))
+            let number = self.block.number(entry);
+            is_wanted(number).then(|| (number, self.block.occurrences(entry)))
         })
+    }
+}
+
+impl Block {
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the number of its first entry.
+    pub fn base(&self) -> u64 {
+        self.base
+    }
+
+    #[inline]
+    fn number(&self, entry: &Entry) -> u64 {
+        self.base + u64::from(entry.offset)
+    }
+
+    #[inline]
+    fn within(&self, numbers: &Numbers) -> Run<'_> {
+        let below = |number| match number {
+            _ if number <= self.base => 0,
+            _ if number > self.last => self.len(),
+            _ => self.entries.partition_point(|it| self.number(it) < number),
+        };
+        let entries = &self.entries[below(numbers.start)..below(numbers.end)];
+        Run {
+            block: self,
+            entries,
+        }
     }
 
     #[inline]
@@ -121,61 +173,106 @@ impl Block {
     }
 }
 
-#[derive(Default)]
+/// The bytes of the blocks of some lists.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Usage {
+    pub all: usize,
+    /// The part that is in sealed blocks.
+    pub sealed: usize,
+    /// The sum over all blocks that have ever been unsealed.
+    pub unsealed: u64,
+}
+
+impl Usage {
+    fn seal(&mut self, block: Block) -> Arc<Block> {
+        self.sealed += block.memory();
+        Arc::new(block)
+    }
+
+    fn note_unsealed(&mut self, block: &Block) {
+        self.sealed -= block.memory();
+        self.unsealed += block.memory() as u64;
+    }
+
+    fn unseal(&mut self, block: Arc<Block>) -> Block {
+        self.note_unsealed(&block);
+        Arc::unwrap_or_clone(block)
+    }
+}
+
+#[derive(Clone, Default)]
 pub(crate) struct Postings {
-    blocks: SmallVec<[Block; 1]>,
+    /// All blocks but the last are sealed. Only a sweep changes them, so snapshots share them.
+    sealed: Box<[Arc<Block>]>,
+    /// The last block, which only an empty list lacks.
+    last: Option<Block>,
 }
 
 impl Postings {
     pub const ENTRY_BYTES: usize = size_of::<Entry>();
 
-    pub fn blocks(&self) -> &[Block] {
-        &self.blocks
+    pub fn block_count(&self) -> usize {
+        self.sealed.len() + usize::from(self.last.is_some())
+    }
+
+    #[inline]
+    pub fn block(&self, at: usize) -> Option<&Block> {
+        match self.sealed.get(at) {
+            Some(block) => Some(block),
+            None => self.last.as_ref().filter(|_| at == self.sealed.len()),
+        }
     }
 
     /// Returns the number of the last entry, or 0 without one.
     pub fn last_number(&self) -> u64 {
-        self.blocks.last().map_or(0, |block| block.last)
+        self.last.as_ref().map_or(0, |block| block.last)
     }
 
-    /// Returns the entries with higher numbers than this.
-    pub fn after(&self, number: u64) -> impl Iterator<Item = (Doc, &[Occurrence])> {
-        let first = self.blocks.partition_point(|block| block.last <= number);
-        let entries = self.blocks[first..].iter().flat_map(Block::iter);
-        entries.skip_while(move |(doc, _)| doc.number <= number)
+    /// Returns the entries with some numbers.
+    #[inline]
+    pub fn within(&self, numbers: Numbers) -> impl Iterator<Item = Run<'_>> + Clone {
+        let first = (self.sealed).partition_point(|block| block.last < numbers.start);
+        let (blocks, end) = (self.sealed[first..].iter().map(|it| &**it), numbers.end);
+        (blocks.chain(&self.last))
+            .take_while(move |block| block.base < end)
+            .map(move |block| block.within(&numbers))
     }
 
     pub fn cursor(&self) -> Cursor<'_> {
         Cursor {
-            blocks: &self.blocks,
+            postings: self,
+            place: 0,
+            block: self.block(0),
             at: 0,
             next: 0,
         }
     }
 
-    pub fn memory(&self) -> usize {
-        self.blocks.iter().map(Block::memory).sum()
+    pub(super) fn free(&self, usage: &mut Usage) {
+        self.sealed.iter().for_each(|it| usage.note_unsealed(it));
+        let blocks = self.sealed.iter().map(|it| &**it).chain(&self.last);
+        usage.all -= blocks.map(Block::memory).sum::<usize>();
     }
 
-    /// Adds an occurrence in the newest document, and returns how many it has there. Growth is added to `memory`.
-    pub fn push(&mut self, doc: Doc, occurrence: Occurrence, memory: &mut usize) -> u32 {
+    /// Adds an occurrence in the newest document, and returns how many it has there.
+    pub(super) fn push(&mut self, doc: Doc, occurrence: Occurrence, usage: &mut Usage) -> u32 {
         let entry = |base| Entry {
             offset: (doc.number - base) as u32,
             slot: doc.slot,
             payload: occurrence,
         };
-        match self.blocks.last_mut() {
+        match &mut self.last {
             Some(block) if block.last == doc.number => {
-                *memory -= block.memory();
+                usage.all -= block.memory();
                 let count = block.repeat(occurrence);
-                *memory += block.memory();
+                usage.all += block.memory();
                 return count;
             }
             Some(block) if block.has_room_for(doc) => {
-                *memory -= block.memory();
+                usage.all -= block.memory();
                 block.entries.push(entry(block.base));
                 block.last = doc.number;
-                *memory += block.memory();
+                usage.all += block.memory();
             }
             _ => {
                 let block = Block {
@@ -184,8 +281,11 @@ impl Postings {
                     entries: vec![entry(doc.number)],
                     occurrences: Vec::new(),
                 };
-                *memory += block.memory();
-                self.blocks.push(block);
+                usage.all += block.memory();
+                if let Some(full) = self.last.replace(block) {
+                    let sealed = std::mem::take(&mut self.sealed).into_iter();
+                    self.sealed = sealed.chain([usage.seal(full)]).collect();
+                }
             }
         }
         1
@@ -193,37 +293,49 @@ impl Postings {
 
     /// Drops the dead entries of one block, and joins the rest to the block before it as far as that has room.
     /// Returns how many it dropped, and the place of the next block.
-    pub fn sweep(
+    pub(super) fn sweep(
         &mut self,
         at: usize,
         is_live: impl Fn(Doc) -> bool,
-        memory: &mut usize,
+        usage: &mut Usage,
     ) -> (usize, usize) {
-        let swept = self.blocks.remove(at);
-        *memory -= swept.memory();
+        let mut sealed = std::mem::take(&mut self.sealed).into_vec();
+        let swept = (self.last.take_if(|_| at == sealed.len()))
+            .unwrap_or_else(|| usage.unseal(sealed.remove(at)));
+        usage.all -= swept.memory();
         let first = at.saturating_sub(1);
         let mut kept = Postings {
-            blocks: self.blocks.drain(first..at).collect(),
+            sealed: Box::default(),
+            last: sealed.drain(first..at).next().map(|it| usage.unseal(it)),
         };
         let mut dropped = 0;
-        for (doc, occurrences) in swept.iter() {
+        for (doc, occurrences) in swept.within(&EVERY_NUMBER).iter() {
             if is_live(doc) {
                 for &occurrence in occurrences {
-                    kept.push(doc, occurrence, memory);
+                    kept.push(doc, occurrence, usage);
                 }
             } else {
                 dropped += 1;
             }
         }
-        let next = first + kept.blocks.len();
-        self.blocks.insert_many(first, kept.blocks);
+        let next = first + kept.block_count();
+        self.last = self.last.take().or_else(|| kept.last.take());
+        let others = kept
+            .sealed
+            .into_iter()
+            .chain(kept.last.map(|it| usage.seal(it)));
+        sealed.splice(first..first, others);
+        self.sealed = sealed.into();
         (dropped, next)
     }
 }
 
 /// Looks up documents in ascending order.
 pub(crate) struct Cursor<'a> {
-    blocks: &'a [Block],
+    postings: &'a Postings,
+    /// The place of the present block, which is missing beyond the end.
+    place: usize,
+    block: Option<&'a Block>,
     at: usize,
     /// The list has no number from the last one sought up to this one, so most misses take one comparison.
     next: u64,
@@ -240,12 +352,14 @@ impl<'a> Cursor<'a> {
     }
 
     fn seek(&mut self, number: u64) -> Option<&'a [Occurrence]> {
-        if self.blocks.first()?.last < number {
-            self.blocks = &self.blocks[self.blocks.partition_point(|block| block.last < number)..];
+        if self.block?.last < number {
+            let rest = &self.postings.sealed[self.place..];
+            self.place += rest.partition_point(|block| block.last < number);
+            self.block = (self.postings.block(self.place)).filter(|block| block.last >= number);
             self.at = 0;
             self.next = u64::MAX;
         }
-        let block = self.blocks.first()?;
+        let block = self.block?;
         let offset = number.saturating_sub(block.base) as u32;
         // Galloping takes time logarithmic in the distance, so it suits both dense and sparse lookups.
         let rest = &block.entries[self.at..];
@@ -256,12 +370,12 @@ impl<'a> Cursor<'a> {
         self.at += passed
             + rest[passed..reach.min(rest.len())].partition_point(|entry| entry.offset < offset);
         let entry = &block.entries[self.at];
-        self.next = block.base + u64::from(entry.offset);
+        self.next = block.number(entry);
         (self.next == number).then(|| block.occurrences(entry))
     }
 }
 
-coterie_base::defragment_fields!(Postings: blocks);
+coterie_base::defragment_fields!(Postings: sealed, last);
 coterie_base::defragment_fields!(Block: entries, occurrences);
 coterie_base::defragment_fields!(Entry);
 coterie_base::defragment_fields!(Occurrence);

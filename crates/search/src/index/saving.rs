@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Doc, Index, Occurrence, Record, Stamp, VACANT};
+use super::{CowTable, Doc, Index, Occurrence, Record, Run, Stamp, VACANT};
 use crate::definition::Definition;
 use crate::value::Value;
 
@@ -168,8 +168,8 @@ impl Saver {
         for (id, term) in index.dictionary.starting_at(from) {
             after = if id == from { after } else { 0 };
             push(out, &term.identity());
-            let postings = term.postings.after(after);
-            for (doc, occurrences) in postings.take_while(|it| it.0.number <= self.last_number) {
+            let runs = term.postings.within(after + 1..self.last_number + 1);
+            for (doc, occurrences) in runs.flat_map(Run::iter) {
                 if index.is_live(doc) {
                     push(out, &Some((doc.slot, occurrences)));
                 }
@@ -352,14 +352,16 @@ impl Loader {
     pub fn finish(self) -> Result<Index, LoadError> {
         let (mut index, mut incomplete) = (self.index, Vec::new());
         ensure(self.graphs == index.vectors.len())?;
-        for (record, (count, terms)) in index.records.iter_mut().zip(self.terms) {
-            let Some(record) = record else { continue };
+        for (slot, (count, terms)) in self.terms.into_iter().enumerate() {
+            let Some(record) = &mut index.records[slot] else {
+                continue;
+            };
             incomplete.extend((terms.len() != count).then(|| record.key.clone()));
             record.terms = terms.into();
             index.record_bytes += size_of_val(&*record.terms);
         }
         // A table of the final size is never rehashed, which would read every key again.
-        index.slots = hashbrown::HashTable::with_capacity(index.records.len());
+        index.slots = CowTable::with_capacity(index.records.len());
         for doc in Vec::from_iter(index.docs()) {
             ensure(index.slot(&index.record(doc.slot).key).is_none())?;
             index.list(doc.slot);

@@ -4,7 +4,7 @@ use crate::index::{Index, Space};
 use crate::query::{Branch, Query};
 use crate::syntax::Node;
 
-/// Ranges and prefixes are counted this far. Beyond it they are assumed to cover everything.
+/// Prefixes are counted this far. Beyond it they are assumed to cover everything.
 const COUNTED_MAX: usize = 512;
 /// The operands that are looked up. A query with more is assumed to be long.
 const OPERANDS_MAX: usize = 64;
@@ -90,16 +90,7 @@ impl Index {
                     sum + self.dictionary.len() * TERM + everything
                 }
             }
-            Node::Region { field, region } => {
-                let points = &self.points[field];
-                let count = points.candidates(*region).take(COUNTED_MAX).count();
-                VALUE
-                    * if count < COUNTED_MAX {
-                        count
-                    } else {
-                        points.len()
-                    }
-            }
+            Node::Region { field, region } => VALUE * self.points[field].ranks(*region).len(),
             Node::Keys(keys) => keys.len() * TERM,
             Node::And(children, _) | Node::Or(children) => children
                 .iter()

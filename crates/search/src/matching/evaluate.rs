@@ -1,18 +1,25 @@
-//! Evaluates a plan, a list of documents at a time.
+//! Evaluates a plan within a span, a list of documents at a time.
 //!
 //! An intersection collects the matches of its smallest part, and lets each other part filter them. All lists are in
 //! the order of writing.
+//!
+//! A sum of scores depends on its order. Collecting and filtering use the same one, so that equal documents tie in all spans.
+
+use std::cell::Cell;
+
+use coterie_base::working_memory::Reservation;
 
 use super::intersection::Candidates;
-use super::plan::{Match, Plan, Word, in_order};
+use super::plan::{Match, Plan, Values, Word, in_order, numbers_of, within};
 use super::score::Scoring;
+use super::span::{CHUNK, Span};
 use crate::error::Result;
 use crate::index::{Index, Occurrence, Space, Term};
 use crate::meter::Meter;
 use crate::syntax::Proximity;
 
-/// Nested operators copy their candidates, and do so in chunks to bound their memory.
-const CHUNK: usize = 16_384;
+/// Listing a region's value in the order of writing takes as long as checking this many documents.
+const CHECKS_PER_VALUE: usize = 8;
 /// The bytes that filtering needs for a candidate: its score, and its copy or its part of a Bloom filter.
 const CANDIDATE_BYTES: usize = 48;
 
@@ -20,10 +27,13 @@ pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
     pub scoring: &'a Scoring,
     pub meter: &'a Meter<'a>,
+    /// The number of values that regions may still keep listed for later spans.
+    pub listable: &'a Cell<usize>,
+    pub span: Span,
 }
 
 impl Evaluator<'_> {
-    /// Returns the documents that a plan matches.
+    /// Returns the documents of the span that a plan matches.
     pub fn collect(&self, plan: &Plan<'_>) -> Result<Vec<Match>> {
         let mut matches = Vec::new();
         self.append(plan, &mut matches)?;
@@ -39,39 +49,19 @@ impl Evaluator<'_> {
                 Some(term) => return self.append(&Plan::Exact(term), out),
                 None => Vec::new(),
             },
-            Plan::Region(points, region) => {
-                let mut slots = Vec::new();
-                for slot in points.candidates(*region) {
-                    self.meter.tick(8)?;
-                    self.meter.grow(&mut slots, 1)?;
-                    slots.extend(points.is_in(slot, *region).then_some(slot));
-                }
-                self.meter.reserve(slots.len() * size_of::<Match>())?;
-                in_order(self.index, slots.into_iter())
-            }
-            Plan::Listed(matches) => {
-                self.meter.reserve(size_of_val(&matches[..]))?;
-                matches.clone()
-            }
+            Plan::Region(values) => self.region(plan, values)?,
+            Plan::Listed(matches) => self.copy(matches)?,
             Plan::And(children, proximity) => {
-                let mut order = self.by_size(children)?;
-                let mut matches = match order[0].unscored() {
-                    // Most candidates are dropped, so the words that find them are scored last.
-                    Some(lists) => {
-                        order.rotate_left(1);
-                        self.collect(&lists)?
-                    }
+                let (mut order, lists) = by_size(children);
+                let mut matches = match lists {
+                    Some(lists) => self.collect(&lists)?,
                     None => self.collect(order.remove(0))?,
                 };
                 self.retain_all(&order, children, *proximity, &mut matches)?;
                 matches
             }
             Plan::Or(children) => self.union(children)?,
-            Plan::Not(_) | Plan::Optional(_) => {
-                let mut matches = self.collect(&Plan::All)?;
-                self.retain(plan, &mut matches)?;
-                matches
-            }
+            Plan::Not(_) | Plan::Optional(_) => self.check_each(plan)?,
         };
         self.meter.tick(matches.len())?;
         if out.is_empty() {
@@ -83,6 +73,51 @@ impl Evaluator<'_> {
         self.meter
             .shrink_to(elsewhere + out.capacity() * size_of::<Match>());
         Ok(())
+    }
+
+    fn check_each(&self, plan: &Plan<'_>) -> Result<Vec<Match>> {
+        let mut matches = self.collect(&Plan::All)?;
+        self.retain(plan, &mut matches)?;
+        Ok(matches)
+    }
+
+    /// The values of a region have another order than spans, so it lists all of them, and keeps that list if it may.
+    fn region(&self, plan: &Plan<'_>, values: &Values<'_>) -> Result<Vec<Match>> {
+        if let Some((listed, _)) = values.listed.get() {
+            return self.copy(listed);
+        }
+        let (count, spans) = (values.ranks.len(), self.span.count);
+        let keeps = spans > 1 && count <= self.listable.get();
+        if count * CHECKS_PER_VALUE * (if keeps { 1 } else { spans }) >= self.index.len() {
+            return self.check_each(plan);
+        }
+        let listed = self.list(values)?;
+        let part = self.copy(&listed.0)?;
+        if keeps {
+            self.listable.set(self.listable.get() - count);
+            values.listed.get_or_init(|| listed);
+        }
+        Ok(part)
+    }
+
+    fn list(&self, values: &Values<'_>) -> Result<(Vec<Match>, Reservation)> {
+        let mut memory = self.meter.reservation();
+        memory.try_grow(values.ranks.len() * (size_of::<u32>() + size_of::<Match>()))?;
+        let mut slots = Vec::with_capacity(values.ranks.len());
+        for slot in values.points.slots(values.ranks.clone()) {
+            self.meter.tick(8)?;
+            slots.extend(values.points.is_in(slot, values.region).then_some(slot));
+        }
+        let listed = in_order(self.index, slots.into_iter());
+        memory.resize(listed.capacity() * size_of::<Match>());
+        Ok((listed, memory))
+    }
+
+    /// Returns the span's part of a list.
+    fn copy(&self, listed: &[Match]) -> Result<Vec<Match>> {
+        let part = within(listed, &self.span.numbers);
+        self.meter.reserve(size_of_val(part))?;
+        Ok(part.to_vec())
     }
 
     /// Appends the union of a plan that has one list with some other matches.
@@ -103,11 +138,14 @@ impl Evaluator<'_> {
         out: &mut Vec<Match>,
         score: impl Fn(&[Occurrence], u32) -> Option<f64>,
     ) -> Result<()> {
-        self.meter.grow(out, term.live as usize + others.len())?;
+        let runs = term.postings.within(self.span.numbers.clone());
+        let entries: usize = runs.clone().map(|run| run.len()).sum();
+        self.meter
+            .grow(out, entries.min(term.live as usize) + others.len())?;
         let has_dead = term.has_dead_entries();
-        for block in term.postings.blocks() {
+        for run in runs {
             let mut work = 0;
-            for (doc, occurrences) in block.iter() {
+            for (doc, occurrences) in run.iter() {
                 work += occurrences.len();
                 if (!has_dead || self.index.is_live(doc))
                     && let Some(mut score) = score(occurrences, doc.slot)
@@ -158,25 +196,16 @@ impl Evaluator<'_> {
 
     /// One form of a word usually has most of its documents, so the longest list is merged in without sorting.
     fn union(&self, children: &[Plan<'_>]) -> Result<Vec<Match>> {
-        let lists = children.iter().filter_map(|child| match child {
-            Plan::Word(Word { term, .. }) | Plan::Exact(term) => Some((term.live, child)),
-            _ => None,
-        });
-        let Some((_, longest)) = lists.max_by_key(|(length, _)| *length) else {
-            return self.sorted_union(children.iter());
+        let order = in_union_order(children);
+        let [others @ .., longest @ (Plan::Word(_) | Plan::Exact(_))] = &order[..] else {
+            return self.sorted_union(&order);
         };
-        let others = children
-            .iter()
-            .filter(|&child| !std::ptr::eq(child, longest));
         let mut matches = Vec::new();
         self.append_merged(longest, &self.sorted_union(others)?, &mut matches)?;
         Ok(matches)
     }
 
-    fn sorted_union<'p>(
-        &self,
-        children: impl Iterator<Item = &'p Plan<'p>> + Clone,
-    ) -> Result<Vec<Match>> {
+    fn sorted_union(&self, children: &[&Plan<'_>]) -> Result<Vec<Match>> {
         // The stable sort merges the ascending runs. Merging whenever the list has doubled bounds its length.
         let merge = |matches: &mut Vec<Match>| {
             self.meter.scoped(|| {
@@ -193,18 +222,7 @@ impl Evaluator<'_> {
             })
         };
         let (mut matches, mut merged) = (Vec::new(), 0);
-        // Nested operators come first, so that few levels hold a long list at the same time.
-        let is_list = |child: &&Plan<'_>| {
-            matches!(
-                child,
-                Plan::Word(_) | Plan::Exact(_) | Plan::All | Plan::Region(..)
-            )
-        };
-        for child in children
-            .clone()
-            .filter(|child| !is_list(child))
-            .chain(children.filter(is_list))
-        {
+        for child in children {
             self.append(child, &mut matches)?;
             if matches.len() > 2 * merged + CHUNK {
                 merged = merge(&mut matches)?;
@@ -212,26 +230,6 @@ impl Evaluator<'_> {
         }
         merge(&mut matches)?;
         Ok(matches)
-    }
-
-    /// Orders the parts of an intersection from the smallest on.
-    fn by_size<'p, 'a>(&self, children: &'p [Plan<'a>]) -> Result<Vec<&'p Plan<'a>>> {
-        let mut order: Vec<_> = children.iter().collect();
-        // Counting a region takes time, so the lists first bound how far it needs to be counted.
-        order.sort_by_key(|child| matches!(child, Plan::Region(..)));
-        let mut cap = self.index.len() + 1;
-        let mut sized: Vec<_> = order
-            .into_iter()
-            .map(|child| {
-                let is_list = matches!(child, Plan::Word(_) | Plan::Exact(_));
-                let size = child.size(if is_list { usize::MAX } else { cap }, self.meter)?;
-                let reached_cap = !is_list && size == cap;
-                cap = cap.min(size);
-                Ok((if reached_cap { usize::MAX } else { size }, child))
-            })
-            .collect::<Result<_>>()?;
-        sized.sort_by_key(|(size, _)| *size);
-        Ok(sized.into_iter().map(|(_, child)| child).collect())
     }
 
     fn retain_all(
@@ -265,46 +263,63 @@ impl Evaluator<'_> {
                 let mut cursor = term.postings.cursor();
                 matches.retain(|found| cursor.find(found.number).is_some());
             }
-            Plan::Region(points, region) => {
-                matches.retain(|found| points.is_in(found.slot, *region))
+            Plan::Region(values) => {
+                matches.retain(|found| values.points.is_in(found.slot, values.region))
             }
-            Plan::Listed(listed) => keep_scored(matches, lookup(listed)),
+            Plan::Listed(listed) => {
+                keep_scored(matches, lookup(within(listed, &numbers_of(matches))))
+            }
             Plan::And(children, proximity) => {
-                self.retain_all(&Vec::from_iter(children), children, *proximity, matches)?
+                self.retain_all(&by_size(children).0, children, *proximity, matches)?
             }
-            Plan::Or(children) => {
-                let probes = children.len().saturating_mul(matches.len());
-                let words: Vec<_> = children.iter().map_while(Plan::as_word).collect();
-                // A miss in a list takes a fraction of the time of collecting one of its entries.
-                let budget = if words.len() == children.len() {
-                    probes / 8
-                } else {
-                    probes
-                };
-                if plan.size(budget, self.meter)? < budget {
-                    keep_scored(matches, lookup(&self.union(children)?));
-                } else if words.len() == children.len() {
-                    self.meter.tick(probes)?;
-                    self.retain_words(&words, matches)?;
-                } else {
-                    self.probe(children, matches, |score| score)?;
-                }
+            Plan::Or(children) => self.retain_any(plan.size(), children, matches)?,
+            Plan::Not(child) => {
+                self.probe(&[child], matches, |score| score.is_none().then_some(0.0))?
             }
-            Plan::Not(child) => self.probe(std::slice::from_ref(child), matches, |score| {
-                score.is_none().then_some(0.0)
-            })?,
-            Plan::Optional(child) => self.probe(std::slice::from_ref(child), matches, |score| {
-                score.or(Some(0.0))
-            })?,
+            Plan::Optional(child) => self.probe(&[child], matches, |score| score.or(Some(0.0)))?,
         }
         self.meter.shrink_to(reserved);
         Ok(())
     }
 
+    /// Keeps the documents that are in a union of some size.
+    fn retain_any(
+        &self,
+        size: usize,
+        children: &[Plan<'_>],
+        matches: &mut Vec<Match>,
+    ) -> Result<()> {
+        let probes = children
+            .len()
+            .saturating_mul(matches.len() * self.span.count);
+        let are_words = children.iter().all(|it| it.as_word().is_some());
+        // A miss in a list takes a fraction of the time of collecting one of its entries.
+        if size < if are_words { probes / 8 } else { probes } {
+            let span = Span {
+                numbers: numbers_of(matches),
+                ..self.span
+            };
+            keep_scored(
+                matches,
+                lookup(&Evaluator { span, ..*self }.union(children)?),
+            );
+            Ok(())
+        } else if are_words {
+            self.meter.tick(children.len() * matches.len())?;
+            let words = in_union_order(children)
+                .into_iter()
+                .filter_map(Plan::as_word);
+            self.retain_words(&Vec::from_iter(words), matches)
+        } else {
+            self.probe(&in_union_order(children), matches, |score| score)
+        }
+    }
+
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
     fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<()> {
         self.meter.reserve(matches.len() * CANDIDATE_BYTES)?;
-        let (candidates, mut sums) = (Candidates::new(matches), vec![None; matches.len()]);
+        let candidates = Candidates::new(matches, self.span.count);
+        let mut sums = vec![None; matches.len()];
         for word in words {
             candidates.intersect(word.term, |at, occurrences| {
                 if let Some(score) = self.score(word, occurrences, matches[at].slot) {
@@ -321,7 +336,7 @@ impl Evaluator<'_> {
     /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.
     fn probe(
         &self,
-        union: &[Plan<'_>],
+        union: &[&Plan<'_>],
         matches: &mut Vec<Match>,
         judge: fn(Option<f64>) -> Option<f64>,
     ) -> Result<()> {
@@ -360,6 +375,32 @@ impl Evaluator<'_> {
         matches.truncate(kept);
         Ok(())
     }
+}
+
+/// Orders the parts of an intersection from the smallest on. If that one consists of words, it also returns their lists. Those
+/// find the candidates, most of which are dropped, so the words come last.
+fn by_size<'p, 'a>(children: &'p [Plan<'a>]) -> (Vec<&'p Plan<'a>>, Option<Plan<'a>>) {
+    let mut order = Vec::from_iter(children);
+    order.sort_by_cached_key(|child| child.size());
+    let lists = order.first().and_then(|it| it.unscored());
+    order.rotate_left(usize::from(lists.is_some()));
+    (order, lists)
+}
+
+/// Orders the parts of a union. Nested operators come first, so that few levels hold a long list at the same time, and the
+/// longest list comes last.
+fn in_union_order<'p, 'a>(children: &'p [Plan<'a>]) -> Vec<&'p Plan<'a>> {
+    let length = |child: &Plan<'_>| match child {
+        Plan::Word(Word { term, .. }) | Plan::Exact(term) => Some(term.live),
+        _ => None,
+    };
+    let mut order = Vec::from_iter(children);
+    order.sort_by_key(|it| length(it).is_some() || matches!(it, Plan::All | Plan::Region(_)));
+    let lists = (0..order.len()).filter_map(|at| Some((length(order[at])?, at)));
+    if let Some((_, longest)) = lists.max() {
+        order[longest..].rotate_left(1);
+    }
+    order
 }
 
 #[inline]

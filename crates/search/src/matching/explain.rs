@@ -2,9 +2,10 @@
 
 use super::evaluate::Evaluator;
 use super::plan::{Match, Plan};
+use super::span::Span;
 use super::{Hit, Search};
 use crate::error::{Result, shown};
-use crate::query::{Origin, Query};
+use crate::query::Origin;
 use crate::value::Value;
 
 /// Redis lists this many matched terms at most.
@@ -19,16 +20,9 @@ struct Reason<'p> {
 
 impl Search<'_> {
     /// Fills those columns in the hit of a match.
-    pub(super) fn explain(
-        &self,
-        query: &Query,
-        plan: &Plan<'_>,
-        evaluator: &Evaluator<'_>,
-        found: &Match,
-        hit: &mut Hit,
-    ) -> Result<()> {
-        let reason = Reason::of(plan, *found, evaluator)?;
-        let origins = query.origins.iter().filter(|it| it.is_in_hit());
+    pub(super) fn explain(&self, plan: &Plan<'_>, found: &Match, hit: &mut Hit) -> Result<()> {
+        let reason = Reason::of(plan, *found, &self.evaluator(Span::WHOLE))?;
+        let origins = self.query.origins.iter().filter(|it| it.is_in_hit());
         for (origin, column) in origins.zip(&mut hit.values) {
             let value = match origin {
                 Origin::Explanation => tree(self.summary(found), reason.as_slice()),

@@ -1,6 +1,6 @@
 //! Intersects candidates with posting lists, by a scan of short lists and by seeks in long ones.
 
-use super::plan::Match;
+use super::plan::{Match, numbers_of};
 use crate::error::Result;
 use crate::index::{Occurrence, Term};
 
@@ -11,16 +11,23 @@ pub(super) struct Candidates<'a> {
     matches: &'a [Match],
     /// A Bloom filter of their numbers, with one bit for each. Its length is a power of two.
     filter: Vec<u64>,
+    /// The number of spans, of which one has all candidates.
+    spans: usize,
 }
 
 impl<'a> Candidates<'a> {
-    pub fn new(matches: &'a [Match]) -> Self {
+    /// There must be a match.
+    pub fn new(matches: &'a [Match], spans: usize) -> Self {
         let mut filter = vec![0; (2 * matches.len()).next_power_of_two()];
         for found in matches {
             let (word, bit) = place(found.number, filter.len());
             filter[word] |= bit;
         }
-        Candidates { matches, filter }
+        Candidates {
+            matches,
+            filter,
+            spans,
+        }
     }
 
     /// Calls `visit` with the place of each candidate that has a term, and the term's occurrences in it.
@@ -30,7 +37,7 @@ impl<'a> Candidates<'a> {
         term: &Term,
         mut visit: impl FnMut(usize, &[Occurrence]) -> Result<()>,
     ) -> Result<()> {
-        if term.live as usize / ENTRIES_PER_SEEK >= self.matches.len() {
+        if term.live as usize >= self.matches.len() * ENTRIES_PER_SEEK * self.spans {
             let mut cursor = term.postings.cursor();
             for (at, found) in self.matches.iter().enumerate() {
                 if let Some(occurrences) = cursor.find(found.number) {
@@ -44,8 +51,8 @@ impl<'a> Candidates<'a> {
             let (word, bit) = place(number, filter.len());
             filter[word] & bit != 0
         };
-        for block in term.postings.blocks() {
-            for (number, occurrences) in block.select(may_be_candidate) {
+        for run in term.postings.within(numbers_of(self.matches)) {
+            for (number, occurrences) in run.select(may_be_candidate) {
                 let rest = self.matches[at..].iter();
                 at += rest.take_while(|found| found.number < number).count();
                 if self

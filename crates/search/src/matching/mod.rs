@@ -1,35 +1,38 @@
 //! The first phase of a query: finds, ranks and cuts its hits, from the index alone.
 
+mod cursor;
 mod estimate;
 mod evaluate;
 mod explain;
 mod intersection;
+mod neighbors;
 mod plan;
 mod positions;
+mod rank;
 mod score;
+mod span;
 
-use std::cmp::Ordering;
+use std::cell::Cell;
 use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
-use coterie_vector::{Filter, Neighbor};
 use hashbrown::HashMap;
 
+use cursor::{Cursor, buffered};
 use evaluate::Evaluator;
 use plan::{Match, Plan, Planner};
+use rank::Ranking;
 pub(crate) use score::Scorer;
 use score::Scoring;
+use span::Span;
 
 use crate::error::{Result, invalid};
-use crate::index::{Index, Space};
+use crate::index::Index;
 use crate::meter::{Meter, UNLIMITED, grow};
 use crate::pipeline::{Partial, Rows, Step};
 use crate::query::{Branch, Origin, Query, Rank, Window};
 use crate::syntax::Node;
-use crate::value::{Value, compare_keys, memory_of};
-
-/// The bytes of a neighbor in the lists and tables of a query.
-const NEIGHBOR_BYTES: usize = 80;
+use crate::value::{Value, memory_of};
 
 /// The documents that a query may see, its memory, and the way to stop it.
 #[derive(Clone, Copy)]
@@ -153,16 +156,21 @@ impl Index {
         for (place, branch) in query.branches.iter().enumerate() {
             let mut search = Search {
                 index: self,
+                query,
+                place,
                 branch,
+                scoring: Scoring::new(branch.scorer, self),
                 scope,
                 meter: &meter,
                 distances: Vec::new(),
                 normalizes: scope.alone || !query.normalizes_after_merge(),
-                best_score: None,
+                best_score: Cell::new(None),
+                listable: Cell::new(self.len()),
             };
             let rows = rows.as_deref_mut();
-            hits += meter.scoped(|| search.deliver(query, place, &mut matches, rows))?;
-            matches.best_score = matches.best_score.or(search.best_score);
+            hits += meter.scoped(|| search.deliver(&mut matches, rows))?;
+            let unapplied = search.best_score.get().filter(|_| !search.normalizes);
+            matches.best_score = matches.best_score.or(unapplied);
         }
         let cuts = |it: &Window| it.offset > 0 || (1..hits).contains(&it.end());
         matches.may_cut_ties |= query
@@ -176,75 +184,101 @@ impl Index {
 /// The matching of one branch.
 struct Search<'a> {
     index: &'a Index,
+    query: &'a Query,
+    /// The place of the branch in the query.
+    place: usize,
     branch: &'a Branch,
+    scoring: Scoring,
     scope: &'a Scope<'a>,
     meter: &'a Meter<'a>,
     /// The distances of the slots that each of the query's vectors has found.
     distances: Vec<HashMap<u32, f64>>,
     /// Whether it divides the scores of `BM25STD.NORM` by the best one, or only notes that.
     normalizes: bool,
-    best_score: Option<f64>,
+    /// The best of those so far.
+    best_score: Cell<Option<f64>>,
+    /// See [`Evaluator::listable`].
+    listable: Cell<usize>,
 }
 
 impl Search<'_> {
     /// Adds the branch's hits to the rows, or else to the matches, and returns their number.
-    fn deliver(
-        &mut self,
-        query: &Query,
-        place: usize,
-        matches: &mut Matches,
-        mut rows: Option<&mut Rows<'_>>,
-    ) -> Result<usize> {
-        let (ranked, mut listed, mut all);
+    fn deliver(&mut self, matches: &mut Matches, rows: Option<&mut Rows<'_>>) -> Result<usize> {
+        self.find_ranges()?;
         let keeps_all = self.branch.window.is_none() && matches!(self.branch.rank, Rank::Written);
-        let (count, found): (usize, &mut dyn Iterator<Item = Match>) =
-            if keeps_all && self.is_scan() {
-                let count = self.index.count(self.scope);
-                matches.total += count as u64;
-                all = self.scan();
-                (count, &mut all)
-            } else {
-                ranked = self.window(matches)?;
-                listed = ranked.iter().copied();
-                (ranked.len(), &mut listed)
-            };
+        let count = if keeps_all && self.is_scan() {
+            self.list(self.scan(), self.index.count(self.scope), matches, rows)?
+        } else if keeps_all && rows.is_some() && self.branch.scorer != Scorer::Bm25Normalized {
+            let plan = self.plan()?;
+            self.add_hits(self.evaluate(&plan), Some(&plan), matches, rows)?
+        } else {
+            let ranked = self.window(matches)?;
+            return self.list(ranked.iter().copied(), ranked.len(), matches, rows);
+        };
+        matches.total += count as u64;
+        Ok(count)
+    }
+
+    /// Adds the hits of matches whose number is known, and returns that.
+    fn list(
+        &self,
+        found: impl Iterator<Item = Match>,
+        count: usize,
+        matches: &mut Matches,
+        rows: Option<&mut Rows<'_>>,
+    ) -> Result<usize> {
         if rows.is_none() {
             grow(&mut matches.memory, &mut matches.hits, count)?;
         }
-        let scoring = Scoring::new(self.branch.scorer, self.index);
-        let is_explained = (query.origins.iter())
-            .any(|it| matches!(it, Origin::Explanation | Origin::Terms | Origin::Words));
-        let plan = is_explained.then(|| self.plan(&scoring)).transpose()?;
-        for found in found {
-            self.meter.tick(16 + query.origins.len())?;
-            let mut hit = self.hit(query, place, &found);
-            if let Some(plan) = &plan {
-                self.explain(query, plan, &self.evaluator(&scoring), &found, &mut hit)?;
+        let plan = self.is_explained().then(|| self.plan()).transpose()?;
+        self.add_hits(buffered(found), plan.as_ref(), matches, rows)
+    }
+
+    fn add_hits(
+        &self,
+        mut cursor: impl Cursor,
+        plan: Option<&Plan<'_>>,
+        matches: &mut Matches,
+        mut rows: Option<&mut Rows<'_>>,
+    ) -> Result<usize> {
+        let plan = plan.filter(|_| self.is_explained());
+        cursor.for_each(|found| {
+            self.meter.tick(16 + self.query.origins.len())?;
+            let mut hit = self.hit(found);
+            if let Some(plan) = plan {
+                self.explain(plan, found, &mut hit)?;
             }
-            if let Some(rows) = &mut rows {
-                rows.add(&hit, None)?;
-            } else {
+            let Some(rows) = &mut rows else {
                 matches.memory.try_grow(memory_of(&hit.values))?;
                 matches.hits.push(hit);
-            }
-        }
-        Ok(count)
+                return Ok(());
+            };
+            rows.add(&hit, None)
+        })
+    }
+
+    fn is_explained(&self) -> bool {
+        (self.query.origins.iter())
+            .any(|it| matches!(it, Origin::Explanation | Origin::Terms | Origin::Words))
     }
 
     /// Counts the matches, and returns those that the reply may need, in order.
     fn window(&mut self, matches: &mut Matches) -> Result<Vec<Match>> {
         let window = self.branch.window.unwrap_or(Window::ALL);
         let keep = window.end();
-        let (total, mut ranked) = self.run(keep.saturating_add(usize::from(keep > 0)))?;
-        matches.may_cut_ties |= self.is_tied(&ranked, window.offset) || self.is_tied(&ranked, keep);
+        let Ranking { total, mut best } = self.run(keep.saturating_add(usize::from(keep > 0)))?;
+        if let Some(top) = self.best_score.get().filter(|_| self.normalizes) {
+            best.iter_mut().for_each(|found| found.score /= top);
+        }
+        matches.may_cut_ties |= self.is_tied(&best, window.offset) || self.is_tied(&best, keep);
         matches.total += total as u64;
         matches.skipped = if self.scope.alone { window.offset } else { 0 };
-        ranked.truncate(keep);
-        ranked.drain(..matches.skipped.min(ranked.len()));
+        best.truncate(keep);
+        best.drain(..matches.skipped.min(best.len()));
         // Reading the keys in one loop overlaps their cache misses, which cloning them one by one would not.
-        let records = ranked.iter().take(64).map(|it| self.index.record(it.slot));
+        let records = best.iter().take(64).map(|it| self.index.record(it.slot));
         std::hint::black_box(records.filter_map(|it| it.key.first()).max());
-        Ok(ranked)
+        Ok(best)
     }
 
     /// Returns whether all documents match, with scores that need no list of them.
@@ -261,75 +295,45 @@ impl Search<'_> {
                 || matches!(rank, Rank::Written) && self.scope.is_whole(self.index))
     }
 
-    /// Returns all documents of the scope, in the order of writing.
-    fn scan(&self) -> impl Iterator<Item = Match> {
-        let (index, is_whole) = (self.index, self.scope.is_whole(self.index));
-        let is_scored = self.branch.scorer != Scorer::Zero
-            || is_whole && matches!(self.branch.rank, Rank::Written);
-        (index.dictionary.get(Space::Everything, b"").into_iter())
-            .flat_map(move |term| index.docs_with(term))
-            .filter(move |doc| is_whole || self.scope.includes(index, doc.slot))
-            .map(move |doc| {
-                if is_scored {
-                    self.unfiltered(doc.slot)
-                } else {
-                    doc.into()
-                }
-            })
-    }
-
-    /// Returns the number of matches, and the first `keep` of them.
-    fn run(&mut self, keep: usize) -> Result<(usize, Vec<Match>)> {
-        let (index, selection) = (self.index, &self.branch.selection);
-        let is_unfiltered = matches!(selection.root, Node::All);
+    /// Counts the matches, and keeps the first ones.
+    fn run(&mut self, keep: usize) -> Result<Ranking> {
         if self.is_scan() {
-            let count = index.count(self.scope);
-            return Ok((count, self.rank(self.scan(), count, keep)?));
+            let total = self.index.count(self.scope);
+            let best = self.best_of_all(keep.min(total))?;
+            return Ok(Ranking { total, best });
         }
-        for (place, vector) in selection.vectors.iter().enumerate() {
-            let is_range = Some(place) != selection.nearest;
-            let found = if is_range {
-                vector.run(index, None, self.scope.stop)?
-            } else {
-                Vec::new()
-            };
-            self.distances.push(by_slot(&found, self.meter)?);
-        }
-        let mut matches = match selection.nearest {
-            Some(place) if is_unfiltered => self.nearest_of_all(place)?,
+        match self.branch.selection.nearest {
             Some(place) => {
-                let matches = self.filter()?;
-                self.nearest_among(place, &matches)?
+                let nearest = self.nearest(place)?;
+                self.rank(buffered(nearest.into_iter()), keep)
             }
-            None => self.filter()?,
-        };
-        let count = matches.len();
-        match self.branch.rank {
-            Rank::Written => matches.truncate(keep),
-            _ => matches = self.rank(matches.into_iter(), count, keep)?,
-        }
-        Ok((count, matches))
-    }
-
-    /// Returns a match of `*`, which scores like a word that occurs once unless its own score is to rank it.
-    fn unfiltered(&self, slot: u32) -> Match {
-        let record = self.index.record(slot);
-        let has_own_score = self.index.definition().score_field.is_some();
-        let score = if has_own_score || self.branch.scorer == Scorer::Document {
-            1.0
-        } else {
-            record.top_frequency.max(1.0)
-        };
-        Match {
-            score: record.score / f64::from(score),
-            ..self.index.doc(slot).into()
+            None => self.rank(self.evaluate(&self.plan()?), keep),
         }
     }
 
-    fn plan<'p>(&'p self, scoring: &'p Scoring) -> Result<Plan<'p>> {
+    /// Returns the first documents of the scope. Their total is known, so those that can't be among them are skipped.
+    fn best_of_all(&self, keep: usize) -> Result<Vec<Match>> {
+        if let Rank::Stored { field, descending } = self.branch.rank
+            && let Some(points) = self.index.numbers(field)
+            // Only the first value of a document ranks it, and the others have to be passed over.
+            && points.len() <= 2 * self.index.len()
+        {
+            let best = self
+                .rank(buffered(self.extremes(points, descending, keep)), keep)?
+                .best;
+            if best.len() == keep {
+                return Ok(best);
+            }
+        }
+        let is_ordered = keep == 0 || matches!(self.branch.rank, Rank::Written);
+        let candidates = self.scan().take(if is_ordered { keep } else { usize::MAX });
+        Ok(self.rank(buffered(candidates), keep)?.best)
+    }
+
+    fn plan(&self) -> Result<Plan<'_>> {
         let planner = Planner {
             index: self.index,
-            scoring,
+            scoring: &self.scoring,
             meter: self.meter,
             language: self.branch.language,
             distances: &self.distances,
@@ -337,138 +341,20 @@ impl Search<'_> {
         planner.plan(&self.branch.selection.root, 1.0)
     }
 
-    fn evaluator<'p>(&'p self, scoring: &'p Scoring) -> Evaluator<'p> {
+    fn evaluator(&self, span: Span) -> Evaluator<'_> {
         Evaluator {
             index: self.index,
-            scoring,
+            scoring: &self.scoring,
             meter: self.meter,
+            listable: &self.listable,
+            span,
         }
     }
 
-    /// Returns the scored matches of the query without its KNN clause.
-    fn filter(&mut self) -> Result<Vec<Match>> {
-        let (index, branch) = (self.index, self.branch);
-        let scoring = &Scoring::new(branch.scorer, index);
-        let (plan, evaluator) = (self.plan(scoring)?, self.evaluator(scoring));
-        let mut matches = evaluator.collect(&plan)?;
-        if !self.scope.is_whole(index) {
-            matches.retain(|found| self.scope.includes(index, found.slot));
-        }
-        if let (Plan::And(children, _), true) = (&plan, branch.scorer.rewards_proximity()) {
-            evaluator.reward_proximity(children, &mut matches)?;
-        }
-        match (&plan, branch.scorer) {
-            (_, Scorer::Zero) => {}
-            (Plan::All, _) => matches
-                .iter_mut()
-                .for_each(|found| *found = self.unfiltered(found.slot)),
-            _ => matches
-                .iter_mut()
-                .for_each(|found| found.score = scoring.document(found.score, index, found.slot)),
-        }
-        if branch.scorer == Scorer::Bm25Normalized {
-            let best = matches
-                .iter()
-                .map(|found| found.score)
-                .fold(f64::MIN_POSITIVE, f64::max);
-            match self.normalizes {
-                true => matches.iter_mut().for_each(|found| found.score /= best),
-                false => self.best_score = Some(best),
-            }
-        }
-        Ok(matches)
-    }
-
-    fn nearest(&mut self, place: usize, filter: Option<&dyn Filter>) -> Result<Vec<Neighbor>> {
-        let found =
-            self.branch.selection.vectors[place].run(self.index, filter, self.scope.stop)?;
-        self.distances[place] = by_slot(&found, self.meter)?;
-        Ok(found)
-    }
-
-    fn nearest_of_all(&mut self, place: usize) -> Result<Vec<Match>> {
-        let scoped = Scoped {
-            index: self.index,
-            scope: self.scope,
-        };
-        let found = self.nearest(place, (!self.scope.is_whole(self.index)).then_some(&scoped))?;
-        Ok(found
-            .iter()
-            .map(|neighbor| self.unfiltered(neighbor.document))
-            .collect())
-    }
-
-    fn nearest_among(&mut self, place: usize, matches: &[Match]) -> Result<Vec<Match>> {
-        let mut among = Among {
-            matches,
-            bits: vec![0; self.index.summaries.len().div_ceil(64)],
-        };
-        matches
-            .iter()
-            .for_each(|found| among.bits[found.slot as usize / 64] |= 1 << (found.slot % 64));
-        let found = self.nearest(place, Some(&among))?;
-        let numbers = found
-            .iter()
-            .map(|neighbor| self.index.doc(neighbor.document).number);
-        Ok(numbers
-            .map(|number| matches[matches.partition_point(|found| found.number < number)])
-            .collect())
-    }
-
-    fn distance(&self, place: usize, slot: u32) -> Option<Value> {
-        self.distances
-            .get(place)?
-            .get(&slot)
-            .copied()
-            .map(Value::Number)
-    }
-
-    fn sort_key(&self, found: &Match) -> Option<Value> {
-        match self.branch.rank {
-            Rank::Written => None,
-            Rank::Score => Some(Value::Number(found.score)),
-            Rank::Distance { vector, .. } => self.distance(vector, found.slot),
-            Rank::Stored { field, .. } => self.index.stored(field, found.slot),
-        }
-    }
-
-    /// Returns whether the match at a place ranks like the one before it.
-    fn is_tied(&self, ranked: &[Match], at: usize) -> bool {
-        (1..ranked.len()).contains(&at)
-            && self.sort_key(&ranked[at - 1]) == self.sort_key(&ranked[at])
-    }
-
-    /// Returns the first `keep` of `count` matches.
-    fn rank(
-        &self,
-        matches: impl Iterator<Item = Match>,
-        count: usize,
-        keep: usize,
-    ) -> Result<Vec<Match>> {
-        let mut ranked = Vec::new();
-        self.meter.grow(&mut ranked, count.min(keep))?;
-        self.meter.scoped(|| {
-            match self.branch.rank {
-                Rank::Written => ranked.extend(matches.take(keep)),
-                Rank::Score => ranked.extend(first(matches, keep, self.meter, |one, other| {
-                    (other.score.total_cmp(&one.score)).then(one.number.cmp(&other.number))
-                })?),
-                rank => {
-                    let keyed = matches.map(|found| (self.sort_key(&found), found));
-                    let best = first(keyed, keep, self.meter, |(one, this), (other, that)| {
-                        compare_keys(one.as_ref(), other.as_ref(), rank.is_descending())
-                            .then(this.number.cmp(&that.number))
-                    })?;
-                    ranked.extend(best.into_iter().map(|(_, found)| found));
-                }
-            }
-            Ok(ranked)
-        })
-    }
-
-    fn hit(&self, query: &Query, branch: usize, found: &Match) -> Hit {
+    #[inline]
+    fn hit(&self, found: &Match) -> Hit {
         let record = self.index.record(found.slot);
-        let origins = query.origins.iter().filter(|it| it.is_in_hit());
+        let origins = self.query.origins.iter().filter(|it| it.is_in_hit());
         let mut values = Vec::with_capacity(origins.clone().count());
         values.extend(origins.map(|origin| match origin {
             Origin::Score => Some(Value::Number(found.score)),
@@ -476,94 +362,14 @@ impl Search<'_> {
             Origin::Stored(field) => self.index.stored(*field, found.slot),
             _ => None,
         }));
-        let (key, rank) = (record.key.clone(), self.sort_key(found));
         Hit {
-            key,
+            key: record.key.clone(),
             partition: record.stamp.partition,
             version: record.stamp.version,
             fingerprint: record.fingerprint,
-            branch,
-            rank,
+            branch: self.place,
+            rank: self.sort_key(found),
             values: values.into(),
         }
-    }
-}
-
-fn by_slot(found: &[Neighbor], meter: &Meter<'_>) -> Result<HashMap<u32, f64>> {
-    meter.reserve(found.len() * NEIGHBOR_BYTES)?;
-    Ok(found.iter().map(|it| (it.document, it.distance)).collect())
-}
-
-/// Returns the first `count` items in an order. Most items are rejected by one comparison with the last that was kept.
-fn first<T>(
-    items: impl Iterator<Item = T>,
-    count: usize,
-    meter: &Meter<'_>,
-    order: impl Fn(&T, &T) -> Ordering,
-) -> Result<Vec<T>> {
-    let Some(last) = count.checked_sub(1) else {
-        return Ok(Vec::new());
-    };
-    let (mut kept, mut is_cut) = (Vec::with_capacity(count.min(32) * 2), false);
-    for item in items {
-        meter.tick(1)?;
-        if is_cut && order(&item, &kept[last]).is_ge() {
-            continue;
-        }
-        meter.grow(&mut kept, 1)?;
-        kept.push(item);
-        if kept.len() / 2 == count {
-            kept.select_nth_unstable_by(last, &order);
-            kept.truncate(count);
-            is_cut = true;
-        }
-    }
-    kept.sort_unstable_by(order);
-    kept.truncate(count);
-    Ok(kept)
-}
-
-/// The slots in a scope, which is assumed to have most of them.
-struct Scoped<'a> {
-    index: &'a Index,
-    scope: &'a Scope<'a>,
-}
-
-impl Filter for Scoped<'_> {
-    fn count(&self) -> usize {
-        self.index.len()
-    }
-
-    fn contains(&self, slot: u32) -> bool {
-        self.scope.includes(self.index, slot)
-    }
-
-    fn documents(&self) -> Box<dyn Iterator<Item = u32> + '_> {
-        Box::new(
-            self.index
-                .docs()
-                .map(|doc| doc.slot)
-                .filter(|&slot| self.contains(slot)),
-        )
-    }
-}
-
-/// The slots of some matches.
-struct Among<'a> {
-    matches: &'a [Match],
-    bits: Vec<u64>,
-}
-
-impl Filter for Among<'_> {
-    fn count(&self) -> usize {
-        self.matches.len()
-    }
-
-    fn contains(&self, slot: u32) -> bool {
-        self.bits[slot as usize / 64] >> (slot % 64) & 1 == 1
-    }
-
-    fn documents(&self) -> Box<dyn Iterator<Item = u32> + '_> {
-        Box::new(self.matches.iter().map(|found| found.slot))
     }
 }

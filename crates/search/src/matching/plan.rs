@@ -1,11 +1,15 @@
 //! Resolves the words and patterns of a query to the lists of an index.
 
+use std::cell::OnceCell;
+use std::ops::Range;
+
+use coterie_base::working_memory::Reservation;
 use hashbrown::HashMap;
 
 use super::score::{Scorer, Scoring};
 use crate::definition::Flag;
 use crate::error::Result;
-use crate::index::{Doc, Index, Points, Region, Space, Term};
+use crate::index::{Doc, Index, Numbers, Points, Region, Space, Term};
 use crate::meter::Meter;
 use crate::pattern::Pattern;
 use crate::syntax::{Fields, Node, Proximity};
@@ -36,12 +40,22 @@ pub(super) struct Word<'a> {
     pub factor: f64,
 }
 
+/// A condition on numbers or places.
+pub(super) struct Values<'a> {
+    pub points: &'a Points,
+    pub region: Region,
+    /// See [`Points::ranks`].
+    pub ranks: Range<usize>,
+    /// Its documents in ascending order, once a span has needed them.
+    pub listed: OnceCell<(Vec<Match>, Reservation)>,
+}
+
 pub(super) enum Plan<'a> {
     All,
     Word(Word<'a>),
     /// A term without positions or a score.
     Exact(&'a Term),
-    Region(&'a Points, Region),
+    Region(Box<Values<'a>>),
     /// Documents in ascending order.
     Listed(Vec<Match>),
     /// The children are in the order of the query.
@@ -86,25 +100,28 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Returns about how many documents it matches, or `cap` if that is less. It takes at most `cap` steps for a region.
-    pub fn size(&self, cap: usize, meter: &Meter<'_>) -> Result<usize> {
-        let size = match self {
-            Plan::All | Plan::Not(_) | Plan::Optional(_) => cap,
+    /// Returns a bound of the number of documents that it matches.
+    pub fn size(&self) -> usize {
+        match self {
+            Plan::All | Plan::Not(_) | Plan::Optional(_) => usize::MAX,
             Plan::Word(Word { term, .. }) | Plan::Exact(term) => term.live as usize,
-            Plan::Region(points, region) => {
-                let count = points.candidates(*region).take(cap).count();
-                meter.tick(count)?;
-                count
-            }
+            Plan::Region(values) => values.ranks.len(),
             Plan::Listed(matches) => matches.len(),
-            Plan::And(children, _) => children
+            Plan::And(children, _) => children.iter().map(Plan::size).min().unwrap_or(0),
+            Plan::Or(children) => children
                 .iter()
-                .try_fold(cap, |cap, child| child.size(cap, meter))?,
-            Plan::Or(children) => children.iter().try_fold(0, |sum, child| {
-                child.size(cap - sum, meter).map(|size| sum + size)
-            })?,
-        };
-        Ok(size.min(cap))
+                .map(Plan::size)
+                .fold(0, usize::saturating_add),
+        }
+    }
+
+    /// Returns the number of its lists and conditions.
+    pub fn leaves(&self) -> usize {
+        match self {
+            Plan::And(children, _) | Plan::Or(children) => children.iter().map(Plan::leaves).sum(),
+            Plan::Not(child) | Plan::Optional(child) => child.leaves(),
+            _ => 1,
+        }
     }
 }
 
@@ -138,7 +155,16 @@ impl<'a> Planner<'a> {
                 pattern,
                 fields,
             } => self.pattern(*space, pattern, fields, weight)?,
-            Node::Region { field, region } => Plan::Region(&index.points[field], *region),
+            Node::Region { field, region } => {
+                self.meter.tick(64)?;
+                let points = &index.points[field];
+                Plan::Region(Box::new(Values {
+                    points,
+                    region: *region,
+                    ranks: points.ranks(*region),
+                    listed: OnceCell::new(),
+                }))
+            }
             Node::Near(place) => {
                 self.meter.tick(8 * self.distances[*place].len())?;
                 self.meter
@@ -257,4 +283,15 @@ pub(super) fn in_order(index: &Index, slots: impl Iterator<Item = u32>) -> Vec<M
     matches.sort_unstable_by_key(|found| found.number);
     matches.dedup_by_key(|found| found.number);
     matches
+}
+
+/// Returns the least range that has some matches, which are in the order of writing and not empty.
+pub(super) fn numbers_of(matches: &[Match]) -> Numbers {
+    matches[0].number..matches[matches.len() - 1].number + 1
+}
+
+/// Returns those of some matches in the order of writing that have one of some numbers.
+pub(super) fn within<'m>(matches: &'m [Match], numbers: &Numbers) -> &'m [Match] {
+    let below = |number| matches.partition_point(|found| found.number < number);
+    &matches[below(numbers.start)..below(numbers.end)]
 }

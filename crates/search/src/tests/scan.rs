@@ -178,19 +178,29 @@ fn apply(store: &mut Store, writes: Vec<Write>) -> Vec<(String, Document)> {
 /// The lists here have many blocks, and the candidates are more than one chunk.
 #[test]
 fn long_lists_are_combined_exactly() {
-    let mut store = Store::with("SCHEMA t TEXT", &[]);
+    let mut store = Store::with("SCHEMA t TEXT n NUMERIC", &[]);
     for number in 0..20_000 {
         store.set(&format!(
-            "k{number} t `a{} b{} c{}`",
+            "k{number} t `a{} b{} c{}` n {}",
             number % 2,
             number % 3,
-            number % 1500
+            number % 1500,
+            number % 100
         ));
     }
     let count = |holds: fn(&usize) -> bool| (0..20_000).filter(holds).count();
     for (query, expected) in [
         ("a0 b0", count(|number| number % 6 == 0)),
         ("\"b1 c7\"", count(|number| number % 1500 == 7)),
+        ("@n:[0 49]", count(|number| number % 100 < 50)),
+        (
+            "a0 | @n:[0 9]",
+            count(|number| number % 2 == 0 || number % 100 < 10),
+        ),
+        (
+            "a0 (b0 | @n:[0 0])",
+            count(|number| number % 6 == 0 || number % 100 == 0),
+        ),
         ("a0 | b0 | b1", count(|number| number % 6 != 5)),
         (
             "-(a0 -b0) ~c1",
