@@ -17,6 +17,7 @@ mod queued;
 mod restart;
 mod series;
 mod skipped;
+mod snapshots;
 mod temporary;
 mod transactions;
 mod writes;

@@ -139,7 +139,9 @@ impl Batch {
 }
 
 pub struct Contents {
-    pub index: Index,
+    pub index: Arc<Index>,
+    /// Each snapshot has a clone of this.
+    pub pins: Arc<()>,
     /// Number of batches that have been applied.
     pub applied: u64,
     /// See [`Batch::is_snapshot`].
@@ -156,7 +158,8 @@ pub struct Contents {
 impl Contents {
     pub fn new(index: Index) -> Contents {
         Contents {
-            index,
+            index: Arc::new(index),
+            pins: Arc::new(()),
             applied: 0,
             is_snapshot: false,
             is_broken: false,
@@ -165,6 +168,15 @@ impl Contents {
             items: ItemTable::default(),
             unreadable: BTreeMap::new(),
         }
+    }
+
+    /// Returns whether a snapshot may share memory with the index, so that changes have to copy that.
+    pub fn is_pinned(&self) -> bool {
+        Arc::strong_count(&self.pins) > 1
+    }
+
+    pub fn index_mut(&mut self) -> &mut Index {
+        Arc::make_mut(&mut self.index)
     }
 
     /// Applies the next batch. Blocks on the disk if that has cold values.
@@ -206,25 +218,26 @@ impl Contents {
     }
 
     fn put(&mut self, key: &[u8], document: Document) {
+        let index = Arc::make_mut(&mut self.index);
         let (values, validity) = match document {
-            Document::Items(items) => return self.items.apply(&mut self.index, key, items),
-            _ if self.index.definition().source() == Source::Item => {
-                return self.items.remove_key(&mut self.index, key);
+            Document::Items(items) => return self.items.apply(index, key, items),
+            _ if index.definition().source() == Source::Item => {
+                return self.items.remove_key(index, key);
             }
             Document::Absent | Document::Cold(..) => Default::default(),
             Document::Json { stamp, value, .. } => {
-                let extract = self.index.definition().extract(key, Content::Json(&value));
+                let extract = index.definition().extract(key, Content::Json(&value));
                 (extract.map(|it| (stamp, it)), Validity::default())
             }
             Document::Extracted(values, validity) => (values, validity),
         };
         self.field_expiries.set(key, validity);
-        index_extract(&mut self.index, key, values);
+        index_extract(index, key, values);
     }
 
     fn remove_unconfirmed(&mut self) {
         plant!(TrustsSavedIndex, return);
-        self.index.remove_unconfirmed();
+        self.index_mut().remove_unconfirmed();
     }
 
     pub fn memory(&self) -> usize {
@@ -233,7 +246,8 @@ impl Contents {
 
     fn reset(&mut self, store: &Store, ids: &[PartitionId]) {
         let is_reset = |id: PartitionId| ids.binary_search(&id).is_ok();
-        self.index.remove_partitions(|it| is_reset(PartitionId(it)));
+        self.index_mut()
+            .remove_partitions(|it| is_reset(PartitionId(it)));
         let stays = |key: &Key| !is_reset(store.partition_of(key));
         self.unreadable.retain(|key, _| stays(key));
         self.field_expiries.retain(stays);

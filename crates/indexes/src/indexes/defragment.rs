@@ -8,7 +8,7 @@ use coterie_executor::node::Node;
 use super::Search;
 use super::live::LiveIndex;
 
-/// An index that is locked for so many steps in a row is left to the next pass.
+/// An index that is locked or pinned for so many steps in a row is left to the next pass.
 const BUSY_STEPS_MAX: u32 = 200;
 
 struct IndexWalk {
@@ -33,7 +33,7 @@ impl Defragment for IndexWalk {
         let Some(index) = index.filter(|_| self.busy_steps < BUSY_STEPS_MAX) else {
             return Ok(());
         };
-        let Some(mut contents) = index.try_contents_mut() else {
+        let Some(mut contents) = index.try_contents_mut().filter(|it| !it.is_pinned()) else {
             self.busy_steps += 1;
             return Err(Paused);
         };

@@ -237,6 +237,11 @@ impl LiveIndex {
         self.contents.read()
     }
 
+    /// The same, unless a long batch is being applied.
+    pub fn try_contents(&self) -> Option<ReadGuard<'_, Contents>> {
+        self.contents.read_within(MOMENT)
+    }
+
     /// Locks the contents for background work. A writer that waits keeps other queries out, so it gives way to a long one at once.
     pub fn try_contents_mut(&self) -> Option<WriteGuard<'_, Contents>> {
         self.contents.write_within(MOMENT / 4)
@@ -274,7 +279,8 @@ impl LiveIndex {
         pace: &Pace,
     ) -> Result<bool, Interrupt> {
         let mut queue = self.queue.lock();
-        pace.allow((queue.batches.front()).is_none_or(|it| it.0.is_brief(&self.definition)))?;
+        let is_brief = |batch: &Batch| batch.is_brief(&self.definition) && !contents.is_pinned();
+        pace.allow((queue.batches.front()).is_none_or(|it| is_brief(&it.0)))?;
         let Some((batch, _)) = queue.batches.pop_front() else {
             return Ok(false);
         };
@@ -310,7 +316,7 @@ impl LiveIndex {
         let mut contents = self.try_contents_mut().ok_or(Interrupt::Timeout)?;
         if !self.apply_next(node, &mut contents, pace)? && self.may_maintain(&contents) {
             let began = Instant::now();
-            contents.index.maintain();
+            contents.index_mut().maintain();
             self.note_work(&contents, began);
         }
         Ok(self.has_batches() || self.may_maintain(&contents))

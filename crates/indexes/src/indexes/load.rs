@@ -7,7 +7,7 @@ use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Scope, Source};
 
-use super::contents::{Seen, logged};
+use super::contents::{Contents, Seen, logged};
 use super::document::{Key, has_type, live_field, unreadable, with_content};
 use super::items;
 use super::live::LiveIndex;
@@ -26,10 +26,25 @@ const BRIEF_BYTES: usize = 256 << 10;
 /// The outcome of matching, with the snapshot that it comes from.
 pub struct Matched {
     pub matches: Matches,
-    /// The number of the snapshot's last batch.
-    pub batch: u64,
+    pub state: State,
+}
+
+/// The point at which a snapshot was taken.
+pub struct State {
+    /// The number of its last batch.
+    batch: u64,
     pub now_ms: u64,
     pub seen: Seen,
+}
+
+impl State {
+    pub fn of(contents: &Contents, now_ms: u64) -> State {
+        State {
+            batch: contents.applied,
+            now_ms,
+            seen: contents.seen.clone(),
+        }
+    }
 }
 
 pub struct Loader<'a> {
@@ -148,11 +163,13 @@ impl Loader<'_> {
     fn look_up<'p>(&mut self, partition: &'p Partition, key: &[u8]) -> (Option<&'p Entry>, bool) {
         // Samples leave no marks.
         let is_same = self.index.definition.source() != Source::Labels
-            && self.index.is_unchanged_since(self.matched.batch, partition);
+            && self
+                .index
+                .is_unchanged_since(self.matched.state.batch, partition);
         if !is_same && let Some(logged) = logged(partition) {
             Arc::make_mut(&mut self.seen).insert(partition.id(), logged);
         }
-        let (source, now_ms) = (self.index.definition.source(), self.matched.now_ms);
+        let (source, now_ms) = (self.index.definition.source(), self.matched.state.now_ms);
         let entry = partition.entry(self.index.database, key);
         (
             entry.filter(|it| has_type(it, source) && !it.is_expired(now_ms)),
@@ -221,7 +238,7 @@ impl Loader<'_> {
         data: &mut Data<'_, '_>,
         cold: &mut ColdItems,
     ) -> Result<ReadItem, Interrupt> {
-        let ([key, field], now_ms) = (items::split(&hit.key), self.matched.now_ms);
+        let ([key, field], now_ms) = (items::split(&hit.key), self.matched.state.now_ms);
         let value_in = |entry: &Entry| live_field(entry, &field, now_ms);
         if let Some(item) = cold.read.remove(&place) {
             cold.memory
@@ -253,7 +270,7 @@ impl Loader<'_> {
         entry: Option<&Entry>,
         is_same: bool,
     ) -> Result<bool, Interrupt> {
-        let (source, now_ms) = (self.index.definition.source(), self.matched.now_ms);
+        let (source, now_ms) = (self.index.definition.source(), self.matched.state.now_ms);
         let added = entry.and_then(|entry| {
             with_content(entry, source, now_ms, |it| {
                 self.add(rows, hit, Some(it), is_same)
@@ -323,7 +340,7 @@ impl ColdItems {
         let own = places.remove(entry.key()).into_iter().flatten();
         for later in own.filter(|it| *it > place) {
             let [_, field] = items::split(&hits[later].key);
-            let value = live_field(entry, &field, matched.now_ms);
+            let value = live_field(entry, &field, matched.state.now_ms);
             self.memory.try_grow(value.as_ref().map_or(0, Vec::len))?;
             self.read.insert(later, (value, is_same));
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Query, Scope};
+use coterie_search::{Index, Query, Scope};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -13,9 +13,10 @@ use super::contents::{Contents, Seen};
 use super::document::{self, Key};
 use super::drain::{Drained, now_ms};
 use super::live::LiveIndex;
-use super::load::{Loader, Matched};
+use super::load::{Loader, Matched, State};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Count, Question};
+use super::snapshot::Snapshot;
 use super::{Search, THREADS_MAX, reservation};
 use crate::aside::aside;
 use crate::executor::CommandError;
@@ -225,7 +226,8 @@ impl Task {
             ) {
                 Err(Interrupt::Building) if is_count && waited >= COUNTED_WITHIN => {
                     let contents = task.index.contents_from(node, 0, pace)?;
-                    task.describe(node, &contents, now_ms(node), pace)
+                    let state = State::of(&contents, now_ms(node));
+                    task.ask(node, &contents.index, state, pace, &|| pace.is_over())
                 }
                 examined => examined,
             };
@@ -252,51 +254,72 @@ impl Task {
         pace: &Pace,
     ) -> Result<Examined, Interrupt> {
         self.check_copied(node, data, pace)?;
-        let (contents, now_ms) = match self.horizon_ms {
-            Some(horizon_ms) => (
-                self.unexpired_snapshot(node, data, horizon_ms, pace)?,
-                horizon_ms,
-            ),
-            None => self.snapshot(node, data, pace)?,
+        let mut pins = !pace.is_brief();
+        let examined = loop {
+            let (contents, now_ms) = match self.horizon_ms {
+                Some(horizon_ms) => (
+                    self.unexpired_snapshot(node, data, horizon_ms, pace)?,
+                    horizon_ms,
+                ),
+                None => self.snapshot(node, data, pace)?,
+            };
+            let state = State::of(&contents, now_ms);
+            if !pins {
+                break self.ask(node, &contents.index, state, pace, &|| pace.is_over())?;
+            }
+            let snapshot = Snapshot::pin(node, &self.index, contents);
+            let stop = || pace.is_over() || !snapshot.review();
+            match self.ask(node, &snapshot.index, state, pace, &stop) {
+                Err(it) if snapshot.has_caused(&it) && !pace.is_over() => pins = false,
+                examined => break examined?,
+            }
         };
-        let examined = match self.question.query() {
-            Some(query) => self.find(node, query, &contents, now_ms, pace)?,
-            None => self.describe(node, &contents, now_ms, pace)?,
-        };
-        drop(contents);
         self.check_copied(node, data, pace).map(|()| examined)
+    }
+
+    fn ask(
+        &self,
+        node: &Node,
+        index: &Index,
+        state: State,
+        pace: &Pace,
+        stop: &dyn Fn() -> bool,
+    ) -> Result<Examined, Interrupt> {
+        self.in_scope(node, state.now_ms, stop, |scope| {
+            match self.question.query() {
+                Some(query) => self.find(query, index, state, scope, pace),
+                None => {
+                    let answer = self.describe(node, index, scope, pace)?;
+                    Ok(Examined::Answered(Found::new(answer, state.seen)))
+                }
+            }
+        })
     }
 
     /// Matches a query, and answers it at once if it needs no documents.
     fn find(
         &self,
-        node: &Node,
         query: &Query,
-        contents: &Contents,
-        now_ms: u64,
+        index: &Index,
+        state: State,
+        scope: &Scope<'_>,
         pace: &Pace,
     ) -> Result<Examined, Interrupt> {
-        let (index, batch, seen) = (&contents.index, contents.applied, contents.seen.clone());
-        pace.allow(index.estimate(query) <= BRIEF_NS)?;
-        let found = self.in_scope(node, now_ms, pace, |scope| match *self.question {
+        pace.allow(!pace.is_brief() || index.estimate(query) <= BRIEF_NS)?;
+        let found = match *self.question {
             Question::Rows(_) if !query.needs_contents() => {
                 (index.answer(query, scope)).map(|(matches, rows)| (matches, Some(rows)))
             }
             _ => index.find(query, scope).map(|matches| (matches, None)),
-        });
+        };
         let (matches, rows) = found.map_err(|error| pace.explain(error))?;
         // Ties can have another order on each node, and all pages of a result must have the same.
         if self.horizon_ms.is_some() && matches.may_cut_ties {
             return Err(CommandError::NotLed.into());
         }
         Ok(match rows {
-            Some(rows) => Examined::Answered(Found::new(Answer::Rows(rows), seen)),
-            None => Examined::Matched(Matched {
-                matches,
-                batch,
-                now_ms,
-                seen,
-            }),
+            Some(rows) => Examined::Answered(Found::new(Answer::Rows(rows), state.seen)),
+            None => Examined::Matched(Matched { matches, state }),
         })
     }
 
@@ -340,12 +363,14 @@ impl Task {
             matched,
             pace,
             omits,
-            seen: matched.seen.clone(),
+            seen: matched.state.seen.clone(),
         };
         let answer = match &*self.question {
             Question::Series(it) => it.load((node, self), &mut loader, data)?,
             _ => self
-                .in_scope(node, matched.now_ms, pace, |scope| loader.load(data, scope))?
+                .in_scope(node, matched.state.now_ms, &|| pace.is_over(), |scope| {
+                    loader.load(data, scope)
+                })?
                 .map(Answer::Rows),
         };
         if omits {
@@ -469,47 +494,40 @@ impl Task {
     fn describe(
         &self,
         node: &Node,
-        contents: &Contents,
-        now_ms: u64,
+        index: &Index,
+        scope: &Scope<'_>,
         pace: &Pace,
-    ) -> Result<Examined, Interrupt> {
-        let index = &contents.index;
+    ) -> Result<Answer, Interrupt> {
         pace.allow(index.len() <= BRIEF_DOCUMENTS)?;
         let mut memory = reservation(node);
-        let answer = self.in_scope(node, now_ms, pace, |scope| {
-            Ok::<_, Interrupt>(match &*self.question {
-                Question::Tags(field) => {
-                    let tags = index.tag_values(field, scope, &mut memory);
-                    Answer::Names(tags.map_err(|error| pace.explain(error))?, memory)
-                }
-                Question::Keys => {
-                    let own = index
-                        .keys()
-                        .filter(|it| self.includes(PartitionId(it.1.partition)));
-                    let names = Vec::from_iter(own.map(|it| it.0.to_vec()));
-                    let bytes = names.iter().map(|it| size_of_val(it) + it.len()).sum();
-                    self.question.reserve(&mut memory, bytes)?;
-                    Answer::Names(names, memory)
-                }
-                Question::Count | Question::Rows(_) | Question::Series(_) => {
-                    let queue = self.index.queue.lock();
-                    let unscanned = queue
-                        .unscanned
-                        .iter()
-                        .filter(|id| self.includes(**id))
-                        .count();
-                    drop(queue);
-                    Answer::Count(Count {
-                        documents: index.count(scope),
-                        unscanned,
-                    })
-                }
-            })
-        })?;
-        Ok(Examined::Answered(Found::new(
-            answer,
-            contents.seen.clone(),
-        )))
+        Ok(match &*self.question {
+            Question::Tags(field) => {
+                let tags = index.tag_values(field, scope, &mut memory);
+                Answer::Names(tags.map_err(|error| pace.explain(error))?, memory)
+            }
+            Question::Keys => {
+                let own = index
+                    .keys()
+                    .filter(|it| self.includes(PartitionId(it.1.partition)));
+                let names = Vec::from_iter(own.map(|it| it.0.to_vec()));
+                let bytes = names.iter().map(|it| size_of_val(it) + it.len()).sum();
+                self.question.reserve(&mut memory, bytes)?;
+                Answer::Names(names, memory)
+            }
+            Question::Count | Question::Rows(_) | Question::Series(_) => {
+                let queue = self.index.queue.lock();
+                let unscanned = queue
+                    .unscanned
+                    .iter()
+                    .filter(|id| self.includes(**id))
+                    .count();
+                drop(queue);
+                Answer::Count(Count {
+                    documents: index.count(scope),
+                    unscanned,
+                })
+            }
+        })
     }
 
     pub fn includes(&self, id: PartitionId) -> bool {
@@ -520,13 +538,13 @@ impl Task {
         &self,
         node: &Node,
         now_ms: u64,
-        pace: &Pace,
+        stop: &dyn Fn() -> bool,
         work: impl FnOnce(&Scope<'_>) -> R,
     ) -> R {
         let includes = |number: u16| self.includes(PartitionId(number));
         let scope = Scope {
             partitions: (self.partitions.is_some()).then_some(&includes as &dyn Fn(u16) -> bool),
-            stop: &|| pace.is_over(),
+            stop,
             alone: self.partitions.is_none(),
             now: now_ms,
             pool: node.engine.working_memory(),

@@ -28,6 +28,7 @@ pub mod query;
 mod question;
 pub mod settings;
 mod skipped;
+mod snapshot;
 pub mod temporary;
 mod usage;
 
