@@ -124,16 +124,23 @@ impl Points {
         let values = self.get(slot);
         match region {
             Region::Range(low, high) => values.iter().any(|value| (low..=high).contains(value)),
-            Region::Circle(circle) => values.chunks_exact(2).any(|pair| {
-                let (south, north) = circle.latitudes();
-                (south..=north).contains(&pair[0])
-                    && circle.center.distance(Point {
-                        latitude: pair[0],
-                        longitude: pair[1],
-                    }) <= circle.meters
-            }),
+            Region::Circle(circle) => has_place_in(values, circle),
         }
     }
+}
+
+/// The band of latitudes spares most places their distance.
+#[inline(never)]
+fn has_place_in(coordinates: &[f64], circle: Circle) -> bool {
+    let (south, north) = circle.latitudes();
+    let mut places = coordinates.as_chunks().0.iter();
+    places.any(|&[latitude, longitude]| {
+        (south..=north).contains(&latitude)
+            && circle.center.distance(Point {
+                latitude,
+                longitude,
+            }) <= circle.meters
+    })
 }
 
 coterie_base::defragment_fields!(Points: by_slot, by_value);

@@ -19,7 +19,7 @@ use crate::meter::Meter;
 use crate::syntax::Proximity;
 
 /// Listing a region's value in the order of writing takes as long as checking this many documents.
-const CHECKS_PER_VALUE: usize = 8;
+const CHECKS_PER_VALUE: usize = 5;
 /// The bytes that filtering needs for a candidate: its score, and its copy or its part of a Bloom filter.
 const CANDIDATE_BYTES: usize = 48;
 
