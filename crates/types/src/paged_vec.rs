@@ -113,10 +113,35 @@ impl<T: Clone, const PAGE_BYTES: usize> IndexMut<usize> for PagedVec<T, PAGE_BYT
     }
 }
 
-/// Moves what the items own. Pages are freed only by copies, and so leave few sparse slabs.
-impl<T: Clone + Defragment, const PAGE_BYTES: usize> Defragment for PagedVec<T, PAGE_BYTES> {
-    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+impl<T: Default, const PAGE_BYTES: usize> PagedVec<T, PAGE_BYTES> {
+    /// Moves its unshared pages out of sparse slabs, but nothing that the items own.
+    #[allow(unsafe_code)]
+    pub fn move_pages(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        defragmenter.each(&mut self.pages, |page, it| {
+            // SAFETY: the items of a page, which is never empty, are in the allocation of its `Arc`.
+            if let Some(items) = Arc::get_mut(page)
+                && unsafe { it.should_move(items.as_ptr().cast(), size_of_val(items)) }
+            {
+                *page = items.iter_mut().map(std::mem::take).collect();
+            }
+            Ok(())
+        })
+    }
+}
+
+impl<T: Clone + Default + Defragment, const PAGE_BYTES: usize> PagedVec<T, PAGE_BYTES> {
+    fn move_items(&mut self, defragmenter: &mut Defragmenter) -> Progress {
         defragmenter.each(0..self.len(), |at, it| self[at].defragment(it))
+    }
+}
+
+impl<T: Clone + Default + Defragment, const PAGE_BYTES: usize> Defragment
+    for PagedVec<T, PAGE_BYTES>
+{
+    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        defragmenter.each([Self::move_pages, Self::move_items], |part, it| {
+            part(self, it)
+        })
     }
 }
 

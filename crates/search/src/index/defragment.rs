@@ -7,7 +7,13 @@ use crate::value::Value;
 
 impl Defragment for Index {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
-        let parts = [move_tables, move_vectors, move_vector_documents];
+        let parts = [
+            move_tables,
+            move_summaries,
+            move_lengths,
+            move_vectors,
+            move_vector_tables,
+        ];
         defragmenter.each(parts, |part, it| part(self, it))
     }
 }
@@ -21,6 +27,14 @@ fn move_tables(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
     ])
 }
 
+fn move_summaries(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    index.summaries.move_pages(defragmenter)
+}
+
+fn move_lengths(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    index.lengths.move_pages(defragmenter)
+}
+
 fn move_vectors(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
     defragmenter.each(index.vectors.values_mut(), |field, it| {
         it.each(field.node_range(), |node, it| {
@@ -31,10 +45,11 @@ fn move_vectors(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress 
     })
 }
 
-fn move_vector_documents(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
-    defragmenter.each(index.vectors.values_mut(), |field, it| {
-        field.document_allocations_mut().defragment(it)
-    })
+fn move_vector_tables(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
+    defragmenter.each(
+        index.vectors.values_mut(),
+        coterie_vector::Index::move_tables,
+    )
 }
 
 coterie_base::defragment_fields!(Record: key, terms, sort_keys);

@@ -370,6 +370,10 @@ impl Dictionary {
         })
     }
 
+    fn move_pages(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        self.terms.move_pages(defragmenter)
+    }
+
     fn move_order(&mut self, defragmenter: &mut Defragmenter) -> Progress {
         self.by_order.defragment(defragmenter)
     }
@@ -377,9 +381,8 @@ impl Dictionary {
 
 impl Defragment for Dictionary {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
-        defragmenter.each([Self::move_terms, Self::move_order], |part, it| {
-            part(self, it)
-        })
+        let parts = [Self::move_pages, Self::move_terms, Self::move_order];
+        defragmenter.each(parts, |part, it| part(self, it))
     }
 }
 

@@ -17,6 +17,7 @@ mod sweep;
 use std::cmp::Ordering;
 
 use coterie_types::PagedVec;
+use coterie_types::defragment::{Defragmenter, Progress};
 
 use crate::kernel;
 pub use exchange::Layers;
@@ -169,6 +170,10 @@ impl Graph {
             cursor: None,
             heap_size: 0,
         }
+    }
+
+    pub fn move_pages(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        self.links.move_pages(defragmenter)
     }
 
     pub fn allocations_mut(&mut self, node: Node) -> Option<LinkAllocations<'_>> {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use coterie_types::CowMap;
+use coterie_types::defragment::{Defragment, Defragmenter, Progress};
 
 use super::Index;
 use crate::graph::{LinkAllocations, Node};
@@ -21,7 +21,13 @@ impl Index {
         self.graph.allocations_mut(node)
     }
 
-    pub fn document_allocations_mut(&mut self) -> &mut CowMap<u32, Box<[Node]>> {
-        &mut self.documents
+    /// Moves all but the allocations of single nodes.
+    pub fn move_tables(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        let parts: [fn(&mut Index, &mut Defragmenter) -> Progress; 3] = [
+            |index, it| index.documents.defragment(it),
+            |index, it| index.storage.move_pages(it),
+            |index, it| index.graph.move_pages(it),
+        ];
+        defragmenter.each(parts, |part, it| part(self, it))
     }
 }

@@ -1,6 +1,7 @@
 //! The vectors of an index, by node.
 
 use coterie_types::PagedVec;
+use coterie_types::defragment::{Defragmenter, Progress};
 
 use crate::graph::{Distances, Node, Vectors};
 use crate::space::{Space, Vector};
@@ -59,6 +60,10 @@ impl Storage {
 
     pub fn get(&self, node: Node) -> Option<&Slot> {
         self.slots.get(node as usize)?.as_ref()
+    }
+
+    pub fn move_pages(&mut self, defragmenter: &mut Defragmenter) -> Progress {
+        self.slots.move_pages(defragmenter)
     }
 
     pub fn allocation_mut(&mut self, node: Node) -> Option<&mut Box<[u8]>> {
