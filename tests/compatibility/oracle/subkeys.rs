@@ -75,3 +75,21 @@ fn fuzz_with_a_subscriber_at_another_node() {
     let cluster = small_cluster();
     compare("hSIV", |node| cluster.client(node));
 }
+
+#[test]
+fn a_partition_without_changes_sends_its_events() {
+    let (cluster, oracle) = (small_cluster(), Server::redis_8());
+    let clients = || [0, 1].map(|node| cluster.client(node));
+    for mut client in clients()
+        .into_iter()
+        .chain([cluster.client(2), oracle.connect()])
+    {
+        client.expect_ok("CONFIG SET notify-keyspace-events hSIV");
+    }
+    let [one, two] = ["one", "two"].map(|key| format!("HSETEX {key} EXAT 1 FIELDS 1 a 1"));
+    for writes in [["HSET one a 1", &two], [&one, "HSET two a 1"], [&one, &two]] {
+        let lines = ["MULTI", writes[0], writes[1], "EXEC"].map(String::from);
+        let expected = messages([oracle.connect(), oracle.connect()], &lines);
+        assert_eq!(messages(clients(), &lines), expected, "{writes:?}");
+    }
+}

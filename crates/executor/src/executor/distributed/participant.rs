@@ -13,6 +13,7 @@ use super::phases;
 use super::tentative::{Tentative, invoke, keys_of};
 use crate::executor::working_memory::reserve;
 use crate::executor::{Call, CommandError, CommandResult, reply_limit, table};
+use crate::store::events::EventClasses;
 use crate::store::intents::status::{Instruction, Status};
 use crate::store::intents::{Changes, Intent, Intents, KeySet, Phase};
 
@@ -190,7 +191,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
         added_bytes = append(intent, done.changes);
         intent.events.extend(done.events);
     }
-    let (has_changes, node) = (!intent.changes.is_empty(), call.node);
+    let (has_changes, node) = (must_commit(intent), call.node);
     intents(call)?.reserve(id, node.engine.working_memory(), staged_bytes);
     Ok(Stepped::Done {
         token: next,
@@ -198,6 +199,11 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
         added_bytes,
         outputs: done.outputs,
     })
+}
+
+/// A write can leave its key as it was and still cause events, as `HSETEX` with a past time does. A release would drop those.
+fn must_commit(intent: &Intent) -> bool {
+    !intent.changes.is_empty() || (intent.events.iter()).any(|it| it.class != EventClasses::EXPIRED)
 }
 
 /// Returns the size of an intent with further changes, unless that exceeds the whole pool. A step has found room for its
