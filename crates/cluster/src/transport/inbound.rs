@@ -118,6 +118,7 @@ impl Inbound {
     }
 
     /// The same, with the service of the call in its header. That only tells the dialler's counters what the reply is for.
+    #[doc(hidden)]
     pub fn reply_in(&self, service: Service, call: CallId, body: &[u8]) {
         self.queue(Kind::Reply, service as u8, call, body);
     }
