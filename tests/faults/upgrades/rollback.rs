@@ -159,12 +159,12 @@ fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request
         info.contains(FINALIZED).then_some(()).ok_or(info)
     });
     load.advance();
+    cluster.wait_until_settled(6);
     assert_eq!(holders(&cluster), before);
-    assert!(
-        cluster
-            .operate(0, &["cluster", "status"])
-            .contains("would merge")
-    );
+    // The last release places partitions by the random ids of the nodes, and now and then makes few sets.
+    let is_scattered = BTreeSet::from_iter(&before).len() > 6;
+    let status = cluster.operate(0, &["cluster", "status"]);
+    assert_eq!(status.contains("would merge"), is_scattered, "{status}");
 
     cluster.operate(0, &["cluster", "layout", "sharded"]);
     cluster.wait_until_settled(6);
