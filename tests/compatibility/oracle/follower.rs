@@ -18,7 +18,10 @@ fn all_scripts_agree() {
 fn a_follower_differs_from_one_redis_as_documented() {
     let server = Server::follower();
     let mut client = server.connect();
-    for line in ["SET k v", "MULTI", "WAIT 0 0", "WAIT 1 0", "WAIT x 0"] {
+    // A follower can reply to a write before the leader has its acknowledgement, and a transaction does not wait for that.
+    client.expect_ok("SET k v");
+    assert_eq!(client.run("WAIT 1 0"), Reply::Integer(1));
+    for line in ["MULTI", "WAIT 0 0", "WAIT 1 0", "WAIT x 0"] {
         client.run(line);
     }
     let waits = client.run("EXEC").items();
