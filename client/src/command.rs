@@ -204,9 +204,14 @@ const COUNTED_SECOND: &[&str] = &[
 /// any key.
 pub fn first_key(request: Request<'_>) -> Option<&[u8]> {
     let name = request.name();
-    // The first argument of a search command is an index.
-    if name.get(..3).is_some_and(|it| is_one_of(it, &["FT."])) {
-        return is_one_of(name, &["FT.DEL", "FT.GET", "FT.MGET"]).then(|| request.get(2))?;
+    let begins_with = |head: &str| {
+        name.get(..head.len())
+            .is_some_and(|it| is_one_of(it, &[head]))
+    };
+    // The first argument of a search command is an index or a dictionary, except in those on suggestions.
+    if begins_with("FT.") && !begins_with("FT.SUG") {
+        return is_one_of(name, &["FT.ADD", "FT.DEL", "FT.GET", "FT.MGET"])
+            .then(|| request.get(2))?;
     }
     let row = FIRST_KEYS.iter().find(|(_, names)| is_one_of(name, names));
     match row.map_or(FirstKey::At(1), |(first, _)| *first) {
@@ -283,13 +288,19 @@ const READS: &[&str] = &[
     "FCALL_RO",
     "FT.AGGREGATE",
     "FT.ALIASLIST",
+    "FT.DICTDUMP",
     "FT.EXPLAIN",
     "FT.EXPLAINCLI",
     "FT.GET",
     "FT.HYBRID",
     "FT.INFO",
     "FT.MGET",
+    "FT.PROFILE",
     "FT.SEARCH",
+    "FT.SPELLCHECK",
+    "FT.SUGGET",
+    "FT.SUGLEN",
+    "FT.SYNDUMP",
     "FT.TAGVALS",
     "FT._LIST",
     "GEODIST",

@@ -4,7 +4,7 @@ use coterie_json::{Array, Node};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::content::{Content, Form, Selector};
-use crate::definition::{Definition, Field, FilterInput, Kind, Source};
+use crate::definition::{Definition, Field, Filter, FilterInput, Kind, Source};
 use crate::error::{Error, Result};
 use crate::reader::Reader;
 use crate::value::Value;
@@ -186,7 +186,9 @@ impl Definition {
 
     /// Fails only with [`Error::Exhausted`].
     fn copy(&self, key: &[u8], reader: &Reader<'_>) -> Result<Option<Extract>> {
-        if !self.admits(key, reader)? {
+        if let Some(filter) = &self.filter
+            && !filter.admits(key, reader)?
+        {
             return Ok(None);
         }
         let mut extract = Extract { bytes: Vec::new() };
@@ -205,20 +207,19 @@ impl Definition {
         }
         Ok(Some(extract))
     }
+}
 
-    /// Evaluates `FILTER`. An error in the expression, such as a missing field, rejects the document.
-    fn admits(&self, key: &[u8], reader: &Reader<'_>) -> Result<bool> {
-        let Some(filter) = &self.filter else {
-            return Ok(true);
-        };
+impl Filter {
+    /// Evaluates it. An error in the expression, such as a missing field, rejects the document.
+    pub(crate) fn admits(&self, key: &[u8], reader: &Reader<'_>) -> Result<bool> {
         let load = |input: &FilterInput| match input {
             FilterInput::Key => reader
                 .spend(key.len() / 16)
                 .map(|()| Some(Value::text(key))),
             FilterInput::Value(selector) => reader.load(selector, Form::Typed),
         };
-        let row = filter.inputs.iter().map(load).collect::<Result<Vec<_>>>()?;
-        match reader.evaluate(&filter.expression, &row) {
+        let row = self.inputs.iter().map(load).collect::<Result<Vec<_>>>()?;
+        match reader.evaluate(&self.expression, &row) {
             Err(Error::Exhausted) => Err(Error::Exhausted),
             outcome => Ok(outcome.is_ok_and(|value| value.is_true())),
         }

@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod addition;
 mod analyze;
 mod args;
 mod content;
@@ -21,9 +22,14 @@ mod index;
 mod matching;
 mod meter;
 mod pattern;
+mod phonetic;
 mod pipeline;
 mod query;
 mod reader;
+mod report;
+mod spelling;
+pub mod suggestions;
+mod synonyms;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -31,15 +37,18 @@ mod text;
 mod unicode;
 mod value;
 
+pub use addition::{Addition, IfPresent};
 pub use analyze::Analyzed;
 pub use content::{Content, HashFields};
 pub use definition::{Definition, InfoValue, Source};
 pub use error::Error;
 pub use extract::Extract;
 pub use index::{Index, LoadError, Loader, Saved, Saver, Stamp, Status};
-pub use matching::{Hit, Matches, Scope};
+pub use matching::{Hit, Matches, Profile, Profiling, Scope};
 pub use pipeline::{Partial, Results, Rows};
 pub use query::{Command, CursorOptions, Query, Settings};
+pub use spelling::{Corrections, SpellCheck};
+pub use synonyms::Synonyms;
 
 /// The deepest nesting of queries and expressions.
 const DEPTH_MAX: usize = 128;

@@ -176,6 +176,16 @@ pub(crate) fn lower(text: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Returns a text in the form in which words are compared.
+pub(crate) fn folded(text: &[u8]) -> Vec<u8> {
+    beyond_ascii(text).map_or_else(|| lower(text), |it| unicode::fold(it).into_bytes())
+}
+
+/// Returns whether a term is a word, and not a [token](Role::Token).
+pub(crate) fn is_word(term: &[u8]) -> bool {
+    beyond_ascii(term).is_none_or(|it| words(it, &NO_STOP_WORDS).any(|(_, word, _)| word == term))
+}
+
 /// The part that a term has in its text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {

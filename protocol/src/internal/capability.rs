@@ -92,6 +92,8 @@ capabilities! {
     ParallelCommits = 19,
     /// The answers to a search carry their best score, by which the client's node normalizes all.
     GlobalScoreNorm = 19,
+    /// Suggestions, synonyms, dictionaries and phonetic fields, and the questions about spelling and profiles.
+    Lexicon = 19,
 }
 
 impl Capability {

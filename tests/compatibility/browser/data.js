@@ -240,6 +240,15 @@ async function sketches(page) {
   await picture(page, "data-sketch");
 }
 
+async function suggestions(page) {
+  await save(page, "New key", { Key: "titles", Type: "suggestions", Suggestion: MARKUP });
+  await sees(page, "#value td", MARKUP);
+  await save(page, "Add suggestion", { Suggestion: "Refunds" });
+  await sees(page, "#value", "2 suggestions");
+  await enter(page, "Prefix", "ref");
+  await sees(page, "#value tbody tr:only-child", "Refunds");
+}
+
 async function restrictions(page, open) {
   await server(`ACL SETUSER reader on >${password} ~user:* +@read -memory -coterie.watch`);
   const reader = await open(keyView("user:ada"), "reader");
@@ -360,5 +369,5 @@ async function failover(page) {
 await visit(async (open) => {
   const page = await open("data");
   const types = [keysAndStrings, hashesAndLists, setsAndArrays, streams, documents, largeElements, seriesAndVectors, sketches];
-  for (const step of [...types, restrictions, largeData, liveChanges, failover]) await step(page, open);
+  for (const step of [...types, suggestions, restrictions, largeData, liveChanges, failover]) await step(page, open);
 });

@@ -12,7 +12,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "Nodes, backups and watchers use them, and have their own tests of memory.",
     ),
     (
-        "function|* item.function|* ft.create ft.alter ft.drop* ft.alias* ft._*",
+        "function|* item.function|* ft.create ft.alter ft.drop* ft.alias* ft._* ft.syn* ft.dict*",
         "They manage definitions, which all nodes agree on.",
     ),
     (

@@ -215,3 +215,72 @@ fn an_import_protects_an_index_that_lacks_keys_at_its_source() {
         assert_protected(&mut client, skips);
     }
 }
+
+/// Starts a Redis whose index has synonyms and a phonetic field, and whose snapshot has the dictionary `brands`.
+fn redis_with_lexicon() -> (Source, Vec<u8>) {
+    let words = b"\x02\x01\x05\x07brands\0\x02\x01\x05\x05acme\0\x04\0\0\0\0\0\0\xf0\x3f";
+    let snapshot = snapshot_with("scdtype00", words);
+    let source = Source::start(&snapshot);
+    let info = "[ index_name idx index_definition [ key_type HASH prefixes [ doc: ] ] attributes [
+        [ identifier t attribute t type TEXT WEIGHT 1 NOSTEM ] [ identifier u attribute u-1 type TEXT WEIGHT 1 SORTABLE ] ] num_docs :1 ]";
+    for (command, reply) in [
+        ("INFO server", "redis_version:8.10.0"),
+        ("FT._LIST", "[ idx ]"),
+        ("FT.INFO idx", info),
+        ("FT.SYNDUMP idx", "[ red [ warm ] crimson [ warm ] ]"),
+        ("FT.EXPLAIN idx @t:kash", "@t:kash"),
+        (r"FT.EXPLAIN idx @u\-1:kash", "@u-1:<KX(expanded)"),
+        ("FT.DICTDUMP brands", "[ acme ]"),
+        ("FT.DICTDUMP none", "[ ]"),
+    ] {
+        source.answer(&format!("0 {command}"), reply);
+    }
+    (source, snapshot)
+}
+
+#[track_caller]
+fn has_lexicon(client: &mut Connection) {
+    for (query, count) in [("crimson", "1"), ("knew", "1"), ("blew", "0")] {
+        assert_eq!(
+            run(client, &[&format!("FT.SEARCH idx {query} LIMIT 0 0")]),
+            count,
+            "{query}"
+        );
+    }
+    assert_eq!(run(client, &["FT.DICTDUMP brands"]), "acme");
+}
+
+#[test]
+fn a_replica_of_redis_gets_synonyms_dictionaries_and_phonetic_fields() {
+    let ((source, _), (_server, mut client)) = (redis_with_lexicon(), server());
+    source.attach(&mut client);
+    has_lexicon(&mut client);
+    source.send(&encode(&[
+        "_FT.SYNUPDATE idx warm scarlet",
+        "FT.DICTADD brands apex",
+        "FT.SUGADD titles Red 1",
+    ]));
+    assert_eq!(run(&mut client, &["FT.SEARCH idx scarlet LIMIT 0 0"]), "1");
+    assert_eq!(run(&mut client, &["FT.DICTDUMP brands"]), "acme apex");
+    assert_eq!(run(&mut client, &["FT.SUGGET titles r"]), "Red");
+}
+
+#[test]
+fn an_import_gets_them_too_and_warns_of_dictionaries_that_are_not_named() {
+    let ((source, snapshot), (target, mut client)) = (redis_with_lexicon(), server());
+    let from = format!(" --indexes-from 127.0.0.1:{}", source.port);
+    let error = import(&target, &snapshot, &format!("{from} --dictionary none")).unwrap_err();
+    has(&error, "no dictionary none");
+    let output = import(&target, &snapshot, &format!("{from} --dictionary brands")).unwrap();
+    assert!(!output.contains("scdtype00"), "{output}");
+    has_lexicon(&mut client);
+    has(
+        &import(&server().0, &snapshot, &from).unwrap(),
+        "--dictionary",
+    );
+    source.answer("0 FT.EXPLAIN idx @t:kash", "-NOPERM");
+    has(
+        &import(&server().0, &snapshot, &from).unwrap_err(),
+        "FT.EXPLAIN idx",
+    );
+}

@@ -110,6 +110,16 @@ fn a_cursor_returns_each_row_once() {
     }
     assert_eq!(rows, Vec::from_iter((0..25).map(|it| format!("n {it}"))));
 
+    // node-redis expects the cursor to outlast a full page.
+    let id = client
+        .run("FT.AGGREGATE idx word7 WITHCURSOR COUNT 1")
+        .items()[1]
+        .text();
+    assert_eq!(
+        flat(&client.run(&format!("FT.CURSOR READ idx {id}"))),
+        "0 0"
+    );
+
     let id = client.run(open).items()[1].text();
     client.expect_ok(&format!("FT.CURSOR DEL idx {id}"));
     refuses(
@@ -150,7 +160,7 @@ fn clients_see_the_module_its_settings_and_what_it_lacks() {
     refuses(&mut client, "FT.CONFIG SET GCSCANSIZE 1", "Invalid option");
     refuses(
         &mut client,
-        "FT.SUGADD words word 1",
-        "FT.SUGADD is not supported",
+        "FT.CREATE shapes SCHEMA area GEOSHAPE",
+        "GEOSHAPE is not supported",
     );
 }

@@ -11,6 +11,7 @@ mod doctor;
 mod failover;
 mod items;
 mod legacy;
+mod lexicon;
 mod limits;
 mod memory;
 mod queued;

@@ -179,7 +179,7 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
 /// Writes the commands that create the indexes to a second file, if there are any and the user may ask for them.
 fn write_indexes(arguments: &Arguments) -> Result<Option<PathBuf>, ExportError> {
     let mut client = Client::connect(&arguments.target)?;
-    let catalog = match indexes::ask(&mut client) {
+    let mut metadata = match indexes::ask(&mut client) {
         Err(ClientError::Refused(error)) => {
             eprintln!(
                 "Any indexes were left out, since COTERIE.BACKUP INDEXES was refused: {error}"
@@ -188,15 +188,16 @@ fn write_indexes(arguments: &Arguments) -> Result<Option<PathBuf>, ExportError> 
         }
         bytes => indexes::decode(&bytes?).ok_or_else(|| client.unexpected())?,
     };
-    for warning in warnings(&Default::default(), &catalog) {
+    for warning in warnings(&Default::default(), &metadata.catalog) {
         eprintln!("{warning}");
     }
-    let catalog = portable(&catalog);
-    if !catalog.has_any(None) {
+    metadata.catalog = portable(&metadata.catalog).into();
+    metadata.drop_unused_synonyms();
+    if !metadata.has_any(None) {
         return Ok(None);
     }
     let path = arguments.file.with_added_extension("indexes");
-    match fs::write(&path, indexes::as_commands(&catalog)) {
+    match fs::write(&path, indexes::as_commands(&metadata)) {
         Ok(()) => Ok(Some(path)),
         Err(source) => Err(ExportError::File { path, source }),
     }

@@ -4,5 +4,7 @@
 pub fn register_types() {
     #[cfg(feature = "json")]
     crate::store::module::register(&coterie_json::JsonType);
+    #[cfg(feature = "search")]
+    crate::store::module::register(&coterie_search::suggestions::SuggestionsType);
     coterie_modules::modules::types().for_each(crate::store::module::register);
 }

@@ -1,14 +1,18 @@
 //! Table of the search commands.
 
 use coterie_indexes::indexes::manage::{self, IfDone};
-use coterie_indexes::indexes::{cluster, cursors, info, legacy, query, settings, temporary};
+use coterie_indexes::indexes::{
+    cluster, cursors, info, legacy, lexicon, profile, query, settings, temporary,
+};
+use coterie_modules::modules::host;
+use coterie_search::suggestions::commands as suggestions;
 
 use crate::commands::help::help;
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
     Secrets,
 };
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::executor::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::redis_replication::inbound;
 
 type Read = fn(&mut Control<'_, '_>) -> Result<Deferred, CommandError>;
@@ -20,9 +24,14 @@ const ALIAS: Argument = Argument::new("alias", "string");
 const CURSOR: Argument = Argument::new("cursor", "integer");
 const OPTIONS: Argument = Argument::new("option", "string").flagged(&["optional", "multiple"]);
 const FIELDS: Argument = Argument::new("field", "string").flagged(&["multiple"]);
+const WORDS: Argument = Argument::new("word", "string").flagged(&["multiple"]);
+const DICTIONARY: Argument = Argument::new("dictionary", "string");
+const STRING: Argument = Argument::new("string", "string");
+const SCORE: Argument = Argument::new("score", "double");
 const QUERY: &[Argument] = &[INDEX, Argument::new("query", "string"), OPTIONS];
 
 const READS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+const GROWS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const READS_VALUES: Flags = Flags::READONLY.union(Flags::WHOLE_VALUES);
 
 const CURSOR_HELP: &[&str] = &[
@@ -106,17 +115,20 @@ const fn container(
     spec
 }
 
-const fn unsupported(name: &'static str) -> CommandSpec {
-    let head: Head = (name, -1, "Always an error: it is not supported.", &[]);
-    command(head, Handler::Control(refuse), Flags::empty())
-}
-
-fn refuse(call: &mut Control<'_, '_>) -> CommandResult {
-    Err(CommandError::quoting(
-        "ERR ",
-        &call.request.name().to_ascii_uppercase(),
-        " is not supported: this server has no suggestions, spelling, synonyms or profiling",
-    ))
+/// A command on the suggestions in a key.
+const fn on_suggestions(
+    head: Head,
+    handler: fn(&mut Call<'_, '_>) -> CommandResult,
+    flags: Flags,
+) -> CommandSpec {
+    const CHANGES: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+    let mut spec = command(head, Handler::Data(handler), flags);
+    spec.keys = Keys::FIRST;
+    spec.key_specs = match flags.contains(Flags::WRITE) {
+        true => const { &[KeySpec::first(CHANGES)] },
+        false => const { &[KeySpec::first(READS)] },
+    };
+    spec
 }
 
 #[rustfmt::skip]
@@ -164,20 +176,21 @@ pub static COMMANDS: &[CommandSpec] = &[
         ..command(("ft.del", -3, "Deletes a document of an index.", &[INDEX, KEY, Argument::word("dd", "DD").optional()]), Handler::Data(legacy::delete), Flags::WRITE)
     },
     CommandSpec {
-        handler: Handler::Control(|_| Err(CommandError::line("ERR FT.ADD is not supported: write the document with HSET"))),
-        ..unsupported("ft.add")
+        keys: Keys::SECOND,
+        key_specs: &[KeySpec::range(KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE), 2, 0, 1)],
+        ..command(("ft.add", -5, "Writes a hash of an index.", &[INDEX, KEY, SCORE, OPTIONS, FIELDS.after("FIELDS")]), Handler::Data(legacy::add), GROWS.union(Flags::WHOLE_VALUES))
     },
-    unsupported("ft.dictadd"),
-    unsupported("ft.dictdel"),
-    unsupported("ft.dictdump"),
-    unsupported("ft.profile"),
-    unsupported("ft.spellcheck"),
-    unsupported("ft.sugadd"),
-    unsupported("ft.sugdel"),
-    unsupported("ft.sugget"),
-    unsupported("ft.suglen"),
-    unsupported("ft.syndump"),
-    unsupported("ft.synupdate"),
+    change(("ft.synupdate", -4, "Adds words to a group of synonyms.", &[INDEX, Argument::new("group", "string"), Argument::word("skipinitialscan", "SKIPINITIALSCAN").optional(), WORDS]), lexicon::add_synonyms),
+    local(("ft.syndump", 2, "Returns the synonyms of an index, each with its groups.", &[INDEX]), lexicon::dump_synonyms),
+    read(("ft.spellcheck", -3, "Suggests corrections for the words of a query that an index lacks.", QUERY), query::check_spelling),
+    change(("ft.dictadd", -3, "Adds words to a spelling dictionary.", &[DICTIONARY, WORDS]), lexicon::add_words),
+    change(("ft.dictdel", -3, "Removes words from a spelling dictionary.", &[DICTIONARY, WORDS]), lexicon::delete_words),
+    local(("ft.dictdump", 2, "Returns the words of a spelling dictionary.", &[DICTIONARY]), lexicon::dump_words),
+    on_suggestions(("ft.sugadd", -4, "Adds a suggestion for autocompletion.", &[KEY, STRING, SCORE, Argument::word("incr", "INCR").optional(), Argument::new("payload", "string").after("PAYLOAD").optional()]), |it| host::run(it, suggestions::add), GROWS),
+    on_suggestions(("ft.sugget", -3, "Returns the best suggestions for a prefix.", &[KEY, Argument::new("prefix", "string"), OPTIONS]), |it| host::run(it, suggestions::get), Flags::READONLY),
+    on_suggestions(("ft.sugdel", 3, "Removes a suggestion.", &[KEY, STRING]), |it| host::run(it, suggestions::delete), Flags::WRITE),
+    on_suggestions(("ft.suglen", 2, "Counts the suggestions in a key.", &[KEY]), |it| host::run(it, suggestions::count), Flags::READONLY),
+    read(("ft.profile", -5, "Runs a query, and returns the times of its parts.", &[INDEX, Argument::new("command", "string"), Argument::word("limited", "LIMITED").optional(), Argument::new("query", "string").after("QUERY"), OPTIONS]), profile::profile),
     command(
         (inbound::indexes::ADOPT, -2, "Creates an index that a replication source has described.", &[]),
         Handler::Agreed(manage::adopt),

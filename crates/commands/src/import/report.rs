@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::rdb::file::Item;
-use crate::redis_replication::definitions::is_of_search;
+use crate::redis_replication::definitions::{DICTIONARIES, is_of_search};
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;
@@ -79,7 +79,14 @@ impl Report {
         if !self.left_out.is_empty() {
             warnings.push(format!("Skipped:\n{}", self.unsupported()));
         }
+        if self.modules.contains(DICTIONARIES) {
+            warnings.push(format!(
+                "Spelling dictionaries ({DICTIONARIES}) can't be read from files. Repeat FT.DICTADD for any, or copy them \
+                 from a running server with coterie-ctl import --indexes-from and --dictionary."
+            ));
+        }
         let modules = self.modules.iter().map(String::as_str);
+        let modules = modules.filter(|it| *it != DICTIONARIES);
         let (search, others): (Vec<_>, Vec<_>) = modules.partition(|it| is_of_search(it));
         if !search.is_empty() {
             warnings.push(format!(

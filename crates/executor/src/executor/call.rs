@@ -177,7 +177,18 @@ impl Call<'_, '_> {
         }
     }
 
-    /// Like [`Call::allow_modules`], and also fails if the database could lose a part of such a value in a merge (K6).
+    /// Like [`Call::allow_modules`], and also fails if a node may still go back to a version without this type.
+    #[doc(hidden)]
+    pub fn allow_format(&self, tag: Tag) -> CommandResult {
+        match tag.data_type().and_then(|it| it.capability()) {
+            Some(capability) if !self.node.may_write(capability) => Err(CommandError::line(
+                "ERR The previous version lacks this data type. Finalize the upgrade first",
+            )),
+            _ => self.allow_modules(),
+        }
+    }
+
+    /// Like [`Call::allow_format`], and also fails if the database could lose a part of such a value in a merge (K6).
     #[inline]
     pub fn allow_type(&self, tag: Tag) -> CommandResult {
         if self.transaction.is_replicated()
@@ -187,7 +198,7 @@ impl Call<'_, '_> {
                 "ERR An eventually consistent database can't merge this data type. Write it to a linearizable database.",
             ));
         }
-        self.allow_modules()
+        self.allow_format(tag)
     }
 
     /// Locks and loads linked keys, before anything is changed.

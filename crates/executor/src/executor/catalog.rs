@@ -1,4 +1,4 @@
-//! Changes the catalog of indexes, which is an agreed value.
+//! Changes the catalog of indexes and their lexicon, which are one agreed value.
 
 use std::sync::Arc;
 
@@ -11,34 +11,35 @@ use super::spec::{CommandSpec, Parts};
 use super::{CommandError, CommandResult, Deferred, consensus, execute_one};
 use crate::node::Node;
 use crate::node::agreed_value::{AgreedValue, Importance};
-use crate::node::indexes::Catalog;
+use crate::node::indexes::SearchMetadata;
 
-/// Largest size of the catalog, which must fit in one amendment.
+/// Largest size of both, which must fit in one amendment.
 const BYTES_MAX: usize = 1 << 20;
 
-pub const CATALOG: AgreedValue<Catalog> = AgreedValue {
+pub const CATALOG: AgreedValue<SearchMetadata> = AgreedValue {
     name: "indexes",
     importance: Importance::Needed,
-    if_damaged: "Delete it and create the indexes again; the documents are not affected",
+    if_damaged: "Delete it and create the indexes again, with any synonyms and dictionaries; the documents are not affected",
     predates_checksum: false,
     side_file: None,
-    encode: Catalog::encode,
-    decode: Catalog::decode,
-    current: |node| Catalog::clone(&node.indexes.catalog()),
-    apply: Node::put_catalog,
+    encode: SearchMetadata::encode,
+    decode: SearchMetadata::decode,
+    current: |node| node.indexes.metadata(),
+    apply: Node::put_search_metadata,
 };
 
-/// Changes the catalog as [`consensus::change`] does, unless it would grow too large.
+/// Changes them as [`consensus::change`] does, unless they would grow too large. Synonyms end with their index.
 pub async fn change(
     node: &Arc<Node>,
-    edit: impl Fn(&Node, &mut Catalog) -> CommandResult,
+    edit: impl Fn(&Node, &mut SearchMetadata) -> CommandResult,
 ) -> CommandResult {
-    let edit = |catalog: &mut Catalog| {
-        edit(node, catalog)?;
-        match catalog.encode().len() <= BYTES_MAX {
+    let edit = |metadata: &mut SearchMetadata| {
+        edit(node, metadata)?;
+        metadata.drop_unused_synonyms();
+        match metadata.encode().len() <= BYTES_MAX {
             true => Ok(()),
             false => Err(CommandError::err(format_args!(
-                "The definitions and aliases of all indexes are limited to {} MiB",
+                "The definitions, aliases and synonyms of all indexes and the dictionaries are limited to {} MiB",
                 BYTES_MAX >> 20
             ))),
         }
@@ -47,7 +48,7 @@ pub async fn change(
     Ok(())
 }
 
-/// Executes a client's flush of databases that have indexes, and then drops those. Returns `None` for any other request.
+/// Executes a client's flush of databases that have indexes or dictionaries, and then drops those. Returns `None` for any other request.
 #[cold]
 pub(super) fn flush(
     node: &Arc<Node>,
@@ -60,7 +61,7 @@ pub(super) fn flush(
     };
     let database = (!everything).then_some(session.origin.database);
     let is_part = session.origin.forwarded || session.request.keeps_indexes;
-    if is_part || !node.indexes.catalog().has_any(database) {
+    if is_part || !node.indexes.metadata().has_any(database) {
         return None;
     }
     let (node, request) = (node.clone(), OwnedRequest::from(request));
@@ -80,8 +81,10 @@ async fn flush_and_drop(
     if Status::of(&reply) != Status::Applied {
         return reply;
     }
-    let drop_all = move |node: &Node, catalog: &mut Catalog| {
-        catalog.retain(|other, _| database.is_some_and(|it| it != other));
+    let drop_all = move |node: &Node, metadata: &mut SearchMetadata| {
+        let stays = |other| database.is_some_and(|it| it != other);
+        metadata.catalog_mut().retain(|other, _| stays(other));
+        (metadata.lexicon_mut().dictionaries).retain(|name, _| stays(name.0));
         check_primary(node)
     };
     match change(&node, drop_all).await {

@@ -20,6 +20,9 @@ const INDEX_CHANGES: &[(&str, &str)] = &[
     ("FT.ALIASDEL", "FT._ALIASDELIFX"),
     ("FT._ALIASDELIFX", "FT._ALIASDELIFX"),
     ("FT.ALIASUPDATE", "FT.ALIASUPDATE"),
+    ("FT.SYNUPDATE", "FT.SYNUPDATE"),
+    ("FT.DICTADD", "FT.DICTADD"),
+    ("FT.DICTDEL", "FT.DICTDEL"),
 ];
 
 /// Redis sends the commands of its search module with or without a leading underscore.

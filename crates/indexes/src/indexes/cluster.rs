@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::live::LiveIndex;
 use super::local::{CHANGED, Found, Task};
 use super::pace::{Interrupt, Pace};
-use super::question::{Answer, Answers, Question};
+use super::question::{Answer, Answers, Question, settings};
 use super::{Search, labels, refusal, reservation};
 use crate::aside::aside;
 use crate::executor::forward::scatter::everywhere_within;
@@ -49,9 +49,9 @@ pub async fn parse(
     index: &LiveIndex,
     words: Arc<OwnedRequest>,
 ) -> Result<Arc<Question>, CommandError> {
-    let (definition, config) = (index.definition.clone(), node.config.load_full());
+    let (definition, settings) = (index.definition.clone(), settings(node, index));
     let is_long = words.allocated_bytes() > BRIEF_BYTES;
-    let parse = move || Question::parse(words.request(), &definition, &config).map(Arc::new);
+    let parse = move || Question::parse(words.request(), &definition, settings).map(Arc::new);
     if is_long { aside(parse).await } else { parse() }
 }
 

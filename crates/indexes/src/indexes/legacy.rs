@@ -1,12 +1,74 @@
-//! `FT.GET`, `FT.MGET` and `FT.DEL`, which date from when indexes stored their documents. They are commands on keys.
+//! `FT.ADD`, `FT.GET`, `FT.MGET` and `FT.DEL`, which date from when indexes stored their documents. They are commands on keys.
 
-use coterie_search::{Content, Definition, Source};
+use coterie_search::{Addition, Content, Definition, IfPresent, Source};
 
 use super::document::{has_type, with_content};
-use super::find;
+use super::{find, refusal};
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::store::Kind;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+
+/// `FT.ADD index key score [option …] FIELDS field value …`
+pub fn add(call: &mut Call<'_, '_>) -> CommandResult {
+    let index = find(call.node, call.database, call.request.arg(1))?;
+    let (key, arguments) = (
+        call.request.arg(2),
+        Vec::from_iter(call.request.iter().skip(3)),
+    );
+    let addition = Addition::parse(&arguments, &index.definition).map_err(refusal)?;
+    if !index.definition.covers(key) {
+        return Err(CommandError::line("ERR The key has no prefix of the index"));
+    }
+    let now_ms = call.transaction.now_ms();
+    let entry = call.transaction.get(call.database, key);
+    if entry.is_some_and(|it| !has_type(it, Source::Hash)) {
+        return Err(CommandError::WrongType);
+    }
+    let may_change = |entry| {
+        with_content(entry, Source::Hash, now_ms, |it| {
+            addition.may_change(key, it)
+        })
+    };
+    let may_change = entry.and_then(may_change).transpose().map_err(refusal)?;
+    match may_change {
+        None if !addition.creates => return Err(CommandError::line("Document does not exist")),
+        Some(_) if addition.if_present == IfPresent::Fail => {
+            return Err(CommandError::line("Document already exists"));
+        }
+        Some(false) => call.reply.simple("NOADD"),
+        None | Some(true) => {
+            let deletes = may_change.is_some() && addition.if_present == IfPresent::Replace;
+            write_fields(call, key, &addition.fields, deletes)?;
+            call.reply.ok();
+        }
+    }
+    Ok(())
+}
+
+/// Sets fields of a hash, after deleting it if it `deletes`.
+fn write_fields(
+    call: &mut Call<'_, '_>,
+    key: &[u8],
+    fields: &[(&[u8], &[u8])],
+    deletes: bool,
+) -> CommandResult {
+    let sets = fields.iter().map(|&(element, value)| Effect::ElementSet {
+        kind: Kind::Hash,
+        key,
+        element,
+        value,
+    });
+    let deletion = deletes.then_some(Effect::Delete { key });
+    let effects = Vec::from_iter(deletion.into_iter().chain(sets));
+    call.reserve(&effects, 0)?;
+    call.transaction.apply_all(call.database, &effects);
+    if deletes {
+        call.notify(EventClasses::GENERIC, "del", key);
+    }
+    call.notify_fields("hset", key, fields.iter().map(|it| it.0));
+    Ok(())
+}
 
 /// `FT.GET index key`
 pub fn get(call: &mut Call<'_, '_>) -> CommandResult {

@@ -21,6 +21,7 @@ use super::usage::Usage;
 use crate::executor::CommandError;
 use crate::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
 use crate::node::Node;
+use crate::node::indexes::IndexName;
 use crate::store::Partition;
 use crate::store::marks::Subscription;
 
@@ -214,6 +215,11 @@ impl LiveIndex {
             work,
             predecessor: ArcSwapOption::empty(),
         }
+    }
+
+    /// Returns its name in the catalog.
+    pub fn name(&self) -> IndexName {
+        (self.database, self.definition.name().to_vec())
     }
 
     /// Returns the number of partitions that have yet to be scanned.

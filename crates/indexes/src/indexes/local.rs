@@ -501,6 +501,11 @@ impl Task {
         pace.allow(index.len() <= BRIEF_DOCUMENTS)?;
         let mut memory = reservation(node);
         Ok(match &*self.question {
+            Question::Spelling(check) => {
+                let report = index.check_spelling(check, scope, &mut memory);
+                Answer::Report(report.map_err(|error| pace.explain(error))?, memory)
+            }
+            Question::Profile(question) => question.answer(node, index, scope, pace)?,
             Question::Tags(field) => {
                 let tags = index.tag_values(field, scope, &mut memory);
                 Answer::Names(tags.map_err(|error| pace.explain(error))?, memory)

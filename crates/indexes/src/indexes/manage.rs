@@ -9,15 +9,15 @@ use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
 use super::question::Answers;
-use super::{find, items, no_such_index, parse_stored, refusal, skipped};
+use super::{find, items, lexicon, no_such_index, parse_stored, refusal, skipped};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, CommandResult, Control, Deferred, Pipeline, catalog, execute};
 use crate::node::Node;
-use crate::node::indexes::{Catalog, IndexName, StoredIndex};
+use crate::node::indexes::{IndexName, SearchMetadata, StoredIndex};
 
-type Outcome = Result<Option<Deferred>, CommandError>;
+pub(super) type Outcome = Result<Option<Deferred>, CommandError>;
 
 /// Number of documents that `DD` deletes in one pipeline.
 const DELETED_TOGETHER: usize = 1024;
@@ -56,9 +56,9 @@ struct Change {
 }
 
 /// The state that a change is drafted from.
-struct Draft<'d> {
-    node: &'d Node,
-    catalog: &'d mut Catalog,
+pub(super) struct Draft<'d> {
+    pub node: &'d Node,
+    pub metadata: &'d mut SearchMetadata,
     change: &'d Change,
 }
 
@@ -77,12 +77,12 @@ impl Change {
         node: &Arc<Node>,
         edit: impl Fn(&mut Draft<'_>) -> CommandResult + Send + Sync + 'static,
     ) -> Result<Vec<u8>, CommandError> {
-        let edit = move |node: &Node, catalog: &mut Catalog| {
+        let edit = move |node: &Node, metadata: &mut SearchMetadata| {
             check_primary(node)?;
             let change = &self;
             edit(&mut Draft {
                 node,
-                catalog,
+                metadata,
                 change,
             })
         };
@@ -91,7 +91,7 @@ impl Change {
     }
 }
 
-fn change(
+pub(super) fn change(
     call: &Control<'_, '_>,
     if_done: IfDone,
     edit: fn(&mut Draft<'_>) -> CommandResult,
@@ -103,7 +103,7 @@ fn change(
 }
 
 impl<'d> Draft<'d> {
-    fn request(&self) -> Request<'d> {
+    pub fn request(&self) -> Request<'d> {
         self.change.request.request()
     }
 
@@ -113,9 +113,9 @@ impl<'d> Draft<'d> {
     }
 
     /// Returns the index that the argument at a place names, if the user may use it.
-    fn index(&self, place: usize) -> Result<(IndexName, Definition), CommandError> {
+    pub fn index(&self, place: usize) -> Result<(IndexName, Definition), CommandError> {
         let name = self.request().arg(place);
-        let found = self.catalog.find(self.change.database, name);
+        let found = self.metadata.catalog.find(self.change.database, name);
         let (own, stored) = found.ok_or_else(|| no_such_index(name))?;
         let definition = parse_stored(stored)?;
         self.change
@@ -126,11 +126,15 @@ impl<'d> Draft<'d> {
 
     fn is_taken(&self, place: usize) -> bool {
         let (database, name) = self.name(place);
-        self.catalog.find(database, &name).is_some()
+        self.metadata.catalog.find(database, &name).is_some()
     }
 
-    fn store(&mut self, name: IndexName, definition: &Definition) {
-        (self.catalog.indexes).insert(name, StoredIndex::new(definition.to_args()));
+    fn store(&mut self, name: IndexName, definition: &Definition) -> CommandResult {
+        if definition.has_phonetic_field() {
+            lexicon::check_upgraded(self.node)?;
+        }
+        (self.metadata.catalog_mut().indexes).insert(name, StoredIndex::new(definition.to_args()));
+        Ok(())
     }
 }
 
@@ -177,12 +181,13 @@ pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
         let name = (draft.change.database, definition.name().to_vec());
         // The source's stream has this option, but its description does not.
         let known = draft
+            .metadata
             .catalog
             .indexes
             .get(&name)
             .and_then(|it| parse_stored(it).ok());
         definition.skips_initial_scan |= known.is_some_and(|it| it.skips_initial_scan);
-        (draft.catalog.indexes)
+        (draft.metadata.catalog_mut().indexes)
             .retain(|other, it| *other != name || it.arguments == definition.to_args());
         add(draft, &definition)
     })
@@ -196,11 +201,10 @@ fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
     let needed = definition.max_idle().map_or(READ, |_| Access::FULL);
     (draft.change.permissions).admit(draft.node, definition, needed)?;
     let (database, name) = (draft.change.database, definition.name());
-    if draft.catalog.find(database, name).is_some() {
+    if draft.metadata.catalog.find(database, name).is_some() {
         return draft.change.if_done.refuse(EXISTS);
     }
-    draft.store((database, name.to_vec()), definition);
-    Ok(())
+    draft.store((database, name.to_vec()), definition)
 }
 
 /// `FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD …`
@@ -211,7 +215,7 @@ pub fn alter(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
         let after = before.alter(&arguments, draft.change.if_done == IfDone::Ignore);
         let after = after.map_err(refusal)?;
         if after != before {
-            draft.store(name, &after);
+            draft.store(name, &after)?;
         }
         Ok(())
     })
@@ -262,7 +266,8 @@ fn drop_with(call: &Control<'_, '_>, if_done: IfDone, deletes: bool) -> Outcome 
                 return (draft.change.if_done).refuse(no_such_index(draft.request().arg(1)));
             }
             let (gone, _) = draft.index(1)?;
-            (draft.catalog).retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
+            (draft.metadata.catalog_mut())
+                .retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
             Ok(())
         };
         change.make(&node, remove).await
@@ -284,10 +289,17 @@ async fn delete_documents(node: &Arc<Node>, origin: Origin, change: &Change) -> 
 
 /// Drops an index, unless a client has reused its name meanwhile.
 pub(super) async fn drop_by_id(node: &Arc<Node>, index: &LiveIndex) -> CommandResult {
-    let (id, gone) = (index.id, (index.database, index.definition.name().to_vec()));
-    let remove = move |node: &Node, catalog: &mut Catalog| {
-        if catalog.indexes.get(&gone).is_some_and(|it| it.id == id) {
-            catalog.retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
+    let (id, gone) = (index.id, index.name());
+    let remove = move |node: &Node, metadata: &mut SearchMetadata| {
+        if metadata
+            .catalog
+            .indexes
+            .get(&gone)
+            .is_some_and(|it| it.id == id)
+        {
+            metadata
+                .catalog_mut()
+                .retain(|database, name| (database, name) != (gone.0, &gone.1[..]));
         }
         check_primary(node)
     };
@@ -335,7 +347,7 @@ pub(super) async fn delete_all(
 /// `FT.ALIASADD alias index`
 pub fn add_alias(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     change(call, if_done, |draft| {
-        if draft.catalog.aliases.contains_key(&draft.name(1)) {
+        if draft.metadata.catalog.aliases.contains_key(&draft.name(1)) {
             return (draft.change.if_done).refuse(CommandError::line("ERR Alias already exists"));
         }
         set_alias(draft)
@@ -354,12 +366,12 @@ pub fn update_alias(call: &mut Control<'_, '_>) -> Outcome {
 
 fn set_alias(draft: &mut Draft<'_>) -> CommandResult {
     let (alias, ((_, index), _)) = (draft.name(1), draft.index(2)?);
-    if draft.catalog.indexes.contains_key(&alias) {
+    if draft.metadata.catalog.indexes.contains_key(&alias) {
         return Err(CommandError::line(
             "ERR Alias conflicts with an existing index name",
         ));
     }
-    draft.catalog.aliases.insert(alias, index);
+    draft.metadata.catalog_mut().aliases.insert(alias, index);
     Ok(())
 }
 
@@ -367,11 +379,11 @@ fn set_alias(draft: &mut Draft<'_>) -> CommandResult {
 pub fn delete_alias(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     change(call, if_done, |draft| {
         let alias = draft.name(1);
-        if !draft.catalog.aliases.contains_key(&alias) {
+        if !draft.metadata.catalog.aliases.contains_key(&alias) {
             return (draft.change.if_done).refuse(CommandError::line("ERR Alias does not exist"));
         }
         draft.index(1)?;
-        draft.catalog.aliases.remove(&alias);
+        draft.metadata.catalog_mut().aliases.remove(&alias);
         Ok(())
     })
 }

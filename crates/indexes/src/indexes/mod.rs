@@ -18,12 +18,14 @@ pub mod info;
 mod items;
 pub mod labels;
 pub mod legacy;
+pub mod lexicon;
 mod live;
 mod load;
 mod local;
 pub mod manage;
 mod pace;
 mod predecessor;
+pub mod profile;
 pub mod query;
 mod question;
 pub mod settings;
@@ -39,7 +41,7 @@ use std::sync::atomic::AtomicU64;
 use arc_swap::ArcSwap;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion};
-use coterie_search::{Definition, Index};
+use coterie_search::{Definition, Index, Synonyms};
 use hashbrown::HashSet;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -47,7 +49,7 @@ use tokio::time::Instant;
 use crate::executor::{CommandError, reply_limit};
 use crate::lock::{Mutex, place};
 use crate::node::Node;
-use crate::node::indexes::{Catalog, IndexName, Indexer, StoredIndex};
+use crate::node::indexes::{Catalog, IndexName, Indexer, Lexicon, StoredIndex};
 use crate::node::reply_memory::ReplyMemory;
 use agenda::Agenda;
 use live::{LiveIndex, SizeRequest};
@@ -64,6 +66,8 @@ const THREADS_MAX: usize = 8;
 struct Search {
     /// In the order of the catalog.
     indexes: ArcSwap<Vec<Arc<LiveIndex>>>,
+    /// By the names of their indexes, which they keep through `FT.ALTER`.
+    synonyms: ArcSwap<BTreeMap<IndexName, Arc<Synonyms>>>,
     /// The indexes of labels, for the databases that have been queried. They are neither in the catalog nor saved.
     labels: Mutex<BTreeMap<DatabaseId, Arc<LiveIndex>>>,
     agenda: Arc<Agenda>,
@@ -86,6 +90,7 @@ impl Default for Search {
     fn default() -> Self {
         Search {
             indexes: ArcSwap::default(),
+            synonyms: ArcSwap::default(),
             labels: Mutex::default(),
             agenda: Arc::default(),
             saving: Mutex::default(),
@@ -137,6 +142,11 @@ impl Search {
         place.ok().map(|it| indexes[it].clone())
     }
 
+    fn synonyms_of(&self, index: &LiveIndex) -> Option<Arc<Synonyms>> {
+        let all = Some(self.synonyms.load()).filter(|it| !it.is_empty())?;
+        all.get(&index.name()).cloned()
+    }
+
     fn create(
         &self,
         node: &Node,
@@ -172,6 +182,12 @@ impl Indexer for Search {
         for old in before.iter().filter(|it| !kept.contains(&it.id)) {
             old.end();
         }
+    }
+
+    fn adopt_synonyms(&self, lexicon: &Lexicon) {
+        let all = lexicon.synonyms.iter();
+        let all = all.map(|(name, groups)| (name.clone(), Synonyms::new(groups.values()).into()));
+        self.synonyms.store(Arc::new(all.collect()));
     }
 
     fn save(&self, node: &Node) {

@@ -1,15 +1,17 @@
-//! The commands that read an index: `FT.SEARCH`, `FT.AGGREGATE`, `FT.HYBRID`, `FT.TAGVALS`, `FT.INFO` and `FT.EXPLAIN`.
+//! The commands that read an index: `FT.SEARCH`, `FT.AGGREGATE`, `FT.HYBRID`, `FT.SPELLCHECK`, `FT.TAGVALS`, `FT.INFO` and
+//! `FT.EXPLAIN`.
 
 use std::future::ready;
 use std::sync::Arc;
 
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, RespVersion};
-use coterie_search::{Command, Query};
+use coterie_search::{Command, Query, SpellCheck};
 use tokio::time::Instant;
 
 use super::access::{Permissions, READ};
 use super::cluster::{self, Inquiry, deadline_in};
+use super::lexicon::NOT_UPGRADED;
 use super::live::LiveIndex;
 use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
@@ -22,6 +24,7 @@ use crate::executor::routing::whole_replica::WholeReplica;
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
 use crate::node::Node;
+use crate::replication::ordered::Ticket;
 
 type Outcome = Result<Deferred, CommandError>;
 
@@ -32,27 +35,40 @@ const CURSOR_IN_TRANSACTION: CommandError =
     CommandError::line("ERR WITHCURSOR is not allowed in a transaction or a script");
 
 pub fn search(call: &mut Control<'_, '_>) -> Outcome {
-    ask_for_rows(call, "search")
+    ask(call, &name_of(call.node, Command::Search))
 }
 
 pub fn aggregate(call: &mut Control<'_, '_>) -> Outcome {
-    let has_pushdown = all_have(call.node, Capability::CompactRecords);
-    ask_for_rows(call, if has_pushdown { PUSHDOWN } else { "aggregate" })
+    ask(call, &name_of(call.node, Command::Aggregate))
 }
 
 pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
-    ask_for_rows(call, "hybrid")
+    ask(call, &name_of(call.node, Command::Hybrid))
 }
 
-fn ask_for_rows(call: &mut Control<'_, '_>, question: &str) -> Outcome {
-    match all_have(call.node, Capability::GlobalScoreNorm) {
-        true => ask(call, &[question, GLOBAL_SCORES].concat()),
-        false => ask(call, question),
+/// Returns the name of the question for a command, in a form that all nodes know.
+pub(super) fn name_of(node: &Node, command: Command) -> String {
+    let name = match command {
+        Command::Search => "search",
+        Command::Aggregate if all_have(node, Capability::CompactRecords) => PUSHDOWN,
+        Command::Aggregate => "aggregate",
+        Command::Hybrid => "hybrid",
+    };
+    match all_have(node, Capability::GlobalScoreNorm) {
+        true => [name, GLOBAL_SCORES].concat(),
+        false => name.into(),
+    }
+}
+
+pub fn check_spelling(call: &mut Control<'_, '_>) -> Outcome {
+    match all_have(call.node, Capability::Lexicon) {
+        true => ask(call, "spelling"),
+        false => Err(NOT_UPGRADED),
     }
 }
 
 /// Until an upgrade is finalized, other nodes may run a version that lacks a capability.
-fn all_have(node: &Node, capability: Capability) -> bool {
+pub(super) fn all_have(node: &Node, capability: Capability) -> bool {
     node.others().is_none() || node.engine.may_write(capability)
 }
 
@@ -71,38 +87,62 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
     if call.transaction.is_some() {
         return Ok(Box::pin(ready(in_transaction(call, &words)?)));
     }
-    let (node, origin) = (call.node.clone(), call.session.origin.clone());
-    let (name, permissions) = (call.request.arg(1).to_vec(), Permissions::of(call));
-    let words = Arc::new(words);
-    let mut ticket = WholeReplica::ticket(call.node, call.session);
-    Ok(call.defer_encoded(async move {
-        let began = Instant::now();
+    let (asker, ticket) = (
+        Asker::of(call),
+        WholeReplica::ticket(call.node, call.session),
+    );
+    Ok(call.defer_encoded(async move { asker.ask(words.into(), ticket).await }))
+}
+
+/// A client that has named an index, outside a transaction.
+pub(super) struct Asker {
+    pub node: Arc<Node>,
+    origin: Origin,
+    name: Vec<u8>,
+    permissions: Permissions,
+}
+
+impl Asker {
+    pub fn of(call: &Control<'_, '_>) -> Asker {
+        Asker {
+            node: call.node.clone(),
+            origin: call.session.origin.clone(),
+            name: call.request.arg(1).to_vec(),
+            permissions: Permissions::of(call),
+        }
+    }
+
+    /// Returns the reply to the words of a question. With a ticket, a follower may answer by itself.
+    pub async fn ask(
+        &self,
+        words: Arc<OwnedRequest>,
+        mut ticket: Option<Ticket>,
+    ) -> Result<Vec<u8>, CommandError> {
+        let (Asker { node, origin, .. }, began) = (self, Instant::now());
         let mut attempts_left = ATTEMPTS;
         let (inquiry, answers) = loop {
-            let index = find_latest(&node, &origin, &name).await?;
-            permissions.admit(&node, &index.definition, READ)?;
-            let inquiry = prepare(&node, index, words.clone()).await?;
+            let index = find_latest(node, origin, &self.name).await?;
+            self.permissions.admit(node, &index.definition, READ)?;
+            let inquiry = prepare(node, index, words.clone()).await?;
             attempts_left -= 1;
-            match inquiry.ask_with(ticket.take(), &node, &origin).await {
+            match inquiry.ask_with(ticket.take(), node, origin).await {
                 Err(error) if attempts_left > 0 && error.to_string() == CHANGED.to_string() => {
-                    catch_up(&node).await?;
+                    catch_up(node).await?;
                 }
                 answers => break (inquiry, answers?),
             }
         };
         let finish = Finish {
             limit: reply_limit::of_clients(&node.config.load()),
-            node,
+            node: node.clone(),
             index: inquiry.index,
             question: inquiry.question,
             resp: origin.resp,
             began,
             deadline: inquiry.deadline,
         };
-        if matches!(&*finish.question, Question::Rows(query) if query.computes()) {
-            let _thread = Search::of(&finish.node)
-                .threads(1, finish.deadline())
-                .await?;
+        if finish.computes() {
+            let _thread = Search::of(node).threads(1, finish.deadline()).await?;
             return aside(move || finish.reply(answers)).await;
         }
         // `FT.INFO` reads this node's contents too, which a large batch may hold.
@@ -110,7 +150,7 @@ fn ask(call: &mut Control<'_, '_>, question: &str) -> Outcome {
             true => aside(move || finish.reply(answers)).await,
             false => finish.reply(answers),
         }
-    }))
+    }
 }
 
 /// Returns an index, even if it was created while this node could not be reached.
@@ -151,6 +191,8 @@ pub async fn prepare(
 fn deadline_of(question: &Question, config: &Config) -> Option<Instant> {
     let own = match question {
         Question::Rows(query) => query.timeout(),
+        Question::Spelling(check) => check.timeout(),
+        Question::Profile(question) => question.query.timeout(),
         Question::Series(_) => return None,
         _ => None,
     };
@@ -169,7 +211,7 @@ fn in_transaction(
     let question = Arc::new(Question::parse(
         words.request(),
         &index.definition,
-        &config,
+        settings(node, &index),
     )?);
     if matches!(&*question, Question::Rows(query) if query.cursor().is_some()) {
         return Err(CURSOR_IN_TRANSACTION);
@@ -227,6 +269,14 @@ struct Finish {
 }
 
 impl Finish {
+    /// Returns whether it can take long even for small answers.
+    fn computes(&self) -> bool {
+        match &*self.question {
+            Question::Rows(query) => query.computes(),
+            question => matches!(question, Question::Spelling(_)),
+        }
+    }
+
     fn may_be_partial(&self) -> bool {
         self.node.config.load().search_on_timeout == OnTimeout::Return
     }
@@ -239,6 +289,14 @@ impl Finish {
     fn reply(self, answers: Answers) -> Result<Vec<u8>, CommandError> {
         match &*self.question {
             Question::Rows(query) => self.rows(query, answers),
+            Question::Spelling(check) => self.corrections(check, &answers.whole()?.reports),
+            Question::Profile(_) => {
+                let reports = &answers.whole()?.reports;
+                Ok(build_reply(&self.node, (self.resp, self.limit), |reply| {
+                    reply.array(reports.len());
+                    reports.iter().for_each(|report| reply.raw(report));
+                }))
+            }
             Question::Series(_) => unreachable!("its commands write their own replies"),
             Question::Count => {
                 let (count, pace) = (answers.whole()?.count, Pace::until(self.deadline));
@@ -260,6 +318,28 @@ impl Finish {
                 }))
             }
         }
+    }
+
+    fn corrections(
+        &self,
+        check: &SpellCheck,
+        reports: &[Vec<u8>],
+    ) -> Result<Vec<u8>, CommandError> {
+        let (lexicon, pace) = (
+            self.node.indexes.metadata().lexicon,
+            Pace::until(self.deadline),
+        );
+        let dictionary = |name: &[u8]| {
+            lexicon
+                .dictionaries
+                .get(&(self.index.database, name.to_vec()))
+        };
+        let pool = self.node.engine.working_memory();
+        let corrections = check.finish(reports, &dictionary, (pool, &|| pace.is_over()));
+        let corrections = corrections.map_err(refusal)?;
+        Ok(build_reply(&self.node, (self.resp, self.limit), |it| {
+            corrections.write(it)
+        }))
     }
 
     fn rows(&self, query: &Query, mut answers: Answers) -> Result<Vec<u8>, CommandError> {
@@ -294,7 +374,7 @@ fn explanation(call: &Control<'_, '_>) -> Result<String, CommandError> {
     let index = find(call.node, call.session.origin.database, call.request.arg(1))?;
     Permissions::of(call).admit(call.node, &index.definition, READ)?;
     let arguments = Vec::from_iter(call.request.iter().skip(2));
-    let settings = settings(&call.node.config.load());
+    let settings = settings(call.node, &index);
     let query = Query::parse(Command::Search, &arguments, &index.definition, &settings);
     Ok(query.map_err(refusal)?.explain())
 }

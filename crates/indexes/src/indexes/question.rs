@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, MemoryPool, PoolExhausted, Reservation};
 use coterie_protocol::Request;
-use coterie_search::{Command, Definition, Partial, Query, Settings};
+use coterie_search::{Command, Definition, Partial, Query, Settings, SpellCheck};
 use serde::de::DeserializeOwned;
 
 use super::labels::{self, Keyed, SeriesQuestion};
-use super::refusal;
-use crate::config::Config;
+use super::live::LiveIndex;
+use super::profile::{self, ProfileQuestion};
+use super::{Search, refusal};
 use crate::executor::CommandError;
+use crate::node::Node;
 
 pub enum Question {
     /// `FT.SEARCH`, `FT.AGGREGATE` or `FT.HYBRID`.
@@ -23,6 +25,10 @@ pub enum Question {
     Count,
     /// A query of time series by their labels.
     Series(Box<SeriesQuestion>),
+    /// The terms near the words of a query.
+    Spelling(Box<SpellCheck>),
+    /// The times of a query and of its parts.
+    Profile(Box<ProfileQuestion>),
 }
 
 pub enum Answer {
@@ -30,6 +36,8 @@ pub enum Answer {
     Names(Vec<Vec<u8>>, Reservation),
     Count(Count),
     Series(Vec<Keyed>, Reservation),
+    /// Spelling or a profile, which is encoded already.
+    Report(Vec<u8>, Reservation),
 }
 
 #[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
@@ -51,7 +59,7 @@ impl Question {
     pub fn parse(
         words: Request<'_>,
         definition: &Arc<Definition>,
-        config: &Config,
+        settings: Settings,
     ) -> Result<Question, CommandError> {
         let arguments = Vec::from_iter(words.iter().skip(1));
         let stem = words.name().strip_suffix(GLOBAL_SCORES.as_bytes());
@@ -65,6 +73,14 @@ impl Question {
             (b"tags", [field]) => return Ok(Question::Tags(field.to_vec())),
             (b"keys", []) => return Ok(Question::Keys),
             (b"count", []) => return Ok(Question::Count),
+            (b"spelling", _) => {
+                let check = SpellCheck::parse(&arguments, definition, &settings);
+                return Ok(Question::Spelling(check.map_err(refusal)?.into()));
+            }
+            (profile::QUESTION, _) => {
+                let question = ProfileQuestion::parse(words, definition, settings)?;
+                return Ok(Question::Profile(question.into()));
+            }
             (labels::QUESTION, _) => {
                 return Ok(Question::Series(
                     SeriesQuestion::parse(words, definition)?.into(),
@@ -75,7 +91,7 @@ impl Question {
         let settings = Settings {
             has_pushdown,
             has_global_scores: stem.is_some(),
-            ..settings(config)
+            ..settings
         };
         let query = Query::parse(command, &arguments, definition, &settings);
         Ok(Question::Rows(Box::new(query.map_err(refusal)?)))
@@ -86,7 +102,11 @@ impl Question {
         match self {
             Question::Rows(query) => Some(query),
             Question::Series(question) => Some(&question.search),
-            Question::Tags(_) | Question::Keys | Question::Count => None,
+            Question::Tags(_)
+            | Question::Keys
+            | Question::Count
+            | Question::Spelling(_)
+            | Question::Profile(_) => None,
         }
     }
 
@@ -105,11 +125,13 @@ impl Question {
         answer: Answer,
         memory: &mut Reservation,
     ) -> Result<Vec<u8>, CommandError> {
-        if let Answer::Names(_, held) | Answer::Series(_, held) = &answer {
+        if let Answer::Names(_, held) | Answer::Series(_, held) | Answer::Report(_, held) = &answer
+        {
             self.reserve(memory, held.bytes()).map_err(refusal)?;
         }
         let encoded = match answer {
             Answer::Rows(partial) => return partial.encode(memory).map_err(refusal),
+            Answer::Report(bytes, _) => return Ok(bytes),
             Answer::Names(names, _) => postcard::to_stdvec(&names),
             Answer::Count(count) => postcard::to_stdvec(&count),
             Answer::Series(series, _) => postcard::to_stdvec(&series),
@@ -127,6 +149,10 @@ impl Question {
             }
             Question::Count => Answer::Count(postcard::from_bytes(bytes).map_err(|_| MALFORMED)?),
             Question::Series(_) => Answer::Series(self.decode_list(bytes, &mut memory)?, memory),
+            Question::Spelling(_) | Question::Profile(_) => {
+                self.reserve(&mut memory, bytes.len()).map_err(refusal)?;
+                Answer::Report(bytes.to_vec(), memory)
+            }
         })
     }
 
@@ -142,8 +168,10 @@ impl Question {
     }
 }
 
-pub fn settings(config: &Config) -> Settings {
+pub fn settings(node: &Node, index: &LiveIndex) -> Settings {
+    let config = node.config.load();
     Settings {
+        synonyms: Search::of(node).synonyms_of(index),
         dialect: config.search_default_dialect as u8,
         max_results: config.search_max_search_results as usize,
         min_prefix: config.search_min_prefix as usize,
@@ -158,7 +186,8 @@ pub struct Answers {
     pub names: Vec<Vec<u8>>,
     pub count: Count,
     pub series: Vec<Keyed>,
-    /// The memory of the names or series.
+    pub reports: Vec<Vec<u8>>,
+    /// The memory of the names, series or reports.
     pub memory: Vec<Reservation>,
     /// Whether they are too many for a thread that other clients share.
     pub are_large: bool,
@@ -176,6 +205,10 @@ impl Answers {
             }
             Answer::Series(series, memory) => {
                 self.series.extend(series);
+                self.memory.push(memory);
+            }
+            Answer::Report(report, memory) => {
+                self.reports.push(report);
                 self.memory.push(memory);
             }
             Answer::Count(count) => {

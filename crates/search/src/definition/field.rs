@@ -4,6 +4,7 @@ use super::{Source, VectorOptions};
 use crate::args::Args;
 use crate::content::Selector;
 use crate::error::{Error, Result, invalid, shown};
+use crate::phonetic::parse_matcher;
 
 #[derive(Clone)]
 pub(crate) enum Kind {
@@ -56,6 +57,8 @@ pub(crate) struct Field {
     pub name: Vec<u8>,
     pub selector: Selector,
     pub kind: Kind,
+    /// The matcher of a text whose words are also found by their sound.
+    pub phonetic: Option<&'static str>,
     flags: u8,
 }
 
@@ -79,6 +82,7 @@ impl Field {
             name: name.to_vec(),
             selector: Selector::parse(identifier, source)?,
             kind,
+            phonetic: None,
             flags: 0,
         };
         while field.parse_option(args)? {}
@@ -110,7 +114,7 @@ impl Field {
                 *weight = given.ok_or_else(|| crate::args::mistyped("weight"))?;
             }
             Kind::Text { .. } if args.eat("PHONETIC") => {
-                return Err(Error::Unsupported("PHONETIC"));
+                self.phonetic = Some(parse_matcher(args.value("PHONETIC")?)?);
             }
             Kind::Tag { separator } if args.eat("SEPARATOR") => match args.value("SEPARATOR")? {
                 [byte] => *separator = Some(*byte),
@@ -179,6 +183,9 @@ impl Field {
             } => args.extend(["SEPARATOR".into(), vec![*separator]]),
             Kind::Vector(options) => options.push_args(args),
             _ => {}
+        }
+        if let Some(matcher) = self.phonetic {
+            args.extend(["PHONETIC".into(), matcher.into()]);
         }
         // Valkey refuses `UNF`.
         let is_needed = |name: &&str| *name != "UNF" || !self.implies_unnormalized();

@@ -124,7 +124,7 @@ fn push_field(field: &InfoValue, args: &mut Vec<Vec<u8>>) -> Result<()> {
     if upper(&kind) == "VECTOR" {
         push_vector(field, args)?;
     }
-    for option in ["WEIGHT", "SEPARATOR"] {
+    for option in ["WEIGHT", "SEPARATOR", "PHONETIC"] {
         args.extend(
             field
                 .get_text(option)

@@ -82,6 +82,7 @@ pub struct Definition {
     pub skips_initial_scan: bool,
     places: HashMap<Vec<u8>, usize>,
     pub(crate) fields: Vec<Field>,
+    has_phonetic_field: bool,
     pub(crate) filter: Option<Arc<Filter>>,
     pub(crate) language: Language,
     pub(crate) language_field: Option<Selector>,
@@ -120,6 +121,7 @@ impl Definition {
             skips_initial_scan: false,
             places: HashMap::new(),
             fields: Vec::new(),
+            has_phonetic_field: false,
             filter: None,
             language: Language::default(),
             language_field: None,
@@ -219,13 +221,14 @@ impl Definition {
                 ));
             }
             self.places.insert(field.name.clone(), self.fields.len());
+            self.has_phonetic_field |= field.phonetic.is_some();
             self.fields.push(field);
             at_most(self.fields.len(), FIELDS_MAX, "The number of fields")?;
         }
         Ok(())
     }
 
-    fn parse_filter(&self, text: &[u8]) -> Result<Arc<Filter>> {
+    pub(crate) fn parse_filter(&self, text: &[u8]) -> Result<Arc<Filter>> {
         let mut inputs = Vec::new();
         let expression = Expression::parse(text, &Default::default(), &mut |name| {
             inputs.push(match name {
@@ -271,6 +274,11 @@ impl Definition {
         // A name in the filter may now be that of a field.
         cut == *earlier
             && (self.filtered().map(|it| &it.name)).eq(earlier.filtered().map(|it| &it.name))
+    }
+
+    /// Returns whether any field has `PHONETIC`.
+    pub fn has_phonetic_field(&self) -> bool {
+        self.has_phonetic_field
     }
 
     /// Returns the number of its text fields.

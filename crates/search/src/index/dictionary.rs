@@ -11,6 +11,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::postings::{Doc, Occurrence, Postings, Usage};
 use super::{CowTable, PATH_BYTES};
+use crate::phonetic;
 use crate::text::Language;
 
 /// Shorter words are not stemmed, as in Redis.
@@ -18,6 +19,10 @@ const STEMMED_BYTES_MIN: usize = 4;
 /// The bytes for a term's key and its places in the tables, beyond the key's length.
 const TERM_OVERHEAD: usize = 64;
 const STEM_OVERHEAD: usize = 56;
+
+/// The member of a set of *listings* that puts a word under its phonetic code. Each other bit puts it under its stem in a
+/// [language](Language::bit).
+pub(super) const BY_SOUND: u32 = 1 << 31;
 
 /// The kind of a term, which the first two bytes of its key tell.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,8 +62,8 @@ pub(crate) struct Term {
     /// The count is exact, so scores don't depend on compaction.
     pub live: u32,
     dead: u32,
-    /// The languages in which the term is listed under its stem.
-    languages: u32,
+    /// See [`BY_SOUND`].
+    listings: u32,
     /// The next block to sweep, while the term is queued for compaction.
     sweeping: Option<u32>,
 }
@@ -70,17 +75,16 @@ impl Term {
 
     /// Returns the arguments for [`Dictionary::intern`].
     pub fn identity(&self) -> (&[u8], u32) {
-        (&self.key, self.languages)
+        (&self.key, self.listings)
     }
 
     pub fn has_dead_entries(&self) -> bool {
         self.dead > 0
     }
 
-    /// Returns the stems under which it is listed.
+    /// Returns the stems and the phonetic code under which it is listed.
     fn stems(&self) -> impl Iterator<Item = Box<[u8]>> {
-        let languages = Language::all().filter(|language| self.languages & language.bit() != 0);
-        languages.filter_map(|language| stem_of(&self.key, language))
+        stems_of(&self.key, self.listings)
     }
 
     /// Returns whether dead entries are over a third of the list. A sweep then costs at most three steps for each.
@@ -89,7 +93,7 @@ impl Term {
     }
 }
 
-/// A stem with the terms that have it and differ from it.
+/// A stem or a phonetic code, with the terms that have it and differ from it.
 type Inflections = (Box<[u8]>, SmallVec<[u32; 4]>);
 
 #[derive(Clone, Default)]
@@ -178,7 +182,7 @@ impl Dictionary {
             .map(|(key, id)| (&key[2..], term(&self.terms, *id)))
     }
 
-    /// Returns the words that have this stem and differ from it.
+    /// Returns the words that have this stem or phonetic code, and differ from it.
     pub fn inflections(&self, stem: &[u8]) -> impl Iterator<Item = &Term> + Clone + use<'_> {
         let hash = self.hasher.hash_one(stem);
         (self.by_stem.find(hash, |it| *it.0 == *stem).into_iter())
@@ -198,24 +202,23 @@ impl Dictionary {
         key: &[u8],
         doc: Doc,
         occurrence: Occurrence,
-        language: Language,
+        listings: u32,
     ) -> (u32, u32) {
-        let id = self.intern(key, language.bit());
+        let id = self.intern(key, listings);
         (id, self.push(id, doc, occurrence))
     }
 
-    /// Returns the identifier of a term, which it lists under its stems in a set of languages. A new one must get a posting.
-    pub fn intern(&mut self, key: &[u8], languages: u32) -> u32 {
+    /// Returns the identifier of a term, to which it adds some [listings](BY_SOUND). A new one must get a posting.
+    pub fn intern(&mut self, key: &[u8], listings: u32) -> u32 {
         let hash = self.hasher.hash_one(key);
         let id = self
             .find(hash, key)
             .unwrap_or_else(|| self.insert(hash, key));
         let term = term_mut(&mut self.terms, id);
-        let new = languages & !term.languages;
+        let new = listings & !term.listings;
         if new != 0 {
-            term.languages |= new;
-            let new = Language::all().filter(|language| new & language.bit() != 0);
-            new.for_each(|language| self.list_under_stem(id, key, language));
+            term.listings |= new;
+            stems_of(key, new).for_each(|stem| self.list_under_stem(id, stem));
         }
         id
     }
@@ -256,7 +259,7 @@ impl Dictionary {
             postings,
             live: 0,
             dead: 0,
-            languages: 0,
+            listings: 0,
             sweeping: None,
         });
         self.by_hash.insert_unique(hash, id, |&id| {
@@ -265,10 +268,7 @@ impl Dictionary {
         id
     }
 
-    fn list_under_stem(&mut self, id: u32, key: &[u8], language: Language) {
-        let Some(stem) = stem_of(key, language) else {
-            return;
-        };
+    fn list_under_stem(&mut self, id: u32, stem: Box<[u8]>) {
         let hash = self.hasher.hash_one(&*stem);
         match self.by_stem.find_mut(hash, |it| it.0 == stem) {
             Some((_, listed)) if listed.contains(&id) => {}
@@ -386,11 +386,13 @@ impl Defragment for Dictionary {
     }
 }
 
-fn stem_of(key: &[u8], language: Language) -> Option<Box<[u8]>> {
-    let word = key
-        .strip_prefix(&Space::Words.prefix())
-        .filter(|word| word.len() >= STEMMED_BYTES_MIN)?;
-    Some(language.stem(word))
-        .filter(|stem| **stem != *word)
-        .map(Box::from)
+fn stems_of(key: &[u8], listings: u32) -> impl Iterator<Item = Box<[u8]>> {
+    let word = key.strip_prefix(&Space::Words.prefix()).unwrap_or_default();
+    let languages = Language::all().filter(move |it| listings & it.bit() != 0);
+    let stems = languages.filter_map(move |language| {
+        let stem = (word.len() >= STEMMED_BYTES_MIN).then(|| language.stem(word));
+        stem.filter(|it| **it != *word).map(Box::from)
+    });
+    let code = (listings & BY_SOUND != 0).then(|| phonetic::code_of(word));
+    stems.chain(code.flatten())
 }

@@ -1,7 +1,7 @@
 //! The replies of `FT.INFO` and `FT.TAGVALS`.
 
 use coterie_base::working_memory::Reservation;
-use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_protocol::ReplyWriter;
 
 use super::{Index, Space};
 use crate::args;
@@ -9,6 +9,8 @@ use crate::definition::{Algorithm, Definition, Field, Kind, VectorOptions};
 use crate::error::{Result, invalid};
 use crate::matching::Scope;
 use crate::meter::{Meter, grow};
+use crate::report::Item::{self, Count, List, Map, Number};
+use crate::report::text;
 use crate::text::StopWords;
 
 /// The facts in `FT.INFO` that only the caller knows.
@@ -32,64 +34,12 @@ pub struct Status {
     pub documents: Option<usize>,
 }
 
-enum Item {
-    Text(Vec<u8>),
-    Count(usize),
-    Number(f64),
-    List(Vec<Item>),
-    Map(Vec<(&'static str, Item)>),
-    /// A field's options and flags. RESP2 appends the flags, and RESP3 lists them under a name.
-    Field(Vec<(&'static str, Item)>, Vec<Item>),
-}
-
-use Item::{Count, List, Map, Number};
-
-fn text(bytes: impl AsRef<[u8]>) -> Item {
-    Item::Text(bytes.as_ref().to_vec())
-}
-
 fn megabytes(bytes: usize) -> Item {
     Number(bytes as f64 / f64::from(1 << 20))
 }
 
 fn ratio(part: usize, whole: usize) -> Item {
     Number(part as f64 / whole.max(1) as f64)
-}
-
-impl Item {
-    fn write(&self, reply: &mut ReplyWriter<'_>) {
-        let write_pairs = |pairs: &[(&str, Item)], reply: &mut ReplyWriter<'_>| {
-            for (name, item) in pairs {
-                reply.simple(name);
-                item.write(reply);
-            }
-        };
-        match self {
-            Item::Text(bytes) => reply.bulk(bytes),
-            Count(count) => reply.integer(*count as i64),
-            Number(number) => reply.double(*number),
-            List(items) => {
-                reply.array(items.len());
-                items.iter().for_each(|item| item.write(reply));
-            }
-            Map(pairs) => {
-                reply.map(pairs.len());
-                write_pairs(pairs, reply);
-            }
-            Item::Field(pairs, flags) => {
-                if reply.version() == RespVersion::Resp2 {
-                    reply.array(2 * pairs.len() + flags.len());
-                    write_pairs(pairs, reply);
-                } else {
-                    reply.map(pairs.len() + 1);
-                    write_pairs(pairs, reply);
-                    reply.simple("flags");
-                    reply.array(flags.len());
-                }
-                flags.iter().for_each(|flag| flag.write(reply));
-            }
-        }
-    }
 }
 
 impl Index {
@@ -264,6 +214,7 @@ fn attribute(field: &Field) -> Item {
         Kind::Vector(options) => push_vector(options, &mut pairs),
         Kind::Numeric | Kind::Geo => {}
     }
+    pairs.extend(field.phonetic.map(|it| ("PHONETIC", text(it))));
     Item::Field(pairs, field.flag_names().map(text).collect())
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use coterie_types::{CowMap, PagedVec};
 use hashbrown::DefaultHashBuilder;
 
-use dictionary::Dictionary;
+use dictionary::{BY_SOUND, Dictionary};
 pub(crate) use dictionary::{Space, Term};
 pub use info::Status;
 pub(crate) use points::{Coordinates, Points, Region};
@@ -390,8 +390,10 @@ impl Index {
         };
         let mut terms = Vec::with_capacity(parts.tokens().len());
         let mut top_frequency = 0.0f32;
+        let by_sound = u32::from(self.definition.has_phonetic_field()) * BY_SOUND;
+        let listings = parts.language.bit() | by_sound;
         for (key, occurrence) in parts.tokens() {
-            let (term, count) = self.dictionary.add(key, doc, occurrence, parts.language);
+            let (term, count) = self.dictionary.add(key, doc, occurrence, listings);
             if count == 1 {
                 terms.push(term);
             }

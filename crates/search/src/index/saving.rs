@@ -303,14 +303,14 @@ impl Loader {
     }
 
     fn add_term(&mut self, bytes: &mut &[u8]) -> Result<(), LoadError> {
-        let (key, languages) = take::<(&[u8], u32)>(bytes)?;
+        let (key, listings) = take::<(&[u8], u32)>(bytes)?;
         ensure(key.len() >= 2)?;
         self.read_postings(bytes)?;
         if self.docs.is_empty() {
             return Ok(());
         }
         let index = &mut self.index;
-        let (id, mut start) = (index.dictionary.intern(key, languages), 0);
+        let (id, mut start) = (index.dictionary.intern(key, listings), 0);
         // In a loop of their own, the cache misses of many documents overlap.
         for (doc, _) in &mut self.docs {
             self.terms[doc.slot as usize].1.push(id);

@@ -1,6 +1,7 @@
 //! Estimates the time of matching, from a few lookups.
 
 use crate::index::{Index, Space};
+use crate::phonetic::code_of;
 use crate::query::{Branch, Query};
 use crate::syntax::Node;
 
@@ -63,17 +64,18 @@ impl Index {
             Node::Nothing | Node::Near(_) => 0,
             Node::Word {
                 text,
-                stemmed: false,
+                stemmed,
+                phonetic,
                 ..
-            } => list(Space::Words, text),
-            Node::Word { text, .. } => {
-                let stem = branch.language.stem(text);
-                let inflected: usize = self
-                    .dictionary
-                    .inflections(&stem)
-                    .map(|term| term.live as usize)
-                    .sum();
-                list(Space::Words, text).max(list(Space::Words, &stem) + inflected * POSTING)
+            } => {
+                let listed = |stem: &[u8]| {
+                    let terms = self.dictionary.inflections(stem);
+                    terms.map(|term| term.live as usize).sum::<usize>() * POSTING
+                };
+                let stem = stemmed.then(|| branch.language.stem(text));
+                let by_stem = stem.map_or(0, |it| list(Space::Words, &it) + listed(&it));
+                let code = phonetic.then(|| code_of(text)).flatten();
+                list(Space::Words, text).max(by_stem) + code.map_or(0, |it| listed(&it))
             }
             Node::Exact { space, text } => list(*space, text),
             Node::Pattern { space, pattern, .. } => {

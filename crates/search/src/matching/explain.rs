@@ -1,9 +1,9 @@
 //! Tells why a document is a hit, for `EXPLAINSCORE`, `matched_terms` and snippets, by matching each part of the plan against it.
 
+use super::Search;
 use super::evaluate::Evaluator;
 use super::plan::{Match, Plan};
 use super::span::Span;
-use super::{Hit, Search};
 use crate::error::{Result, shown};
 use crate::query::Origin;
 use crate::value::Value;
@@ -19,11 +19,15 @@ struct Reason<'p> {
 }
 
 impl Search<'_> {
-    /// Fills those columns in the hit of a match.
-    pub(super) fn explain(&self, plan: &Plan<'_>, found: &Match, hit: &mut Hit) -> Result<()> {
+    /// Fills those among the columns of a match.
+    pub(super) fn explain<'c>(
+        &self,
+        plan: &Plan<'_>,
+        found: &Match,
+        columns: impl Iterator<Item = (&'c Origin, &'c mut Option<Value>)>,
+    ) -> Result<()> {
         let reason = Reason::of(plan, *found, &self.evaluator(Span::WHOLE))?;
-        let origins = self.query.origins.iter().filter(|it| it.is_in_hit());
-        for (origin, column) in origins.zip(&mut hit.values) {
+        for (origin, column) in columns {
             let value = match origin {
                 Origin::Explanation => tree(self.summary(found), reason.as_slice()),
                 Origin::Terms => terms(&reason, true, TERMS_MAX),

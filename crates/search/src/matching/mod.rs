@@ -8,6 +8,7 @@ mod intersection;
 mod neighbors;
 mod plan;
 mod positions;
+mod profile;
 mod rank;
 mod score;
 mod span;
@@ -21,6 +22,7 @@ use hashbrown::HashMap;
 use cursor::{Cursor, buffered};
 use evaluate::Evaluator;
 use plan::{Match, Plan, Planner};
+pub use profile::{Profile, Profiling};
 use rank::Ranking;
 pub(crate) use score::Scorer;
 use score::Scoring;
@@ -61,7 +63,7 @@ impl Scope<'_> {
         }
     }
 
-    fn is_whole(&self, index: &Index) -> bool {
+    pub(crate) fn is_whole(&self, index: &Index) -> bool {
         self.partitions.is_none() && !index.has_expired(self.now)
     }
 
@@ -153,20 +155,8 @@ impl Index {
             memory: scope.pool.reservation(Consumer::Query),
         };
         let mut hits = 0;
-        for (place, branch) in query.branches.iter().enumerate() {
-            let mut search = Search {
-                index: self,
-                query,
-                place,
-                branch,
-                scoring: Scoring::new(branch.scorer, self),
-                scope,
-                meter: &meter,
-                distances: Vec::new(),
-                normalizes: scope.alone || !query.normalizes_after_merge(),
-                best_score: Cell::new(None),
-                listable: Cell::new(self.len()),
-            };
+        for place in 0..query.branches.len() {
+            let mut search = Search::new(self, (query, place), scope, &meter);
             let rows = rows.as_deref_mut();
             hits += meter.scoped(|| search.deliver(&mut matches, rows))?;
             let unapplied = search.best_score.get().filter(|_| !search.normalizes);
@@ -201,7 +191,29 @@ struct Search<'a> {
     listable: Cell<usize>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(
+        index: &'a Index,
+        (query, place): (&'a Query, usize),
+        scope: &'a Scope<'a>,
+        meter: &'a Meter<'a>,
+    ) -> Self {
+        let branch = &query.branches[place];
+        Search {
+            index,
+            query,
+            place,
+            branch,
+            scoring: Scoring::new(branch.scorer, index),
+            scope,
+            meter,
+            distances: Vec::new(),
+            normalizes: scope.alone || !query.normalizes_after_merge(),
+            best_score: Cell::new(None),
+            listable: Cell::new(index.len()),
+        }
+    }
+
     /// Adds the branch's hits to the rows, or else to the matches, and returns their number.
     fn deliver(&mut self, matches: &mut Matches, rows: Option<&mut Rows<'_>>) -> Result<usize> {
         self.find_ranges()?;
@@ -244,17 +256,45 @@ impl Search<'_> {
         let plan = plan.filter(|_| self.is_explained());
         cursor.for_each(|found| {
             self.meter.tick(16 + self.query.origins.len())?;
-            let mut hit = self.hit(found);
-            if let Some(plan) = plan {
-                self.explain(plan, found, &mut hit)?;
+            match &mut rows {
+                Some(rows) => self.add_row(found, plan, rows),
+                None => self.add_hit(found, plan, matches),
             }
-            let Some(rows) = &mut rows else {
-                matches.memory.try_grow(memory_of(&hit.values))?;
-                matches.hits.push(hit);
-                return Ok(());
-            };
-            rows.add(&hit, None)
         })
+    }
+
+    #[inline]
+    fn add_row(&self, found: &Match, plan: Option<&Plan<'_>>, rows: &mut Rows<'_>) -> Result<()> {
+        let (origins, version) = (
+            &self.query.origins,
+            self.index.record(found.slot).stamp.version,
+        );
+        let values = origins.iter().map(|origin| self.value(origin, found));
+        let columns = rows.begin(self.place, self.sort_key(found), version, values)?;
+        plan.map_or(Ok(()), |plan| {
+            self.explain(plan, found, origins.iter().zip(columns))
+        })
+    }
+
+    fn add_hit(&self, found: &Match, plan: Option<&Plan<'_>>, matches: &mut Matches) -> Result<()> {
+        let record = self.index.record(found.slot);
+        let origins = self.query.origins.iter().filter(|it| it.is_in_hit());
+        let mut values = Vec::with_capacity(origins.clone().count());
+        values.extend(origins.clone().map(|origin| self.value(origin, found)));
+        if let Some(plan) = plan {
+            self.explain(plan, found, origins.zip(&mut values))?;
+        }
+        matches.memory.try_grow(memory_of(&values))?;
+        matches.hits.push(Hit {
+            key: record.key.clone(),
+            partition: record.stamp.partition,
+            version: record.stamp.version,
+            fingerprint: record.fingerprint,
+            branch: self.place,
+            rank: self.sort_key(found),
+            values: values.into(),
+        });
+        Ok(())
     }
 
     fn is_explained(&self) -> bool {
@@ -271,6 +311,9 @@ impl Search<'_> {
             best.iter_mut().for_each(|found| found.score /= top);
         }
         matches.may_cut_ties |= self.is_tied(&best, window.offset) || self.is_tied(&best, keep);
+        // KNN does not tell what follows its last neighbor, so a tie of the last two has to stand for that.
+        matches.may_cut_ties |= self.branch.nearest() == Some(best.len())
+            && self.is_tied(&best, best.len().saturating_sub(1));
         matches.total += total as u64;
         matches.skipped = if self.scope.alone { window.offset } else { 0 };
         best.truncate(keep);
@@ -351,25 +394,17 @@ impl Search<'_> {
         }
     }
 
+    /// Returns a column of a match, if the index has it at hand.
     #[inline]
-    fn hit(&self, found: &Match) -> Hit {
-        let record = self.index.record(found.slot);
-        let origins = self.query.origins.iter().filter(|it| it.is_in_hit());
-        let mut values = Vec::with_capacity(origins.clone().count());
-        values.extend(origins.map(|origin| match origin {
+    fn value(&self, origin: &Origin, found: &Match) -> Option<Value> {
+        match origin {
+            Origin::Key if self.query.reads_keys => {
+                Some(Value::Text(self.index.record(found.slot).key.clone()))
+            }
             Origin::Score => Some(Value::Number(found.score)),
             Origin::Distance(place) => self.distance(*place, found.slot),
             Origin::Stored(field) => self.index.stored(*field, found.slot),
             _ => None,
-        }));
-        Hit {
-            key: record.key.clone(),
-            partition: record.stamp.partition,
-            version: record.stamp.version,
-            fingerprint: record.fingerprint,
-            branch: self.place,
-            rank: self.sort_key(found),
-            values: values.into(),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::error::Result;
 use crate::index::{Doc, Index, Numbers, Points, Region, Space, Term};
 use crate::meter::Meter;
 use crate::pattern::Pattern;
+use crate::phonetic::code_of;
 use crate::syntax::{Fields, Node, Proximity};
 use crate::text::Language;
 
@@ -145,7 +146,14 @@ impl<'a> Planner<'a> {
                 text,
                 fields,
                 stemmed,
-            } => self.word(text, fields, *stemmed, weight),
+                phonetic,
+            } => {
+                let word = self.word(text, fields, *stemmed, weight);
+                match phonetic {
+                    true => self.with_homophones(word, text, fields, weight)?,
+                    false => word,
+                }
+            }
             Node::Exact { space, text } => index
                 .dictionary
                 .get(*space, text)
@@ -249,6 +257,35 @@ impl<'a> Planner<'a> {
             );
         }
         Plan::any(lists)
+    }
+
+    /// Adds the words that sound like one to its plan. They share one rarity, so that no misspelling outranks the word.
+    fn with_homophones(
+        &self,
+        word: Plan<'a>,
+        text: &[u8],
+        fields: &Fields,
+        weight: f64,
+    ) -> Result<Plan<'a>> {
+        let Some(code) = code_of(text) else {
+            return Ok(word);
+        };
+        let definition = self.index.definition();
+        let fields = fields.narrowed(definition, |it| definition.fields[it].phonetic.is_some());
+        let terms = self.index.dictionary.inflections(&code);
+        let documents = terms.clone().map(|term| term.live as usize).sum();
+        let factor = self.scoring.rarity(documents) * weight;
+        let mut lists = vec![word];
+        for term in terms.filter(|term| term.text() != text) {
+            self.meter.tick(16)?;
+            self.meter.grow(&mut lists, 1)?;
+            lists.push(Plan::Word(Word {
+                term,
+                fields: fields.clone(),
+                factor,
+            }));
+        }
+        Ok(Plan::any(lists))
     }
 
     fn pattern(

@@ -40,8 +40,10 @@ pub struct Rows<'q> {
     pool: &'q Arc<MemoryPool>,
     meter: Meter<'q>,
     pipeline: Pipeline<'q>,
-    /// The row that has been added, but has yet to enter the steps.
-    added: Option<Row>,
+    /// The last row. The next one reuses its memory, unless a step has kept it.
+    row: Row,
+    /// Whether it has yet to enter the steps.
+    is_pending: bool,
     /// The branch, rank and version of the last row.
     last: (usize, Option<Value>, u64),
     omitted: u64,
@@ -58,25 +60,42 @@ impl Rows<'_> {
 
     /// Adds the next hit. Its content may be left out unless [`Query::needs_contents`].
     pub fn add(&mut self, hit: &Hit, content: Option<Content<'_>>) -> Result<()> {
+        self.begin(
+            hit.branch,
+            hit.rank.clone(),
+            hit.version,
+            hit.columns(self.query),
+        )?;
+        content.map_or(Ok(()), |content| self.load(content))
+    }
+
+    /// Begins the next row, and returns its columns.
+    #[inline]
+    pub(crate) fn begin(
+        &mut self,
+        branch: usize,
+        rank: Option<Value>,
+        version: u64,
+        values: impl Iterator<Item = Option<Value>>,
+    ) -> Result<&mut [Option<Value>]> {
         self.flush()?;
-        let mut row = Row {
-            branch: hit.branch,
-            rank: hit.rank.clone(),
-            version: self.version_of(hit),
-            values: hit.columns(self.query).collect(),
-            hash: HashCopy::default(),
-        };
-        if let Some(content) = content {
-            self.load(&mut row, content)?;
-        }
-        self.added = Some(row);
-        Ok(())
+        self.row.version = self.version_of(branch, &rank, version);
+        let row = &mut self.row;
+        (row.branch, row.rank, row.hash) = (branch, rank, HashCopy::default());
+        row.values.clear();
+        row.values.reserve_exact(self.query.origins.len());
+        row.values.extend(values);
+        self.is_pending = true;
+        Ok(&mut row.values)
     }
 
     /// Runs the steps on the last row. They can take long, so call this before locking the next document.
     pub fn flush(&mut self) -> Result<()> {
         self.meter.shrink_to(0);
-        (self.added.take()).map_or(Ok(()), |row| self.pipeline.push(row, &self.meter))
+        match std::mem::take(&mut self.is_pending) {
+            true => self.pipeline.push(&mut self.row, &self.meter),
+            false => Ok(()),
+        }
     }
 
     /// Leaves out the next hit, and no longer counts it.
@@ -99,17 +118,16 @@ impl Rows<'_> {
 
     /// Returns the highest version so far among the hits that rank alike. A merge takes no row before its predecessors,
     /// and so keeps its order when steps drop or group those.
-    fn version_of(&mut self, hit: &Hit) -> u64 {
+    fn version_of(&mut self, branch: usize, rank: &Option<Value>, version: u64) -> u64 {
         match &mut self.last {
-            (branch, rank, version) if *branch == hit.branch && *rank == hit.rank => {
-                *version = hit.version.max(*version)
-            }
-            last => *last = (hit.branch, hit.rank.clone(), hit.version),
+            last if last.0 == branch && last.1 == *rank => last.2 = version.max(last.2),
+            last => *last = (branch, rank.clone(), version),
         }
         self.last.2
     }
 
-    fn load(&self, row: &mut Row, content: Content<'_>) -> Result<()> {
+    fn load(&mut self, content: Content<'_>) -> Result<()> {
+        let row = &mut self.row;
         let reader = Reader::new(content, !self.is_brief)
             .with_memory(self.pool.reservation(Consumer::Query));
         let explain = |error| if self.is_brief { Error::Timeout } else { error };
@@ -144,7 +162,8 @@ impl Query {
                 true => Pipeline::new(&self.steps, scope.pool),
                 false => Pipeline::before_merge(self, scope.pool),
             },
-            added: None,
+            row: Row::default(),
+            is_pending: false,
             last: (0, None, 0),
             omitted: 0,
             is_complete,
@@ -181,7 +200,7 @@ impl Query {
             Some(fusion) => {
                 let rows = self.fuse(fusion, partials, &meter)?;
                 let count = rows.len() as u64;
-                (rows.into_iter()).try_for_each(|row| pipeline.push(row, &meter))?;
+                (rows.into_iter()).try_for_each(|mut row| pipeline.push(&mut row, &meter))?;
                 count
             }
             None => {
@@ -189,7 +208,8 @@ impl Query {
                 let total = (partials.iter().map(|it| it.total)).fold(0, u64::saturating_add);
                 let skipped = partials.iter().map(|it| it.skipped).max().unwrap_or(0);
                 let lists = partials.into_iter().map(|it| it.rows).collect();
-                merge(lists, branch, skipped).try_for_each(|row| pipeline.push(row, &meter))?;
+                merge(lists, branch, skipped)
+                    .try_for_each(|mut row| pipeline.push(&mut row, &meter))?;
                 total.min(branch.nearest().map_or(u64::MAX, |count| count as u64))
             }
         };

@@ -97,10 +97,10 @@ impl Results {
         self.write_rows(self.rows.rows().iter(), reply);
     }
 
-    /// Writes the next rows and the cursor's identifier, which is 0 after the last. Returns whether rows remain,
-    /// as all do if the reply has no room for them.
+    /// Writes the next rows and the cursor's identifier. As in Redis, that is 0 only after a page that is not full. Returns
+    /// whether the cursor remains, as it does with all rows if the reply has no room for them.
     pub fn write_page(&mut self, count: usize, id: u64, reply: &mut ReplyWriter<'_>) -> bool {
-        let remains = self.rows.rows().len() > count;
+        let remains = self.rows.rows().len() >= count;
         reply.array(2);
         self.write_rows(
             self.rows.rows().range(..count.min(self.rows.rows().len())),
@@ -111,6 +111,9 @@ impl Results {
             return true;
         }
         self.rows.by_ref().take(count).for_each(drop);
+        if self.rows.rows().is_empty() {
+            self.total = 0;
+        }
         remains
     }
 

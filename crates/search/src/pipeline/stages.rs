@@ -1,5 +1,6 @@
 //! Streams rows through the steps of a query. Only groups, sorts and the result hold any.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use coterie_base::working_memory::MemoryPool;
@@ -83,15 +84,15 @@ impl<'q> Pipeline<'q> {
         pipeline
     }
 
-    pub fn push(&mut self, mut row: Row, meter: &Meter<'_>) -> Result<()> {
+    /// Passes a row through the stages. One that keeps it leaves an empty row behind.
+    pub fn push(&mut self, row: &mut Row, meter: &Meter<'_>) -> Result<()> {
         meter.scoped(|| {
             for stage in &mut self.stages {
-                match stage.push(row, meter)? {
-                    Some(passed) => row = passed,
-                    None => return Ok(()),
+                if !stage.push(row, meter)? {
+                    return Ok(());
                 }
             }
-            self.output.push(row)
+            self.output.push(take(row))
         })
     }
 
@@ -104,7 +105,7 @@ impl<'q> Pipeline<'q> {
                 Stage::Filter { passed, .. } => total = Some(passed),
                 Stage::Group(groups) => {
                     total = Some(groups.count() as u64);
-                    groups.finish(meter, |row| self.push(row, meter))?;
+                    groups.finish(meter, |mut row| self.push(&mut row, meter))?;
                 }
                 Stage::Top {
                     keys,
@@ -112,11 +113,11 @@ impl<'q> Pipeline<'q> {
                     mut rows,
                 } => {
                     rows.keep_best(count, |one, other| compare(keys, one, other), meter)?;
-                    rows.try_for_each(|row| self.push(row, meter))?;
+                    rows.try_for_each(|mut row| self.push(&mut row, meter))?;
                 }
                 Stage::Sort(keys, mut rows) => {
                     rows.sort(|one, other| compare(keys, one, other), meter)?;
-                    rows.try_for_each(|row| self.push(row, meter))?;
+                    rows.try_for_each(|mut row| self.push(&mut row, meter))?;
                 }
             }
         }
@@ -155,34 +156,34 @@ impl<'q> Stage<'q> {
         }
     }
 
-    /// Takes a row, and returns it if it goes on at once.
+    /// Returns whether the row goes on at once.
     #[inline]
-    fn push(&mut self, mut row: Row, meter: &Meter<'_>) -> Result<Option<Row>> {
+    fn push(&mut self, row: &mut Row, meter: &Meter<'_>) -> Result<bool> {
         match self {
             Stage::Apply(expression, column) => {
                 let value = expression.evaluate(&row.values, meter)?;
                 row.set(*column, value);
-                Ok(Some(row))
+                Ok(true)
             }
             Stage::Filter { condition, passed } => {
                 let holds = condition.evaluate(&row.values, meter)?.is_true();
                 *passed += u64::from(holds);
-                Ok(holds.then_some(row))
+                Ok(holds)
             }
             Stage::Limit { window, seen } => {
                 let is_inside = (window.offset..window.end()).contains(seen);
                 *seen += 1;
-                Ok(is_inside.then_some(row))
+                Ok(is_inside)
             }
-            Stage::Group(groups) => groups.add(&row, meter).map(|()| None),
+            Stage::Group(groups) => groups.add(row, meter).map(|()| false),
             Stage::Top { keys, count, rows } => {
                 if rows.rows().len() / 2 >= *count {
                     rows.keep_best(*count, |one, other| compare(keys, one, other), meter)?;
                 }
-                rows.push(row).map(|()| None)
+                rows.push(take(row)).map(|()| false)
             }
-            Stage::Sort(_, rows) => rows.push(row).map(|()| None),
-            Stage::Snippets(snippets) => snippets.apply(&mut row, meter).map(|()| Some(row)),
+            Stage::Sort(_, rows) => rows.push(take(row)).map(|()| false),
+            Stage::Snippets(snippets) => snippets.apply(row, meter).map(|()| true),
         }
     }
 }

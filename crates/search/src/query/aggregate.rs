@@ -55,6 +55,7 @@ pub(super) fn parse<'a>(
             _ => clauses.parse(&option, &mut args, &mut options)?,
         }
     }
+    options.allow_knn(text);
     let selection = options.selection(text)?;
     let mut columns = options.columns()?;
     columns.add_distances(&selection, true)?;

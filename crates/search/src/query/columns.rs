@@ -81,6 +81,8 @@ pub(crate) struct Columns<'a> {
     pub dialect: u8,
     origins: Vec<Origin>,
     loads_hash: bool,
+    /// Whether `__key` has been loaded.
+    pub loads_key: bool,
     /// The number of columns since the last `GROUPBY`, before which there is one for each origin.
     grouped: Option<usize>,
     /// The columns that steps can read.
@@ -99,6 +101,7 @@ impl<'a> Columns<'a> {
             dialect,
             origins,
             loads_hash: false,
+            loads_key: false,
             grouped: None,
             named,
             output,
@@ -209,7 +212,10 @@ impl<'a> Columns<'a> {
             place.is_some_and(|place| matches!(self.definition.fields[place].kind, Kind::Numeric));
         let (column, shown) = match (self.named(name), place) {
             (Some(column), _) => (column, column),
-            _ if name == b"__key" => (KEY, KEY),
+            _ if name == b"__key" => {
+                self.loads_key = true;
+                (KEY, KEY)
+            }
             (_, Some(place)) if is_numeric && !self.is_json() => self
                 .add(Origin::Stored(place))
                 .map(|column| (column, column))?,

@@ -44,7 +44,7 @@ pub(super) fn parse<'a>(
         definition,
         &Settings {
             dialect: 2,
-            ..*settings
+            ..settings.clone()
         },
     );
     if !args.eat("SEARCH") {

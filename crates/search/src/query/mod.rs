@@ -13,6 +13,7 @@ use std::sync::Arc;
 use coterie_protocol::RespVersion;
 
 pub(crate) use columns::{Columns, KEY, Origin, Output};
+pub(crate) use options::Options;
 
 use crate::args::Args;
 use crate::content::Content;
@@ -21,6 +22,7 @@ use crate::error::{Result, invalid};
 use crate::index::{Index, Reach};
 use crate::matching::{Hit, Scope, Scorer};
 use crate::pipeline::{Fusion, Shape, Step};
+use crate::synonyms::Synonyms;
 use crate::syntax::Selection;
 use crate::text::Language;
 
@@ -35,8 +37,8 @@ pub enum Command {
     Hybrid,
 }
 
-/// The settings of a node that apply to queries.
-#[derive(Clone, Copy, Debug)]
+/// The settings of a node and an index that apply to queries.
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// The dialect of a query that names none.
     pub dialect: u8,
@@ -49,6 +51,8 @@ pub struct Settings {
     /// Whether the merge can rank all scores: `BM25STD.NORM` divides by the best one of all nodes, and the matches of `*` are
     /// ranked by `SCORE_FIELD`. All nodes must agree on this too.
     pub has_global_scores: bool,
+    /// The synonyms of the index, if it has any.
+    pub synonyms: Option<Arc<Synonyms>>,
 }
 
 impl Default for Settings {
@@ -59,6 +63,7 @@ impl Default for Settings {
             min_prefix: 2,
             has_pushdown: true,
             has_global_scores: true,
+            synonyms: None,
         }
     }
 }
@@ -179,6 +184,8 @@ pub struct Query {
     pub(crate) origins: Vec<Origin>,
     /// Whether rows also have all fields of their hashes.
     pub(crate) loads_hash: bool,
+    /// Whether a step or the reply reads the keys.
+    pub(crate) reads_keys: bool,
     /// See [`Settings::has_pushdown`].
     pub(crate) has_pushdown: bool,
     has_global_scores: bool,
@@ -224,6 +231,7 @@ impl Query {
         shape: Shape,
     ) -> Query {
         let dialect = columns.dialect;
+        let reads_keys = columns.loads_key || !matches!(shape, Shape::Aggregate);
         let (origins, loads_hash, output) = columns.finish();
         if !matches!(shape, Shape::Hybrid) {
             branch.absorb(&mut steps, &origins);
@@ -240,6 +248,7 @@ impl Query {
             fusion: None,
             origins,
             loads_hash,
+            reads_keys,
             has_pushdown: false,
             has_global_scores: false,
             steps,

@@ -1,19 +1,20 @@
-//! The options that all three commands have.
+//! The options that all queries have.
 
 use super::{Columns, Settings, Window};
 use crate::args::{self, Args};
 use crate::definition::{Definition, Source};
 use crate::error::{Error, Result, at_most, invalid};
 use crate::matching::Scorer;
-use crate::syntax::{Context, Fields, Node, Params, Proximity, Selection};
+use crate::syntax::{Context, Expander, Fields, Node, Params, Proximity, Selection};
 use crate::text::Language;
 
 const DIALECT_MAX: usize = 4;
 
-pub(super) struct Options<'a> {
+pub(crate) struct Options<'a> {
     pub context: Context<'a>,
     pub scorer: Scorer,
     pub timeout: Option<u64>,
+    names_dialect: bool,
     tanh_factor: Option<usize>,
     expands: bool,
     max_results: usize,
@@ -27,6 +28,8 @@ impl<'a> Options<'a> {
             dialect: settings.dialect,
             language: definition.language,
             verbatim: false,
+            expander: None,
+            synonyms: settings.synonyms.clone(),
             stop_words: true,
             proximity: Proximity::default(),
             fields: Fields::All,
@@ -36,6 +39,7 @@ impl<'a> Options<'a> {
             context,
             scorer: Scorer::default(),
             timeout: None,
+            names_dialect: false,
             tanh_factor: None,
             expands: false,
             max_results: settings.max_results,
@@ -55,6 +59,7 @@ impl<'a> Options<'a> {
                 let problem =
                     || invalid!("DIALECT requires a non negative integer >=1 and <= {DIALECT_MAX}");
                 context.dialect = dialect.ok_or_else(problem)? as u8;
+                self.names_dialect = true;
             }
             "TIMEOUT" => {
                 let timeout = args
@@ -63,6 +68,7 @@ impl<'a> Options<'a> {
                 self.timeout = Some(timeout as u64);
             }
             "VERBATIM" => context.verbatim = true,
+            "EXPANDER" => context.expander = parse_expander(args.value(option)?)?,
             "NOSTOPWORDS" => context.stop_words = false,
             "INORDER" => context.proximity.in_order = true,
             "SLOP" => {
@@ -85,7 +91,7 @@ impl<'a> Options<'a> {
             // The total is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             _ => {
-                let lacking = ["EXPLAINSCORE", "EXPANDER", "PAYLOAD", "WITHCURSOR"];
+                let lacking = ["EXPLAINSCORE", "PAYLOAD", "WITHCURSOR"];
                 return Err(lacking
                     .into_iter()
                     .find(|name| *name == option)
@@ -93,6 +99,14 @@ impl<'a> Options<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Changes to dialect 2 for a KNN clause, unless the query names a dialect. Clients of Valkey don't, since it has no other.
+    pub fn allow_knn(&mut self, text: &[u8]) {
+        let is_first = self.context.dialect == 1 && !self.names_dialect;
+        if is_first && has_knn(text) && Selection::parse(text, &self.context).is_err() {
+            self.context.dialect = 2;
+        }
     }
 
     /// Parses the query that is scored, once all options are known.
@@ -144,4 +158,22 @@ impl<'a> Options<'a> {
         at_most(window.count, self.max_results, "LIMIT")?;
         Ok(window)
     }
+}
+
+fn parse_expander(name: &[u8]) -> Result<Option<Expander>> {
+    match args::upper(name).as_str() {
+        "DEFAULT" => Ok(None),
+        "SBSTEM" => Ok(Some(Expander::Stems)),
+        "SYNONYM" => Ok(Some(Expander::Synonyms)),
+        "PHONETIC" => Ok(Some(Expander::Sounds)),
+        _ => Err(invalid!(
+            "EXPANDER must be DEFAULT, SBSTEM, SYNONYM or PHONETIC"
+        )),
+    }
+}
+
+/// Returns whether `[` follows an arrow in a query.
+fn has_knn(text: &[u8]) -> bool {
+    let mut rests = memchr::memchr_iter(b'=', text).filter_map(|at| text[at..].strip_prefix(b"=>"));
+    rests.any(|rest| rest.trim_ascii_start().starts_with(b"["))
 }

@@ -45,6 +45,7 @@ pub(super) fn parse<'a>(
     if request.explains_scores && !request.with_scores {
         return Err(invalid!("EXPLAINSCORE needs WITHSCORES"));
     }
+    options.allow_knn(text);
     let mut selection = options.selection(text)?;
     selection.restrict(std::mem::take(&mut request.conditions));
 

@@ -220,7 +220,10 @@ impl<'a> Parser<'a> {
                     proximity.slop = usize::try_from(parse_i64(&value).ok_or_else(bad)?).ok();
                 }
                 ("INORDER", Some(Node::And(_, proximity))) => proximity.in_order = truth()?,
-                ("PHONETIC", _) if truth()? => return Err(Error::Unsupported("PHONETIC")),
+                ("PHONETIC", Some(node)) if !truth()? => node.ignore_sounds(),
+                ("PHONETIC", _) if truth()? && !self.context.definition.has_phonetic_field() => {
+                    return Err(invalid!("field does not support phonetics"));
+                }
                 ("SLOP" | "INORDER" | "PHONETIC", _) => {}
                 (_, Some(Node::Near(place))) => self.vectors[*place].set_option(&name, &value)?,
                 _ => return Err(invalid!("Invalid attribute {}", name.to_ascii_lowercase())),

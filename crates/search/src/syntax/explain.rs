@@ -3,6 +3,7 @@
 use super::{Fields, Node, Proximity, Selection};
 use crate::definition::Definition;
 use crate::index::{Reach, Region, Space};
+use crate::phonetic::code_of;
 use crate::text::Language;
 
 struct Explanation<'a> {
@@ -74,18 +75,23 @@ impl Explanation<'_> {
         }
     }
 
-    fn word(&mut self, word: &[u8], fields: &Fields, stemmed: bool) {
-        let within = self.within(fields);
-        let (stem, word) = (self.language.stem(word), String::from_utf8_lossy(word));
-        let stem = String::from_utf8_lossy(&stem);
-        if !stemmed {
+    fn word(&mut self, word: &[u8], fields: &Fields, stemmed: bool, phonetic: bool) {
+        let (within, stem) = (self.within(fields), self.language.stem(word));
+        let code = phonetic.then(|| code_of(word)).flatten();
+        let mut forms = Vec::from_iter(code.map(Vec::from));
+        if stemmed {
+            forms.push([b"+", &*stem].concat());
+            forms.extend((*stem != *word).then(|| stem.to_vec()));
+        }
+        let word = String::from_utf8_lossy(word);
+        if forms.is_empty() {
             return self.line(&format!("{within}{word}"));
         }
         self.line(&format!("{within}UNION {{"));
         self.line(&format!("  {within}{word}"));
-        self.line(&format!("  {within}+{stem}(expanded)"));
-        if stem != word {
-            self.line(&format!("  {within}{stem}(expanded)"));
+        for form in forms {
+            let form = String::from_utf8_lossy(&form);
+            self.line(&format!("  {within}{form}(expanded)"));
         }
         self.line("}");
     }
@@ -96,7 +102,8 @@ impl Explanation<'_> {
                 text,
                 fields,
                 stemmed,
-            } => return self.word(text, fields, *stemmed),
+                phonetic,
+            } => return self.word(text, fields, *stemmed, *phonetic),
             Node::And(children, Proximity::PHRASE) => return self.block("EXACT", children),
             Node::And(children, _) => return self.block("INTERSECT", children),
             Node::Or(children) if children.len() == 1 => return self.node(&children[0]),

@@ -19,6 +19,7 @@ use crate::definition::Definition;
 use crate::error::{Result, at_most, invalid, shown};
 use crate::index::{Region, Space, VectorQuery};
 use crate::pattern::Pattern;
+use crate::synonyms::Synonyms;
 use crate::text::Language;
 
 /// The values of `PARAMS`. They replace single terms, numbers and vectors, and are never parsed as queries.
@@ -113,6 +114,8 @@ pub(crate) enum Node {
         text: Vec<u8>,
         fields: Fields,
         stemmed: bool,
+        /// Whether words that sound alike match too, in phonetic fields.
+        phonetic: bool,
     },
     /// A tag, an empty text or a missing field, none of which has a score.
     Exact {
@@ -139,6 +142,20 @@ pub(crate) enum Node {
 }
 
 impl Node {
+    /// Applies `$phonetic: false`.
+    fn ignore_sounds(&mut self) {
+        match self {
+            Node::Word { phonetic, .. } => *phonetic = false,
+            Node::And(children, _) | Node::Or(children) => {
+                children.iter_mut().for_each(Node::ignore_sounds)
+            }
+            Node::Not(child) | Node::Optional(child) | Node::Weighted(_, child) => {
+                child.ignore_sounds()
+            }
+            _ => {}
+        }
+    }
+
     /// Returns the intersection of some nodes, unless there are none.
     fn all(mut children: Vec<Node>, proximity: Proximity) -> Option<Node> {
         match children.len() {
@@ -156,6 +173,14 @@ impl Node {
     }
 }
 
+/// A way in which a word of a query finds others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Expander {
+    Stems,
+    Synonyms,
+    Sounds,
+}
+
 /// The options of a command that change the meaning of its query.
 pub(crate) struct Context<'a> {
     pub definition: &'a Definition,
@@ -163,10 +188,19 @@ pub(crate) struct Context<'a> {
     pub dialect: u8,
     pub language: Language,
     pub verbatim: bool,
+    /// The only one that applies, if not all do.
+    pub expander: Option<Expander>,
+    pub synonyms: Option<Arc<Synonyms>>,
     pub stop_words: bool,
     pub proximity: Proximity,
     pub fields: Fields,
     pub min_prefix: usize,
+}
+
+impl Context<'_> {
+    fn expands(&self, expander: Expander) -> bool {
+        !self.verbatim && self.expander.is_none_or(|only| only == expander)
+    }
 }
 
 /// A parsed query.

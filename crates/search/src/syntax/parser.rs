@@ -23,6 +23,8 @@ pub(super) struct Parser<'a> {
     operands: usize,
     /// The number of words so far that follow another in their token.
     pub inner_words: usize,
+    /// The size of the synonyms so far.
+    pub synonym_bytes: usize,
 }
 
 /// An operand, which is `None` if it has only stop words and so is left out of its query.
@@ -37,6 +39,7 @@ impl Selection {
             fields: None,
             operands: 0,
             inner_words: 0,
+            synonym_bytes: 0,
         };
         let root = if parser.peek().is_some() {
             parser.group()?

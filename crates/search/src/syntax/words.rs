@@ -1,16 +1,24 @@
 //! Turns the tokens and phrases of a query into the terms that documents with them have.
 
+use std::collections::BTreeSet;
+
 use super::parser::{Operand, Parser};
-use super::{Fields, Node, Proximity};
-use crate::error::Result;
+use super::{Expander, Fields, Node, Proximity};
+use crate::error::{Result, at_most};
 use crate::index::Space;
-use crate::text::{NO_STOP_WORDS, Role, StopWords, beyond_ascii, for_each_term, lower, words};
+use crate::text::{
+    NO_STOP_WORDS, Role, StopWords, beyond_ascii, folded, for_each_term, lower, words,
+};
 use crate::unicode::{chinese_words, fold, has_symbol};
 
 /// A longer Chinese token is sought only as one phrase, which bounds the time for parsing it.
 const SEGMENTED_BYTES_MAX: usize = 1024;
 /// A longer token is always sought, so that nested groups don't look at much text again.
 const PUNCTUATION_BYTES_MAX: usize = 32;
+/// A short query is parsed on a thread with other clients, so its synonyms may take only about a millisecond. Each counts with
+/// its length and some more bytes.
+const SYNONYM_BYTES_MAX: usize = 256 << 10;
+const SYNONYM_BYTES: usize = 32;
 
 /// Returns the fields in which a node, or its first part, seeks a word.
 fn text_fields(node: &Node) -> Option<&Fields> {
@@ -34,12 +42,55 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn node(&self, text: Vec<u8>, stemmed: bool) -> Node {
+    /// Returns the node of a term that matches only itself.
+    fn exact_word(&self, text: &[u8]) -> Node {
         Node::Word {
-            text,
+            text: text.to_vec(),
             fields: self.fields(),
-            stemmed,
+            stemmed: false,
+            phonetic: false,
         }
+    }
+
+    /// Returns the node of a term that also matches by its stem, its sound and its synonyms.
+    fn expanded(&mut self, text: Vec<u8>) -> Result<Node> {
+        let (mut forms, fields) = (self.synonyms(&text)?, self.fields());
+        let definition = self.context.definition;
+        let is_phonetic =
+            |place| fields.contains(place) && definition.fields[place].phonetic.is_some();
+        let word = Node::Word {
+            text,
+            stemmed: self.context.expands(Expander::Stems),
+            phonetic: definition.has_phonetic_field()
+                && self.context.expands(Expander::Sounds)
+                && (0..definition.fields.len()).any(is_phonetic),
+            fields,
+        };
+        if forms.is_empty() {
+            return Ok(word);
+        }
+        forms.insert(0, word);
+        Ok(Node::Or(forms))
+    }
+
+    /// Returns a node for each synonym of a folded word. One of several words is a phrase.
+    fn synonyms(&mut self, word: &[u8]) -> Result<Vec<Node>> {
+        let (context, mut nodes) = (self.context, Vec::new());
+        let synonyms = (context.synonyms.iter()).filter(|_| context.expands(Expander::Synonyms));
+        let mut others = BTreeSet::new();
+        for synonym in synonyms.flat_map(|it| it.around(word)) {
+            self.synonym_bytes += SYNONYM_BYTES + synonym.len();
+            at_most(
+                self.synonym_bytes,
+                SYNONYM_BYTES_MAX,
+                "The size of the query's synonyms",
+            )?;
+            others.extend((synonym != word).then_some(synonym));
+        }
+        for synonym in others {
+            nodes.extend(self.phrase(synonym)?);
+        }
+        Ok(nodes)
     }
 
     /// Returns the node of a token, which matches by itself or by all of its words.
@@ -50,22 +101,22 @@ impl<'a> Parser<'a> {
         if self.context.language.is_chinese() && !token.is_ascii() {
             return self.chinese(token);
         }
-        let (lowered, stemmed) = (lower(token), !self.context.verbatim);
+        let lowered = lower(token);
         if !is_param && self.stop_words().contains(&lowered) {
             return Ok(None);
         }
         let Some(token) = beyond_ascii(token) else {
-            return Ok(Some(self.node(lowered, stemmed)));
+            return self.expanded(lowered).map(Some);
         };
         let mut parts = Vec::new();
         for (_, word, role) in words(token, self.stop_words()) {
             self.count_operand()?;
             if role == Role::Word && word != lowered {
-                parts.push(self.node(word, stemmed));
+                parts.push(self.expanded(word)?);
             }
         }
         self.inner_words += parts.len().saturating_sub(1);
-        let mut forms = vec![self.node(lowered, stemmed)];
+        let mut forms = vec![self.expanded(lowered)?];
         forms.extend(Node::all(parts, self.context.proximity));
         Ok(Node::any(forms))
     }
@@ -92,6 +143,7 @@ impl<'a> Parser<'a> {
     /// The index has single ideographs, so a token matches as their phrase, or by a phrase for each of its words.
     fn chinese(&mut self, token: &[u8]) -> Result<Operand> {
         let mut forms = Vec::from_iter(self.phrase(token)?);
+        forms.extend(self.synonyms(&folded(token))?);
         let short = beyond_ascii(token).filter(|it| it.len() <= SEGMENTED_BYTES_MAX);
         if let Some(words @ [_, _, ..]) = short.map(chinese_words).as_deref() {
             let mut phrases = Vec::new();
@@ -114,8 +166,8 @@ impl<'a> Parser<'a> {
             (self.context.language, self.stop_words()),
             |_, term, role| {
                 match role {
-                    Role::Word => words.push(self.node(term.to_vec(), false)),
-                    Role::Token if words.is_empty() => tokens.push(self.node(term.to_vec(), false)),
+                    Role::Word => words.push(self.exact_word(term)),
+                    Role::Token if words.is_empty() => tokens.push(self.exact_word(term)),
                     Role::Token | Role::StopWord => {}
                 }
                 self.count_operand()

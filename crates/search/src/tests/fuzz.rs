@@ -5,11 +5,11 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::store::{Store, Stored, slices, split};
-use crate::{Command, Definition, InfoValue, Partial, Scope};
+use crate::{Addition, Command, Definition, InfoValue, Partial, Scope};
 
 fn store() -> Store {
     Store::with(
-        "SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING SORTABLE n NUMERIC SORTABLE p GEO v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+        "SCHEMA t TEXT INDEXEMPTY PHONETIC dm:en g TAG INDEXMISSING SORTABLE n NUMERIC SORTABLE p GEO v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
         &[
             "a t `red shoes` g x,y n 1 p 1,2 v <1>",
             "b t `` n -inf v <2>",
@@ -48,7 +48,7 @@ fn check(store: &Store, command: Command, mut args: Vec<Vec<u8>>) -> Result<(), 
 }
 
 const QUERY: &str = r#"red ` ` ( ) { } [ ] | - ~ * % " ' w' \ $s $ @ : @t: @g:{ @n:[ @n>= 1 `1 2]` x} é 编 => =>{ $weight:2 $slop:0 ;
-    ismissing(@g) `=>[KNN 2 @v $q]` `@v:[VECTOR_RANGE 1 $q]` `@p:[1 2 3 km]` "red" =>{$inorder:true}"#;
+    ismissing(@g) `=>[KNN 2 @v $q]` `@v:[VECTOR_RANGE 1 $q]` `@p:[1 2 3 km]` "red" =>{$inorder:true} $phonetic:0"#;
 const EXPRESSION: &str = r#"@n @g 1 1e308 -1 . 'a' '%' '%Y%z%+' " ( ) , + - / % ^ ! && == < $s inf null substr('ab', timefmt( parsetime( ,'%s')
     split( format( case( exists( month( contains( geodistance( ,1)"#;
 const OPTIONS: &str = "LIMIT 1 1; LIMIT; 0; 18446744073709551615; SORTBY n; SORTBY t DESC; SORTBY 2 @n DESC; SORTBY 0; MAX 1; RETURN 1 t; \
@@ -57,7 +57,7 @@ const OPTIONS: &str = "LIMIT 1 1; LIMIT; 0; 18446744073709551615; SORTBY n; SORT
     SCORER TFIDF; SCORER BM25STD.NORM; INKEYS 0; INFIELDS 1 n; DIALECT 3; KNN 2 K 0; RANGE 2 RADIUS 1; COMBINE RRF 2 WINDOW 0; \
     COMBINE LINEAR 0; YIELD_SCORE_AS y; FILTER 1 red; HIGHLIGHT; SUMMARIZE; FIELDS 1 t; TAGS a b; FRAGS 0; LEN; SEPARATOR";
 const SCHEMA: &str = "a TEXT; b AS c TAG; $.d NUMERIC; e GEO; v VECTOR HNSW 8 TYPE INT8 DIM 2 DISTANCE_METRIC IP M 2; SORTABLE; UNF; \
-    NOINDEX; INDEXEMPTY; CASESENSITIVE; SEPARATOR ,; WEIGHT 0; AS; TAG; 2";
+    NOINDEX; INDEXEMPTY; CASESENSITIVE; SEPARATOR ,; WEIGHT 0; PHONETIC dm:fr; AS; TAG; 2";
 
 fn info_value() -> impl Strategy<Value = InfoValue> {
     let words = "index_name key_type HASH attributes identifier attribute type VECTOR TAG index algorithm name prefixes 0";
@@ -107,6 +107,15 @@ proptest! {
             let mut store = Store::new(definition);
             store.put(b"a", Stored::Hash(split("a b $.d e v").into_iter().map(|name| (name, value.clone())).collect()), None);
             prop_assert_eq!(&store.ask(Command::Search, "*")[0], store.index.len());
+        }
+    }
+
+    #[test]
+    fn fuzz_additions(args in pieces("1; 0.5; REPLACE; PARTIAL; IF @n>1; IF (; LANGUAGE german; PAYLOAD; FIELDS; t red; n", 7)) {
+        let (store, args) = (store(), slices(&args));
+        if let Ok(addition) = Addition::parse(&args, store.index.definition()) {
+            prop_assert!(!addition.fields.is_empty());
+            addition.may_change(b"a", Stored::hash(&["n", "2"]).content())?;
         }
     }
 

@@ -106,7 +106,10 @@ fn errors_name_their_cause() {
         ),
         ("* LIMIT 0 1000001", "LIMIT exceeds maximum of 1000000"),
         ("* SORTBY none", "Property `none` not loaded nor in schema"),
-        ("* EXPANDER x", "ERR EXPANDER is not supported"),
+        (
+            "* EXPANDER x",
+            "EXPANDER must be DEFAULT, SBSTEM, SYNONYM or PHONETIC",
+        ),
         (
             &"(".repeat(100_000),
             "The depth of nesting exceeds maximum of 128",

@@ -10,6 +10,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     Command, Content, Definition, Error, Index, Partial, Query, Results, Scope, Settings, Stamp,
+    Synonyms,
 };
 
 pub const PARTITIONS: u16 = 3;
@@ -42,6 +43,7 @@ pub struct Store {
     pub now: u64,
     pub pool: Arc<MemoryPool>,
     pub has_pushdown: bool,
+    pub synonyms: Option<Arc<Synonyms>>,
     values: BTreeMap<Vec<u8>, Stored>,
     version: u64,
 }
@@ -85,6 +87,7 @@ impl Store {
             now: 0,
             pool: MemoryPool::unlimited(),
             has_pushdown: true,
+            synonyms: None,
             values: BTreeMap::new(),
             version: 0,
         }
@@ -143,6 +146,7 @@ impl Store {
         let settings = Settings {
             dialect: 2,
             has_pushdown: self.has_pushdown,
+            synonyms: self.synonyms.clone(),
             ..Settings::default()
         };
         Query::parse(command, &slices(args), self.index.definition(), &settings)
@@ -241,7 +245,10 @@ pub fn string(bytes: &[u8]) -> Json {
 pub fn reply(version: RespVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Json {
     let mut bytes = Vec::new();
     write(&mut ReplyWriter::new(&mut bytes, version));
-    let mut rest = &bytes[..];
+    decode(&bytes)
+}
+
+pub fn decode(mut rest: &[u8]) -> Json {
     let value = read(&mut rest);
     assert!(rest.is_empty(), "the reply has more than it announces");
     value

@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
-use super::store::Store;
+use super::store::{Store, slices, split};
 use crate::Command::{Aggregate, Hybrid, Search};
+use crate::{Query, Scope, Settings};
 
 /// Ten copies of five items, as in redis-py's tests, whose assertions give the expected scores.
 fn items(algorithm: &str) -> Store {
@@ -104,4 +105,44 @@ fn hybrid_queries_fuse_both_rankings() {
         results("none VSIM @v $q KNN 2 K 4 GROUPBY 1 @color REDUCE COUNT 0 AS c"),
         json!([["color", "red", "c", "4"]])
     );
+}
+
+#[test]
+fn knn_needs_no_dialect_unless_the_query_names_the_first() {
+    let store = Store::with(
+        "SCHEMA g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+        &[],
+    );
+    let dialect = |line: &str| {
+        let args = split(&format!("{line} PARAMS 2 q <1>"));
+        let query = Query::parse(
+            Search,
+            &slices(&args),
+            store.index.definition(),
+            &Settings::default(),
+        );
+        query.ok().map(|it| it.dialect())
+    };
+    assert_eq!(dialect("`@g:{x} =>[KNN 2 @v $q]`"), Some(2));
+    assert_eq!(dialect("`@g:{x} =>[KNN 2 @v $q]` DIALECT 1"), None);
+    assert_eq!(dialect(r#"`"a=>[b"`"#), Some(1));
+}
+
+/// A follower leaves such a query to its leader, since it may have the documents in another order.
+#[test]
+fn neighbors_at_one_distance_count_as_cut_ties() {
+    let store = Store::with(
+        "SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+        &["a v <0>", "b v <1>", "c v <2>", "d v <2>", "e v <2>"],
+    );
+    let cuts = |count: usize| {
+        let args = split(&format!("`*=>[KNN {count} @v $q]` PARAMS 2 q <0>"));
+        let query = store.parse(Search, &args).unwrap();
+        store
+            .index
+            .find(&query, &Scope::all(0))
+            .unwrap()
+            .may_cut_ties
+    };
+    assert_eq!([cuts(2), cuts(4)], [false, true]);
 }

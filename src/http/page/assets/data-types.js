@@ -7,6 +7,7 @@ import { SERIES } from "./data-series.js";
 import { SKETCHES } from "./data-sketches.js";
 import { STREAM } from "./data-streams.js";
 import { STRING } from "./data-strings.js";
+import { SUGGESTIONS } from "./data-suggestions.js";
 import { VECTOR_SET } from "./data-vectors.js";
 import { EXISTS, write, writeIf } from "./data-writes.js";
 import { element, field, fill, select } from "./elements.js";
@@ -33,6 +34,7 @@ export const TYPES = {
   "ReJSON-RL": DOCUMENT,
   "TSDB-TYPE": SERIES,
   vectorset: VECTOR_SET,
+  trietype0: SUGGESTIONS,
   ...SKETCHES,
 };
 

@@ -2,6 +2,7 @@
 
 import { bytesOf, shown } from "./bytes.js";
 import { button, element, field, fill, form, note, select, textInput } from "./elements.js";
+import { snippetOptions } from "./search-snippets.js";
 import { vectorBytes } from "./search-vectors.js";
 import { counted } from "./units.js";
 
@@ -9,7 +10,7 @@ import { counted } from "./units.js";
  * @typedef {import("./search-index.js").Index} Index
  * @typedef {import("./requests.js").Command} Command
  * @typedef {{name: Uint8Array, type: string}} Column
- * @typedef {{command: Command, columns: Column[]}} Query Its command lacks `LIMIT`.
+ * @typedef {{command: Command, columns: Column[], hasSnippets: boolean}} Query Its command lacks `LIMIT`.
  */
 
 const [COLUMNS_MAX, EXAMPLES_MAX] = [12, 10];
@@ -102,7 +103,8 @@ export function queryForm(index, initial, search) {
     if (sort.selectedIndex > 0) command.push("SORTBY", fields[sort.selectedIndex - 1].name, order.value);
     // Dialect 2 would return only the first of a JSON field's values.
     command.push("RETURN", columns.length, ...columns.map((it) => it.name), "DIALECT", index.source === "HASH" ? 2 : 3);
-    search({ command, columns });
+    const snippets = command[2] === "*" ? [] : snippetOptions(index);
+    search({ command: [...command, ...snippets], columns, hasSnippets: snippets.length > 0 });
   }
   const made = form("Search", submit, field("Query", query), parameters.root, field("Sort by", sort), field("Order", order));
   /** @param {string} example */

@@ -4,6 +4,7 @@ import { fromBinary, shown, toBase64, toBinary } from "./bytes.js";
 import { lineOf } from "./command-words.js";
 import { button, card, element, failure, fill, link, note, table } from "./elements.js";
 import { run } from "./requests.js";
+import { snippet } from "./search-snippets.js";
 import { counted, duration } from "./units.js";
 
 /**
@@ -35,15 +36,16 @@ function unwrapped(text) {
 
 /**
  * @param {string} source
- * @param {Query["columns"]} columns
+ * @param {Query} query
  * @param {Reply[]} documents
  */
-function documentTable(source, columns, documents) {
+function documentTable(source, { columns, hasSnippets }, documents) {
   const rows = documents.map((found) => {
     const id = found.get("id")?.bytes ?? new Uint8Array();
     const values = new Map(found.get("extra_attributes")?.pairs.map(([name, value]) => [toBinary(name.bytes), value]));
-    const cells = columns.map(({ name }) => {
+    const cells = columns.map(({ name, type }) => {
       const value = values.get(toBinary(name));
+      if (value && hasSnippets && type === "TEXT") return snippet(value.bytes);
       return value ? shown(source === "HASH" ? value.bytes : unwrapped(value.text), CELL_BYTES) : "";
     });
     return [link(shown(id, CELL_BYTES), "data", { key: toBase64(source === "ITEM" ? partitionKey(id) : id) }), ...cells];
@@ -109,6 +111,6 @@ export class SearchResults {
     this.#next.ariaDisabled = String(offset + PAGE_LENGTH >= total);
     fill(this.#body, ...(reply.get("warning")?.items ?? []).map((it) => element("p", "warn", shown(it.bytes))));
     if (total === 0) this.#body.append(note("Only whole words match. Try a prefix, as in sho*, or a similar word, as in %shoo%."));
-    else this.#body.append(documentTable(this.source, query.columns, documents));
+    else this.#body.append(documentTable(this.source, query, documents));
   }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use coterie_base::seams::random_range;
 use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_indexes::indexes;
 use coterie_replication::replication::{ordered, sync_rounds};
 
@@ -29,7 +30,8 @@ impl World {
             machine.config.databases = u32::from(DATABASE.0) + 1;
             machine.on_start.push(Box::new(move |process| {
                 indexes::attach(&process.node);
-                process.node.put_catalog(source.catalog());
+                let metadata = SearchMetadata::new(source.catalog(), Lexicon::default());
+                process.node.put_search_metadata(metadata);
                 tokio::spawn(indexes::keep_indexing(process.node.clone()));
             }));
         }

@@ -97,6 +97,8 @@ pub enum BackupError {
     Library { heading: String, error: String },
     #[error("the index or alias \"{name}\" was refused: {error}")]
     Index { name: String, error: String },
+    #[error("the synonyms or the dictionary \"{name}\" were refused: {error}")]
+    Words { name: String, error: String },
     #[error(
         "partition {partition} of the target differs from the backup, with {found} keys instead of {expected}: have \
          clients written, or were keys evicted?"

@@ -13,7 +13,7 @@ use std::ops::{Range, RangeInclusive};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_engine::engine::backup::{Position, TransactionRecord};
-use coterie_executor::node::indexes::Catalog;
+use coterie_executor::node::indexes::SearchMetadata;
 use coterie_executor::node::metadata_history::History;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -329,7 +329,7 @@ impl Generation {
         self.read(self.manifest.functions.as_ref(), FUNCTIONS)
     }
 
-    pub fn indexes(&self) -> Result<Catalog, BackupError> {
+    pub fn indexes(&self) -> Result<SearchMetadata, BackupError> {
         let bytes = self.read(self.manifest.indexes.as_ref(), INDEXES)?;
         let damaged = || BackupError::damaged(&self.files.path.join(INDEXES), "is malformed");
         super::indexes::decode(&bytes).ok_or_else(damaged)

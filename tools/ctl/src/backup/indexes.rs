@@ -1,6 +1,6 @@
-//! The definitions and aliases of indexes in backups and exports. A restore creates them anew, and the target builds them.
+//! The definitions, aliases and synonyms of indexes, and dictionaries, in backups and exports. A restore creates them anew, and the target builds them.
 
-use coterie_executor::node::indexes::Catalog;
+use coterie_executor::node::indexes::{Catalog, Lexicon, SearchMetadata};
 use coterie_protocol::remote;
 
 use super::destination::Destination;
@@ -9,7 +9,7 @@ use super::nodes::{bytes_of, call};
 use crate::client::{Client, ClientError};
 use crate::output::escaped;
 
-/// Returns the encoded catalog, which is empty without indexes.
+/// Returns the encoded catalog and lexicon, which is nothing if both are empty.
 pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
     match bytes_of(client, &["COTERIE.BACKUP", "INDEXES"]) {
         // Earlier versions have no indexes.
@@ -18,22 +18,40 @@ pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
     }
 }
 
-pub fn decode(bytes: &[u8]) -> Option<Catalog> {
+pub fn decode(bytes: &[u8]) -> Option<SearchMetadata> {
     match bytes {
-        [] => Some(Catalog::default()),
-        bytes => Catalog::decode(bytes),
+        [] => Some(SearchMetadata::default()),
+        bytes => SearchMetadata::decode(bytes),
     }
 }
 
-/// Creates all indexes and aliases, in place of any with their names, so that a restore can be repeated.
-pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), BackupError> {
+/// Creates all indexes and aliases in place of any with their names, and adds the words, so that a restore can be repeated.
+pub fn restore(
+    destination: &mut Destination,
+    metadata: &SearchMetadata,
+) -> Result<(), BackupError> {
+    restore_catalog(destination, &metadata.catalog)?;
+    for (database, words) in metadata.lexicon.commands_since(&Lexicon::default()) {
+        let added = destination.attempt(|client| {
+            client.call(&["SELECT", &database.0.to_string()])?;
+            call(client, &words)
+        })?;
+        added.map_err(|error| BackupError::Words {
+            name: escaped(words[1]),
+            error,
+        })?;
+    }
+    Ok(())
+}
+
+fn restore_catalog(destination: &mut Destination, catalog: &Catalog) -> Result<(), BackupError> {
     if !catalog.has_any(None) {
         return Ok(());
     }
     let present = destination.attempt(ask)?.map_err(ClientError::Refused)?;
     let mut catalog = catalog.clone();
     // An index takes its aliases with it.
-    for (alias, index) in decode(&present).unwrap_or_default().aliases {
+    for (alias, index) in decode(&present).unwrap_or_default().catalog.aliases.clone() {
         if catalog.indexes.contains_key(&(alias.0, index.clone()))
             && !catalog.indexes.contains_key(&alias)
         {
@@ -65,9 +83,10 @@ pub fn restore(destination: &mut Destination, catalog: &Catalog) -> Result<(), B
 }
 
 /// Returns the commands that create them, for `redis-cli --pipe`.
-pub fn as_commands(catalog: &Catalog) -> Vec<u8> {
-    let mut out = Vec::new();
-    for (database, words) in catalog.commands() {
+pub fn as_commands(metadata: &SearchMetadata) -> Vec<u8> {
+    let (mut out, nothing) = (Vec::new(), Lexicon::default());
+    let additions = metadata.lexicon.commands_since(&nothing);
+    for (database, words) in metadata.catalog.commands().chain(additions) {
         remote::encode(&[b"SELECT", database.0.to_string().as_bytes()], &mut out);
         remote::encode(&words, &mut out);
     }

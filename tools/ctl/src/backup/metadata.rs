@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::node::indexes::Catalog;
+use coterie_executor::node::indexes::SearchMetadata;
 use coterie_executor::node::metadata_history::{History, Item};
 use coterie_lua::lua::functions;
 
@@ -27,7 +27,7 @@ impl Node {
 #[derive(Default)]
 pub struct Metadata {
     pub libraries: Vec<Vec<u8>>,
-    pub catalog: Catalog,
+    pub search: SearchMetadata,
     /// In the format of an `aclfile`.
     pub users: Vec<u8>,
     pub policies: Vec<Policy>,
@@ -52,7 +52,7 @@ impl Metadata {
         let malformed = |_| BackupError::damaged(&generation.files.path.join(FUNCTIONS), MALFORMED);
         Ok(Metadata {
             libraries: functions::decode(&generation.functions()?).map_err(malformed)?,
-            catalog: generation.indexes()?,
+            search: generation.indexes()?,
             users,
             policies: generation.manifest.policies.clone(),
             ..Metadata::default()
@@ -121,12 +121,20 @@ impl Metadata {
             Item::User(_) => self.users.extend([value, b"\n"].concat()),
             Item::Library(_) => self.libraries.push(value.to_vec()),
             Item::Index(name) => {
-                _ = self
-                    .catalog
-                    .indexes
-                    .insert(name, postcard::from_bytes(value)?)
+                let indexes = &mut self.search.catalog_mut().indexes;
+                indexes.insert(name, postcard::from_bytes(value)?);
             }
-            Item::Alias(name) => _ = self.catalog.aliases.insert(name, value.to_vec()),
+            Item::Alias(name) => _ = (self.search.catalog_mut().aliases).insert(name, value.into()),
+            Item::Synonyms(name, id) => {
+                let groups = self.search.lexicon_mut().synonyms.entry(name).or_default();
+                groups.insert(id, postcard::from_bytes(value)?);
+            }
+            Item::Dictionary(name, _) => {
+                let words = self.search.lexicon_mut().dictionaries.entry(name);
+                words
+                    .or_default()
+                    .extend(postcard::from_bytes::<Vec<Vec<u8>>>(value)?);
+            }
             Item::Setting(name) => {
                 _ = self
                     .settings

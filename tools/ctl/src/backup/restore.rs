@@ -172,7 +172,7 @@ impl Restore<'_> {
         for code in &metadata.libraries {
             self.destination.load_library(code)?;
         }
-        super::indexes::restore(&mut self.destination, &metadata.catalog)?;
+        super::indexes::restore(&mut self.destination, &metadata.search)?;
         each_partition(
             "partitions written",
             self.chain.partitions(),

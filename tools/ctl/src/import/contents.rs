@@ -11,7 +11,7 @@ use coterie_commands::import::{
 };
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::Catalog;
+use coterie_executor::node::indexes::SearchMetadata;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::rdb::file::{Item, Key};
 use coterie_store::rdb::{AnyValue, Value};
@@ -33,7 +33,7 @@ const THREADS_MAX: usize = 4;
 pub struct Contents {
     keys: Keys,
     pub libraries: Vec<Vec<u8>>,
-    pub catalog: Catalog,
+    pub search: SearchMetadata,
     /// Numbers of keys by the Unix second in which they expire, as a whole or with their last field.
     ends: BTreeMap<u64, u64>,
     pub report: Report,
@@ -161,7 +161,7 @@ impl Contents {
             _scratch: scratch,
         });
         contents.report = report;
-        contents.catalog = Catalog::clone(&node.indexes.catalog());
+        contents.search = node.indexes.metadata();
         let libraries = node.functions.libraries();
         contents.libraries = libraries.iter().map(|it| it.code.to_vec()).collect();
         for id in node.engine.store().ids() {
@@ -177,7 +177,7 @@ impl Contents {
         Contents {
             keys,
             libraries: Vec::new(),
-            catalog: Catalog::default(),
+            search: SearchMetadata::default(),
             ends: BTreeMap::new(),
             report: Report::default(),
         }

@@ -15,6 +15,8 @@ pub enum Failure {
     Files(#[from] ImportError),
     #[error(transparent)]
     Target(#[from] BackupError),
+    #[error("the source has no dictionary {0}")]
+    NoDictionary(String),
     #[error("can't read the indexes of the source: {0}")]
     Source(ClientError),
     #[error(

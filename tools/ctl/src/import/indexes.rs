@@ -1,8 +1,8 @@
-//! `--indexes-from`: reads the definitions and aliases of indexes from a running server.
+//! `--indexes-from`: reads the definitions, aliases and synonyms of indexes, and dictionaries, from a running server.
 
 use std::time::Duration;
 
-use coterie_executor::node::indexes::{Catalog, StoredIndex};
+use coterie_executor::node::indexes::{Catalog, SearchMetadata, StoredIndex};
 use coterie_feeds::redis_replication::definitions::{self, Source};
 use coterie_protocol::remote::Reply;
 use coterie_search::{Definition, InfoValue};
@@ -22,16 +22,27 @@ impl Source for Client {
     }
 }
 
-/// Returns the indexes of a server's first `databases`. An unsupported one is an error, unless it `skips` those.
-pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Failure> {
+/// Returns the indexes of a server's first `databases`, and some dictionaries. An unsupported index is an error, unless it
+/// `skips` those.
+pub fn read(
+    source: &Target,
+    databases: u32,
+    dictionaries: &[String],
+    skips: bool,
+) -> Result<SearchMetadata, Failure> {
+    let dictionaries = Vec::from_iter(dictionaries.iter().map(|it| it.as_bytes().to_vec()));
     let mut client = Client::connect_resp2(source, ANSWERED_WITHIN).map_err(Failure::Source)?;
     let server = server_info(&mut client).map_err(Failure::Source)?;
-    let found = definitions::ask(&mut client, databases).now_or_never();
+    let found = definitions::ask(&mut client, databases, &dictionaries).now_or_never();
     let found = found
         .expect("the client blocks instead of yielding")
         .map_err(Failure::Source)?;
     if let Some(refusal) = found.refusals.into_iter().next() {
         return Err(Failure::SourceRefuses(refusal));
+    }
+    let is_copied = |name: &&Vec<u8>| found.lexicon.dictionaries.keys().any(|it| it.1 == **name);
+    if let Some(name) = dictionaries.iter().find(|it| !is_copied(it)) {
+        return Err(Failure::NoDictionary(escaped(name)));
     }
     if found.hides_aliases {
         eprintln!("The source does not answer FT.ALIASLIST. Add any aliases with FT.ALIASADD.");
@@ -64,7 +75,9 @@ pub fn read(source: &Target, databases: u32, skips: bool) -> Result<Catalog, Fai
             Err(error) => return Err(Failure::Index(escaped(&name), error)),
         }
     }
-    Ok(catalog)
+    let mut metadata = SearchMetadata::new(catalog, found.lexicon);
+    metadata.drop_unused_synonyms();
+    Ok(metadata)
 }
 
 /// Returns the text of `INFO server`.

@@ -12,8 +12,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use coterie_commands::import::{Accepted, Source};
-use coterie_executor::node::indexes::Catalog;
-use coterie_feeds::redis_replication::definitions::is_of_search;
+use coterie_executor::node::indexes::{Catalog, SearchMetadata};
+use coterie_feeds::redis_replication::definitions::{DICTIONARIES, is_of_search};
 use serde_json::{Map, Value, json};
 
 use crate::Error;
@@ -44,9 +44,12 @@ pub struct Arguments {
     /// Directory for those files; by default the system's
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
-    /// Copy the definitions and aliases of indexes from this running server, in place of any with their names
+    /// Copy the definitions, aliases and synonyms of indexes from this running server, in place of any with their names
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::client::address)]
     indexes_from: Option<String>,
+    /// Also copy this spelling dictionary from database 0 of that server; may be repeated
+    #[arg(long, value_name = "NAME", requires = "indexes_from")]
+    dictionary: Vec<String>,
     #[command(flatten)]
     login: SourceLogin,
     #[command(flatten)]
@@ -55,7 +58,7 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let Some(path) = &arguments.path else {
-        let catalog = import_indexes(arguments)?;
+        let catalog = import_indexes(arguments)?.catalog;
         match arguments.question.json {
             true => write_json(
                 output,
@@ -66,7 +69,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         return Ok(ExitCode::SUCCESS);
     };
     let (contents, keys) = import(path, arguments)?;
-    let catalog = &contents.catalog;
+    let catalog = &contents.search.catalog;
     let (report, libraries) = (&contents.report, contents.libraries.len());
     for warning in report.warnings() {
         eprintln!("{warning}");
@@ -96,18 +99,28 @@ fn created(catalog: &Catalog) -> String {
 }
 
 /// Returns the indexes of `--indexes-from`, if that is given.
-fn source_indexes(arguments: &Arguments, databases: u32) -> Result<Option<Catalog>, Failure> {
-    let read = |address| indexes::read(&arguments.login.at(address), databases, arguments.skip);
+fn source_indexes(
+    arguments: &Arguments,
+    databases: u32,
+) -> Result<Option<SearchMetadata>, Failure> {
+    let read = |address| {
+        indexes::read(
+            &arguments.login.at(address),
+            databases,
+            &arguments.dictionary,
+            arguments.skip,
+        )
+    };
     arguments.indexes_from.as_deref().map(read).transpose()
 }
 
 /// Creates only the indexes, in a target that may have keys.
-fn import_indexes(arguments: &Arguments) -> Result<Catalog, Failure> {
+fn import_indexes(arguments: &Arguments) -> Result<SearchMetadata, Failure> {
     let mut destination =
         Destination::find(&arguments.question.target).map_err(BackupError::from)?;
-    let catalog = source_indexes(arguments, destination.databases())?.unwrap_or_default();
-    restore(&mut destination, &catalog)?;
-    Ok(catalog)
+    let metadata = source_indexes(arguments, destination.databases())?.unwrap_or_default();
+    restore(&mut destination, &metadata)?;
+    Ok(metadata)
 }
 
 /// Returns what the files have, and the number of keys in the target.
@@ -134,11 +147,17 @@ fn import(path: &Path, arguments: &Arguments) -> Result<(Contents, u64), Failure
             .clone()
             .unwrap_or_else(std::env::temp_dir),
     };
-    let catalog = source_indexes(arguments, reading.databases)?;
+    let search = source_indexes(arguments, reading.databases)?;
     let mut contents = Contents::read(&source, &reading)?;
-    if let Some(catalog) = catalog {
-        contents.catalog = catalog;
-        contents.report.modules.retain(|it| !is_of_search(it));
+    if let Some(search) = search {
+        // The dictionaries from the commands of an append-only file stay.
+        let replayed = std::mem::replace(&mut contents.search, search);
+        for (name, words) in replayed.lexicon.dictionaries.clone() {
+            (contents.search.lexicon_mut().dictionaries.entry(name)).or_insert(words);
+        }
+        let is_copied =
+            |it: &str| is_of_search(it) || it == DICTIONARIES && !arguments.dictionary.is_empty();
+        contents.report.modules.retain(|it| !is_copied(it));
     }
     if is_begun {
         eprintln!("Resuming an unfinished import.");
@@ -195,7 +214,7 @@ fn fill(
     if found < expected {
         return Err(Failure::Missing { found, expected });
     }
-    restore(destination, &contents.catalog)?;
+    restore(destination, &contents.search)?;
     destination.finish()?;
     Ok(found)
 }

@@ -271,11 +271,10 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
+            call.allow_format(Partial::split(&**module).1.data_type().tag())?;
             match module.data_type().tag() {
                 // A backup may have it from before its database became eventually consistent.
-                tag if tag != Partial::TAG && rdb::exact::is_head(payload) => {
-                    call.allow_modules()?
-                }
+                tag if tag != Partial::TAG && rdb::exact::is_head(payload) => {}
                 tag => call.allow_type(tag)?,
             }
             check_allocation(call.node, call.transaction, module.allocated_bytes())?;

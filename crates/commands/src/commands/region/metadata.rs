@@ -1,6 +1,7 @@
 //! Replaces a standby's users, function libraries, indexes and policies by those of its primary.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 
 use coterie_protocol::DatabaseId;
@@ -15,7 +16,7 @@ use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::Proposal;
-use crate::node::indexes::Catalog;
+use crate::node::indexes::SearchMetadata;
 use crate::regions::control::metadata::{Metadata, Policies};
 use crate::regions::control::{Refusal, catch_up, users};
 use crate::topology::Entries;
@@ -29,7 +30,8 @@ pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError
 }
 
 async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> CommandResult {
-    adopt_indexes(&node, epoch, std::mem::take(&mut metadata.indexes)).await?;
+    let search = SearchMetadata::new(take(&mut metadata.indexes), take(&mut metadata.lexicon));
+    adopt_indexes(&node, epoch, search).await?;
     let (policies, own) = (metadata.policies.take(), node.clone());
     let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
@@ -44,12 +46,12 @@ async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> Comma
     }
 }
 
-async fn adopt_indexes(node: &Arc<Node>, epoch: u64, wanted: Catalog) -> CommandResult {
-    if *node.indexes.catalog() == wanted {
+async fn adopt_indexes(node: &Arc<Node>, epoch: u64, wanted: SearchMetadata) -> CommandResult {
+    if node.indexes.metadata() == wanted {
         return Ok(());
     }
-    catalog::change(node, move |node, catalog| {
-        catalog.clone_from(&wanted);
+    catalog::change(node, move |node, present| {
+        present.clone_from(&wanted);
         check_epoch(node, epoch)
     })
     .await
@@ -96,7 +98,7 @@ impl Wanted {
     /// Replaces libraries, unless the role has changed. Equal ones stay, so that they don't count as changes.
     fn replace(&self, node: &Node, libraries: &mut Libraries) -> CommandResult {
         check_epoch(node, self.epoch)?;
-        let present = std::mem::take(libraries);
+        let present = take(libraries);
         for wanted in self.libraries.iter() {
             let equal = present
                 .get(&wanted.name)

@@ -4,7 +4,7 @@
 
 use crate::executor::CommandError;
 use crate::executor::session::multi::Queue;
-use crate::executor::spec::{Categories, CommandSpec, Handler};
+use crate::executor::spec::{CommandSpec, Handler};
 
 /// An early change would remain although a watched key aborts the transaction.
 const WATCHED: CommandError = CommandError::line(
@@ -15,12 +15,11 @@ const BETWEEN: CommandError = CommandError::line(
 );
 
 pub fn is_change(spec: &CommandSpec) -> bool {
-    spec.categories.contains(Categories::SEARCH) && matches!(spec.handler, Handler::Agreed(_))
+    spec.uses_search_metadata() && matches!(spec.handler, Handler::Agreed(_))
 }
 
 pub fn may_use(spec: &CommandSpec) -> bool {
-    matches!(spec.handler, Handler::Script(_))
-        || spec.categories.contains(Categories::SEARCH) && !is_change(spec)
+    matches!(spec.handler, Handler::Script(_)) || spec.uses_search_metadata() && !is_change(spec)
 }
 
 /// Returns the place of the last change that has to precede the commands with keys.

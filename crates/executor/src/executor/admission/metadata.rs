@@ -4,7 +4,7 @@ use crate::executor::CommandError;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::session::{Origin, Session, multi};
-use crate::executor::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::node::Node;
 use crate::node::metadata_lease::{Contact, MetadataState};
 use crate::topology::Quorum;
@@ -34,7 +34,7 @@ pub(super) fn check(
     }
     let uses_data = runs_commands || flags.may_write() || flags.contains(Flags::READONLY);
     let uses_definitions = flags.contains(Flags::CALLS_FUNCTION)
-        || spec.categories.contains(Categories::SEARCH) && flags.contains(Flags::READONLY);
+        || spec.uses_search_metadata() && flags.contains(Flags::READONLY);
     let waits = match batch.metadata {
         MetadataState::Current => false,
         MetadataState::CatchingUp => true,

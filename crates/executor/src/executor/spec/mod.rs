@@ -285,6 +285,13 @@ impl CommandSpec {
         self.locks.is_all() && self.flags.contains(Flags::READONLY)
     }
 
+    /// Returns whether it names an index or a dictionary. The other search commands begin with a key of suggestions.
+    #[doc(hidden)]
+    pub fn uses_search_metadata(&self) -> bool {
+        self.categories.contains(Categories::SEARCH)
+            && !matches!(self.keys, Keys::Range { first: 1, .. })
+    }
+
     /// Returns whether it reads an index.
     pub fn is_query(&self) -> bool {
         matches!(self.handler, Handler::Deferred(_))

@@ -20,7 +20,7 @@ pub struct Module {
     types: &'static [&'static str],
 }
 
-const MODULES: [Module; 8] = [
+const MODULES: [Module; 9] = [
     Module::SEARCH,
     Module::SERIES_WITH_IGNORE,
     Module::SERIES_WITH_NAN,
@@ -53,6 +53,13 @@ const MODULES: [Module; 8] = [
         contents: "vector sets",
         command: &[b"VCARD", KEY],
         types: &["vectorset"],
+    },
+    // Valkey's search module lacks them.
+    Module {
+        name: "suggestions",
+        contents: "suggestions",
+        command: &[b"FT.SUGLEN", KEY],
+        types: &["trietype0"],
     },
     // They are built into Redis 8.8, but any other server lacks them in the same way.
     Module {

@@ -1,6 +1,7 @@
 //! The state of a node's secondary indexes that all layers share. Their contents belong to the commands.
 
 mod catalog;
+mod lexicon;
 
 use std::any::Any;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,11 +14,17 @@ use coterie_protocol::DatabaseId;
 use super::Node;
 use crate::store::marks::Subscription;
 pub use catalog::{Catalog, IndexName, StoredIndex};
+#[doc(hidden)]
+pub use lexicon::{Groups, Lexicon, SearchMetadata, Words};
 
 /// Keeps the indexes that a catalog defines. A build without search has none, and only stores the catalog.
 pub trait Indexer: Any + Send + Sync {
     /// Creates and drops indexes until they are those of the catalog. Calls never overlap, and may block.
     fn adopt(&self, node: &Node, catalog: &Catalog);
+
+    /// Expands queries by the synonyms of a lexicon from now on. The same holds as for [`Indexer::adopt`].
+    #[doc(hidden)]
+    fn adopt_synonyms(&self, _lexicon: &Lexicon) {}
 
     /// Saves the indexes that have changed, as part of a checkpoint. Blocks, and logs its own errors.
     fn save(&self, node: &Node);
@@ -37,7 +44,7 @@ pub trait Indexer: Any + Send + Sync {
 
 #[derive(Default)]
 pub struct Indexes {
-    catalog: ArcSwap<Catalog>,
+    metadata: ArcSwap<SearchMetadata>,
     pub indexer: OnceLock<Arc<dyn Indexer>>,
     /// The indexes whose writers have to wait for the indexer.
     lagging: ArcSwap<Vec<(DatabaseId, Arc<Subscription>)>>,
@@ -74,7 +81,13 @@ impl Indexes {
 
     /// Returns the catalog in force.
     pub fn catalog(&self) -> Arc<Catalog> {
-        self.catalog.load_full()
+        self.metadata.load().catalog.clone()
+    }
+
+    /// Returns it with the lexicon in force.
+    #[doc(hidden)]
+    pub fn metadata(&self) -> SearchMetadata {
+        SearchMetadata::clone(&self.metadata.load())
     }
 
     /// Sets the indexes whose writers have to wait.
@@ -97,13 +110,16 @@ impl Indexes {
 }
 
 impl Node {
-    /// Puts a catalog in force. This may block.
+    /// Puts a catalog and a lexicon in force. This may block.
     #[doc(hidden)]
-    pub fn put_catalog(&self, catalog: Catalog) {
+    pub fn put_search_metadata(&self, metadata: SearchMetadata) {
         if let Some(indexer) = self.indexes.indexer.get() {
-            indexer.adopt(self, &catalog);
+            if metadata.lexicon.synonyms != self.indexes.metadata().lexicon.synonyms {
+                indexer.adopt_synonyms(&metadata.lexicon);
+            }
+            indexer.adopt(self, &metadata.catalog);
         }
-        self.indexes.catalog.store(Arc::new(catalog));
+        self.indexes.metadata.store(Arc::new(metadata));
         self.note_metadata();
     }
 }

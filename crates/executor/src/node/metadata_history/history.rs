@@ -22,6 +22,10 @@ pub enum Item {
     Setting(String),
     /// The policy of a database or the default one, and whether it keeps siblings, in postcard.
     Policy(Option<DatabaseId>),
+    /// The words of the group with an id among an index's synonyms, in postcard.
+    Synonyms(IndexName, Vec<u8>),
+    /// The words of a dictionary that have one hash, in postcard. A change thus repeats few of the others.
+    Dictionary(IndexName, u8),
 }
 
 /// A period in which the metadata stayed the same.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_cluster::transport::endpoint::encode;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::Item;
 use crate::acl::{Dialect, User};
@@ -11,7 +12,7 @@ use crate::config::Config;
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
-use crate::node::indexes::Catalog;
+use crate::node::indexes::{Lexicon, SearchMetadata};
 use crate::topology::Topology;
 
 pub(super) struct Snapshot {
@@ -19,7 +20,7 @@ pub(super) struct Snapshot {
     pub topology: Arc<Topology>,
     users: BTreeMap<Vec<u8>, Arc<User>>,
     libraries: Arc<Libraries>,
-    catalog: Arc<Catalog>,
+    search: SearchMetadata,
     config: Arc<Config>,
 }
 
@@ -33,7 +34,7 @@ impl Snapshot {
             },
             users: node.acl.users(),
             libraries: node.functions.libraries(),
-            catalog: node.indexes.catalog(),
+            search: node.indexes.metadata(),
             config: node.config.load_full(),
         }
     }
@@ -50,12 +51,13 @@ impl Snapshot {
         for library in self.libraries.iter() {
             items.insert(Item::Library(library.name.clone()), library.code.to_vec());
         }
-        for (name, index) in &self.catalog.indexes {
+        for (name, index) in &self.search.catalog.indexes {
             items.insert(Item::Index(name.clone()), encode(index));
         }
-        for (alias, index) in &self.catalog.aliases {
+        for (alias, index) in &self.search.catalog.aliases {
             items.insert(Item::Alias(alias.clone()), index.clone());
         }
+        add_lexicon(&self.search.lexicon, &mut items);
         for (name, value) in changed_settings(&self.config) {
             items.insert(Item::Setting(name), value.into());
         }
@@ -72,6 +74,23 @@ impl Snapshot {
     }
 }
 
+fn add_lexicon(lexicon: &Lexicon, items: &mut BTreeMap<Item, Vec<u8>>) {
+    for (name, groups) in &lexicon.synonyms {
+        for (id, words) in groups {
+            items.insert(Item::Synonyms(name.clone(), id.clone()), encode(words));
+        }
+    }
+    for (name, words) in &lexicon.dictionaries {
+        let mut parts = BTreeMap::<u8, Vec<_>>::new();
+        for word in words {
+            parts.entry(xxh3_64(word) as u8).or_default().push(word);
+        }
+        for (hash, words) in parts {
+            items.insert(Item::Dictionary(name.clone(), hash), encode(&words));
+        }
+    }
+}
+
 /// Returns the cluster-wide settings that are not at their defaults. The password belongs to the default user.
 pub fn changed_settings(config: &Config) -> BTreeMap<String, String> {
     let mut names = config.stated_beyond(&Config::default());
@@ -80,4 +99,27 @@ pub fn changed_settings(config: &Config) -> BTreeMap<String, String> {
     settings
         .map(|(name, value)| (name.into_owned(), value))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::DatabaseId;
+
+    use super::*;
+
+    /// Whole dictionaries would soon push all other changes out of the history.
+    #[test]
+    fn a_new_word_changes_a_small_part_of_its_dictionary() {
+        let [before, after] = [10_000, 10_001].map(|count| {
+            let (mut lexicon, mut items) = (Lexicon::default(), BTreeMap::new());
+            let words = (0..count).map(|it| format!("word{it}").into_bytes());
+            (lexicon.dictionaries).insert((DatabaseId::DEFAULT, b"words".into()), words.collect());
+            add_lexicon(&lexicon, &mut items);
+            items
+        });
+        let changed = after
+            .iter()
+            .filter(|(item, value)| before.get(item) != Some(value));
+        assert!((1..1000).contains(&changed.map(|it| it.1.len()).sum::<usize>()));
+    }
 }

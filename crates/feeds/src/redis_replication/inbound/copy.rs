@@ -11,7 +11,7 @@ use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::aside::aside;
 use crate::rdb::file::{FileReader, Item, Key};
-use crate::redis_replication::definitions::{is_of_search, skipping_indexes};
+use crate::redis_replication::definitions::{DICTIONARIES, Hints, is_of_search};
 
 const MARK_BYTES: usize = 40;
 /// Length of the longest line before the file, which may be an error.
@@ -41,8 +41,7 @@ pub(super) struct FullCopy {
     pub(super) keys: u64,
     /// Whether the source has a module for search.
     pub(super) may_have_indexes: bool,
-    /// The names of the indexes with `SKIPINITIALSCAN`.
-    pub(super) skipping_indexes: Vec<Vec<u8>>,
+    pub(super) hints: Hints,
 }
 
 impl FullCopy {
@@ -95,9 +94,8 @@ impl FullCopy {
                 .map_or(input.len(), |it| it as usize)];
             let (used, item) = self.file.read(bytes).map_err(unreadable)?;
             if let Some(Item::ModuleData(_)) = item {
-                let names = skipping_indexes(&bytes[..used]);
-                self.skipping_indexes
-                    .extend(names.map_err(|_| unreadable("its indexes are malformed"))?);
+                let noted = self.hints.note(&bytes[..used]);
+                noted.map_err(|_| unreadable("its indexes or dictionaries are malformed"))?;
             }
             let has_item = item.is_some();
             match item {
@@ -159,7 +157,9 @@ impl FullCopy {
                     shown(&name)
                 )));
             }
-            Item::ModuleData(name) if is_of_search(&name) => self.may_have_indexes = true,
+            Item::ModuleData(name) if is_of_search(&name) || name == DICTIONARIES => {
+                self.may_have_indexes = true
+            }
             // Redis 8 comes with modules that write such data even if nobody uses them.
             Item::ModuleData(name) => {
                 tracing::warn!("skipped the data of module {name} in the RDB snapshot")

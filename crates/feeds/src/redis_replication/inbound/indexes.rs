@@ -9,8 +9,9 @@ use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::config::Address;
+use crate::node::indexes::Lexicon;
 use crate::redis_replication::definitions::{
-    self, Definitions, Described, PERMISSIONS, Source, is_encoded_update,
+    self, Definitions, Described, Hints, PERMISSIONS, Source, is_encoded_update,
 };
 
 /// The internal command that creates an index from the reply to `FT.INFO`, with a word for each of its [`tokens`].
@@ -26,16 +27,16 @@ impl Source for Connection {
     }
 }
 
-/// Creates the indexes that the source has now. The stream may repeat some of that, in forms that allow it.
-/// `skipping` names those that its snapshot has shown to have `SKIPINITIALSCAN`.
+/// Creates the indexes, synonyms and dictionaries that the source has now. The stream may repeat some of that, in forms that allow it.
 pub(super) async fn copy(
     applier: &Applier<'_>,
     address: &Address,
-    skipping: &[Vec<u8>],
+    hints: &Hints,
 ) -> Result<Definitions, Trouble> {
     let node = applier.node;
     let mut connection = Connection::open(node.config.load_full(), address).await?;
-    let mut found = definitions::ask(&mut connection, node.engine.store().databases()).await?;
+    let databases = node.engine.store().databases();
+    let mut found = definitions::ask(&mut connection, databases, &hints.dictionaries).await?;
     if found.hides_aliases {
         tracing::warn!(
             "{address} does not answer FT.ALIASLIST. If it has aliases, repeat them there with FT.ALIASUPDATE"
@@ -49,21 +50,32 @@ pub(super) async fn copy(
         );
     }
     for index in &mut found.indexes {
-        if skipping.contains(&index.name) {
+        if hints.skipping_indexes.contains(&index.name) {
             index.note_skipping();
         }
-        match create(applier, index).await {
-            Err(Trouble::Stop(error)) => {
-                let name = shown(&index.name);
-                note_error(
-                    node,
-                    format!("the index {name} of {address} was not copied: {error}"),
-                );
-            }
-            done => done?,
-        }
+        let what = format!("the index {} of {address}", shown(&index.name));
+        note_refusal(applier, &what, create(applier, index).await)?;
+    }
+    for (database, words) in found.lexicon.commands_since(&Lexicon::default()) {
+        let what = format!("{} {} of {address}", shown(words[0]), shown(words[1]));
+        let requests = vec![OwnedRequest::new(&words)];
+        let done = applier.perform(database.0.into(), requests, Repeat::Any);
+        note_refusal(applier, &what, done.await.map(drop))?;
     }
     Ok(found)
+}
+
+/// Reports that something can't be copied. Only other trouble stops the copy.
+fn note_refusal(
+    applier: &Applier<'_>,
+    what: &str,
+    outcome: Result<(), Trouble>,
+) -> Result<(), Trouble> {
+    if let Err(Trouble::Stop(error)) = &outcome {
+        note_error(applier.node, format!("{what} was not copied: {error}"));
+        return Ok(());
+    }
+    outcome
 }
 
 async fn create(applier: &Applier<'_>, index: &Described) -> Result<(), Trouble> {
@@ -94,7 +106,7 @@ pub(super) async fn recover(
         applier.node,
         format!("{error}; copying the definitions of {address} instead"),
     );
-    match copy(applier, address, &[]).await {
+    match copy(applier, address, &Hints::default()).await {
         // The stream can't be resumed, because the changes before this one would be applied twice.
         Err(Trouble::Broken(how)) => Err(Trouble::Anew(how)),
         copied => copied.map(drop),
@@ -114,7 +126,7 @@ pub(super) async fn take_updates(
     {
         return Ok(());
     }
-    let found = copy(applier, address, &[]).await?;
+    let found = copy(applier, address, &Hints::default()).await?;
     let catalog = applier.node.indexes.catalog();
     for (database, name) in catalog.indexes.keys() {
         let is_kept = (found.indexes.iter()).any(|it| it.database == *database && it.name == *name);

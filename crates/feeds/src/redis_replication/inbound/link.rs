@@ -194,7 +194,7 @@ impl Link {
             })?;
         }
         if copy.may_have_indexes {
-            let copied = indexes::copy(&applier, self.lookout.address(), &copy.skipping_indexes);
+            let copied = indexes::copy(&applier, self.lookout.address(), &copy.hints);
             unless_halted(&round.wishes, copied)
                 .await
                 .map_err(|trouble| match trouble {

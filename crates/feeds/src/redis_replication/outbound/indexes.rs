@@ -1,9 +1,9 @@
-//! Turns the catalog of indexes, and its changes, into commands that both Redis and Valkey take.
+//! Turns the catalog of indexes, the lexicon and their changes into commands. Valkey takes those of the catalog, and Redis all.
 
 use coterie_protocol::DatabaseId;
 
 use crate::node::feed::{Audience, Chunk, Replica, Writer};
-use crate::node::indexes::{Catalog, IndexName, StoredIndex};
+use crate::node::indexes::{Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex};
 use crate::rdb::export::Format;
 use crate::redis_replication::inbound::trouble::shown;
 
@@ -66,25 +66,51 @@ pub fn warnings(before: &Catalog, after: &Catalog) -> Vec<String> {
     new.filter_map(warning).collect()
 }
 
-/// Returns the parts of the stream that turn one catalog into another, at one replica or at all. They leave any database selected.
-pub(super) fn changes(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
-    let for_redis = chunks(&portable(before), &portable(after), only);
+/// Returns the parts of the stream that turn one catalog and lexicon into another, at one replica or at all. They leave any
+/// database selected.
+pub(super) fn changes(
+    before: &SearchMetadata,
+    after: &SearchMetadata,
+    only: Option<&Replica>,
+) -> Vec<Chunk> {
+    let mut changes = catalog_changes(&before.catalog, &after.catalog, only);
+    let [old, new] = [before, after].map(|it| replicated(&it.catalog));
+    let (mut known, mut wanted) = (
+        Lexicon::clone(&before.lexicon),
+        Lexicon::clone(&after.lexicon),
+    );
+    // An index that is created anew has lost its synonyms.
+    (known.synonyms).retain(|name, _| old.indexes.get(name) == new.indexes.get(name));
+    (wanted.synonyms).retain(|name, _| new.indexes.contains_key(name));
+    changes.extend(chunks(only, |send| {
+        (wanted.commands_since(&known).iter()).for_each(|(database, words)| send(*database, words))
+    }));
+    changes
+}
+
+fn catalog_changes(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
+    let for_redis = chunks(only, |send| {
+        compare(&portable(before), &portable(after), send)
+    });
     let after = replicated(after);
     if !after.indexes.values().any(skips) {
         return for_redis;
     }
     // Coterie needs the option to protect the skipped keys.
-    let for_coterie = chunks(&replicated(before), &after, only);
+    let for_coterie = chunks(only, |send| compare(&replicated(before), &after, send));
     let for_redis = for_redis.into_iter().map(|it| it.where_coterie(false));
     for_redis
         .chain(for_coterie.into_iter().map(|it| it.where_coterie(true)))
         .collect()
 }
 
-fn chunks(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chunk> {
+/// Takes a command for a database.
+type Sink<'s> = &'s mut dyn FnMut(DatabaseId, &[&[u8]]);
+
+fn chunks(only: Option<&Replica>, write: impl FnOnce(Sink<'_>)) -> Vec<Chunk> {
     // Redis ignores the database, so it would take the name of another's index for one of database 0.
     let mut parts = [None, Some(Format::Valkey9)].map(|format| (format, Writer::default()));
-    compare(before, after, |database, words| {
+    write(&mut |database, words| {
         let (_, writer) = &mut parts[usize::from(database != DatabaseId::DEFAULT)];
         writer.select(database);
         writer.command(words);
@@ -97,7 +123,7 @@ fn chunks(before: &Catalog, after: &Catalog, only: Option<&Replica>) -> Vec<Chun
 }
 
 /// An altered index is created anew, because Valkey has no `FT.ALTER`. Its aliases go and come with it.
-fn compare(before: &Catalog, after: &Catalog, mut send: impl FnMut(DatabaseId, &[&[u8]])) {
+fn compare(before: &Catalog, after: &Catalog, send: Sink<'_>) {
     let differs = |name: &IndexName| before.indexes.get(name) != after.indexes.get(name);
     for alias in (before.aliases.keys()).filter(|it| !after.aliases.contains_key(it)) {
         send(alias.0, &[b"FT.ALIASDEL", &alias.1]);

@@ -14,7 +14,7 @@ use super::{FeedError, indexes};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
-use crate::node::indexes::Catalog;
+use crate::node::indexes::SearchMetadata;
 use crate::rdb::export::Format;
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
@@ -30,8 +30,8 @@ struct Pump {
     writer: Writer,
     /// The libraries that replicas have.
     libraries: Arc<Libraries>,
-    /// The indexes that replicas have.
-    catalog: Arc<Catalog>,
+    /// The indexes, synonyms and dictionaries that replicas have.
+    search: SearchMetadata,
     /// The modules that all replicas have been tested for.
     probed: Vec<Module>,
     pinged: Instant,
@@ -48,7 +48,7 @@ impl Drop for Pump {
 pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wish>) {
     let mut pump = Pump {
         libraries: node.functions.libraries(),
-        catalog: node.indexes.catalog(),
+        search: node.indexes.metadata(),
         probed: Vec::new(),
         node,
         feed,
@@ -163,7 +163,7 @@ impl Pump {
     ) -> Result<bool, FeedError> {
         let (node, number) = (&self.node.clone(), self.feed.number);
         let mut is_copy_refused = false;
-        if self.catalog.has_any(None) {
+        if self.search.has_any(None) {
             // Commands on indexes may get in front of these changes.
             self.writer.forget_database();
         }
@@ -203,24 +203,29 @@ impl Pump {
 
     /// Hands the fetched changes to the replicas, and those of the indexes.
     fn append_round(&mut self) {
-        let (mut before, after) = (self.catalog.clone(), self.node.indexes.catalog());
+        let (mut before, after) = (self.search.clone(), self.node.indexes.metadata());
         if self.writer.has_flush {
             // Servers differ in which indexes survive that, so none is left to it.
-            self.append_indexes(&before, &Catalog::default(), None);
-            before = Arc::default();
+            self.append_indexes(&before, &SearchMetadata::default(), None);
+            before = SearchMetadata::default();
         }
         for module in std::mem::take(&mut self.writer.modules) {
             self.probe(module);
         }
         self.append();
-        if !Arc::ptr_eq(&before, &after) {
+        if before != after {
             self.append_indexes(&before, &after, None);
         }
-        self.catalog = after;
+        self.search = after;
     }
 
-    fn append_indexes(&mut self, before: &Catalog, after: &Catalog, only: Option<&Replica>) {
-        for warning in indexes::warnings(before, after) {
+    fn append_indexes(
+        &mut self,
+        before: &SearchMetadata,
+        after: &SearchMetadata,
+        only: Option<&Replica>,
+    ) {
+        for warning in indexes::warnings(&before.catalog, &after.catalog) {
             tracing::warn!("outbound replication: {warning}");
         }
         for chunk in indexes::changes(before, after, only) {
@@ -251,7 +256,11 @@ impl Pump {
     /// Sends a new replica the indexes, which its snapshot lacks.
     fn introduce(&mut self, replica: &Replica) {
         self.probed.clear();
-        self.append_indexes(&Catalog::default(), &self.catalog.clone(), Some(replica));
+        self.append_indexes(
+            &SearchMetadata::default(),
+            &self.search.clone(),
+            Some(replica),
+        );
         replica.complete_at.store(self.feed.extent().1, Relaxed);
     }
 

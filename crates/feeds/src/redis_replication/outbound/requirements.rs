@@ -84,6 +84,9 @@ impl Link {
             // They come with the version.
             "array" => true,
             "json" if self.is_listed("ReJSON") => true,
+            "suggestions" if self.is_listed("search") && self.wanted.server != Server::Valkey => {
+                true
+            }
             name => self.is_listed(name),
         }
     }

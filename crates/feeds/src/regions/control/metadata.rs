@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::storage::latest;
 use super::{ControlError, Refusal, run};
 use crate::node::Node;
-use crate::node::indexes::Catalog;
+use crate::node::indexes::{Catalog, Lexicon};
 use crate::topology::Policy;
 
 /// The internal command that puts metadata in force. Its argument is the standby's epoch and the metadata.
@@ -34,10 +34,15 @@ pub struct Metadata {
     /// Earlier versions end their message before it, and ignore it in ours.
     #[serde(deserialize_with = "empty_if_absent")]
     pub indexes: Catalog,
+    /// Likewise.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub lexicon: Lexicon,
 }
 
-fn empty_if_absent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Catalog, D::Error> {
-    Ok(Catalog::deserialize(deserializer).unwrap_or_default())
+fn empty_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(deserializer).unwrap_or_default())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -105,11 +110,23 @@ impl Metadata {
             .map(|(name, user)| (name, user.rules()));
         let (users, policies) = (BTreeMap::from_iter(users), Policies::of(node));
         let libraries = Vec::from_iter(node.functions.libraries().iter().map(|it| it.id));
-        let indexes = Catalog::clone(&node.indexes.catalog());
-        let all = (&node.run_id, &users, libraries, &policies, &indexes);
+        let search = node.indexes.metadata();
+        let (indexes, lexicon) = (
+            Catalog::clone(&search.catalog),
+            Lexicon::clone(&search.lexicon),
+        );
+        let all = (
+            &node.run_id,
+            &users,
+            libraries,
+            &policies,
+            &indexes,
+            &lexicon,
+        );
         Metadata {
             fingerprint: Sha256::digest(encode(&all)).into(),
             indexes,
+            lexicon,
             users,
             libraries: BTreeMap::new(),
             policies,

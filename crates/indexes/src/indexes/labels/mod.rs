@@ -13,7 +13,7 @@ use coterie_series::query::{Kind, Query};
 use super::access::Permissions;
 use super::live::LiveIndex;
 use super::query::{ask_under_locks, prepare};
-use super::question::{Answers, Question};
+use super::question::{Answers, Question, settings};
 use super::{Search, build_reply, reservation};
 use crate::aside::aside;
 use crate::executor::interruption::refusal;
@@ -54,7 +54,8 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
     };
     let config = node.config.load_full();
     while call.transaction.is_some() {
-        let question = Question::parse(asked.words(&round).request(), &index.definition, &config)?;
+        let (words, settings) = (asked.words(&round), settings(&node, &index));
+        let question = Question::parse(words.request(), &index.definition, settings)?;
         let mut answers = ask_under_locks(call, index.clone(), question.into(), None)?;
         if !round.advance(&mut answers.series) {
             return Ok(Box::pin(ready(asked.reply(

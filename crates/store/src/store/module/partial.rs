@@ -87,7 +87,8 @@ impl Partial {
     pub const TAG: Tag = Tag(0);
 
     /// Returns the unfinished copies of any value, and the value within.
-    pub(super) fn split(value: &dyn Value) -> (&[u64], &dyn Value) {
+    #[doc(hidden)]
+    pub fn split(value: &dyn Value) -> (&[u64], &dyn Value) {
         value
             .downcast::<Partial>()
             .map_or((&[], value), |it| (&it.next, &*it.value))

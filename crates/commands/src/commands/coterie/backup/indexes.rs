@@ -1,13 +1,13 @@
-//! `COTERIE.BACKUP INDEXES`: the definitions and aliases of all indexes.
+//! `COTERIE.BACKUP INDEXES`: the definitions, aliases and synonyms of all indexes, and the dictionaries.
 
 use crate::commands::acl;
 use crate::executor::{CommandResult, Control};
 
 pub fn indexes(call: &mut Control<'_, '_>) -> CommandResult {
     acl::admit_copy(call)?;
-    let catalog = call.node.indexes.catalog();
-    match catalog.has_any(None) {
-        true => call.reply.bulk(&catalog.encode()),
+    let metadata = call.node.indexes.metadata();
+    match metadata.has_any(None) {
+        true => call.reply.bulk(&metadata.encode()),
         false => call.reply.bulk(b""),
     }
     Ok(())

@@ -1,0 +1,102 @@
+//! The commands on synonyms and dictionaries: `FT.SYNUPDATE`, `FT.SYNDUMP`, `FT.DICTADD`, `FT.DICTDEL` and `FT.DICTDUMP`.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::OwnedRequest;
+use coterie_protocol::internal::Capability;
+use coterie_search::Synonyms;
+
+use super::access::{Permissions, READ};
+use super::find;
+use super::manage::{IfDone, Outcome, change};
+use crate::executor::admission::region::check_primary;
+use crate::executor::{CommandError, CommandResult, Control, catalog};
+use crate::node::Node;
+use crate::node::indexes::{SearchMetadata, Words};
+
+pub(super) const NOT_UPGRADED: CommandError =
+    CommandError::line("ERR The previous version lacks this feature. Finalize the upgrade first");
+
+/// Fails while a node may go back to a version that would lose synonyms, dictionaries and phonetic fields.
+pub(super) fn check_upgraded(node: &Node) -> CommandResult {
+    (node.may_write(Capability::Lexicon).then_some(())).ok_or(NOT_UPGRADED)
+}
+
+/// `FT.SYNUPDATE index group [SKIPINITIALSCAN] word …`
+pub fn add_synonyms(call: &mut Control<'_, '_>) -> Outcome {
+    change(call, IfDone::Fail, |draft| {
+        check_upgraded(draft.node)?;
+        let ((name, _), request) = (draft.index(1)?, draft.request());
+        let mut words = request.iter().skip(3).peekable();
+        // No scan is needed, and all replicas must find the same documents.
+        words.next_if(|it| it.eq_ignore_ascii_case(b"SKIPINITIALSCAN"));
+        if words.peek().is_none() {
+            return Err(CommandError::Arity("ft.synupdate".into()));
+        }
+        let groups = draft.metadata.lexicon_mut().synonyms.entry(name);
+        let group = groups.or_default().entry(request.arg(2).to_vec());
+        group.or_default().extend(words.map(Synonyms::stored_form));
+        Ok(())
+    })
+}
+
+/// `FT.SYNDUMP index`
+pub fn dump_synonyms(call: &mut Control<'_, '_>) -> CommandResult {
+    let index = find(call.node, call.session.origin.database, call.request.arg(1))?;
+    Permissions::of(call).admit(call.node, &index.definition, READ)?;
+    let lexicon = call.node.indexes.metadata().lexicon;
+    let mut by_word = BTreeMap::<_, Vec<_>>::new();
+    for (id, words) in lexicon.synonyms.get(&index.name()).into_iter().flatten() {
+        (words.iter()).for_each(|word| by_word.entry(word).or_default().push(id));
+    }
+    call.reply.map(by_word.len());
+    for (word, ids) in by_word {
+        call.reply.bulk(word);
+        call.reply.array(ids.len());
+        ids.iter().for_each(|id| call.reply.bulk(id));
+    }
+    Ok(())
+}
+
+/// `FT.DICTADD dictionary word …`
+pub fn add_words(call: &mut Control<'_, '_>) -> Outcome {
+    change_words(call, |words, word| words.insert(word.to_vec()))
+}
+
+/// `FT.DICTDEL dictionary word …`
+pub fn delete_words(call: &mut Control<'_, '_>) -> Outcome {
+    change_words(call, |words, word| words.remove(word))
+}
+
+/// Applies `edit` to each word, and replies how often that has changed the dictionary.
+fn change_words(call: &Control<'_, '_>, edit: fn(&mut Words, &[u8]) -> bool) -> Outcome {
+    let (node, request) = (call.node.clone(), OwnedRequest::from(call.request));
+    let name = (call.session.origin.database, call.request.arg(1).to_vec());
+    Ok(Some(call.defer_encoded(async move {
+        // The last draft is the one that counts.
+        let count = AtomicUsize::new(0);
+        let draft = |node: &Node, metadata: &mut SearchMetadata| {
+            check_primary(node).and_then(|()| check_upgraded(node))?;
+            let dictionaries = &mut metadata.lexicon_mut().dictionaries;
+            let words = dictionaries.entry(name.clone()).or_default();
+            let given = request.request().iter().skip(2);
+            count.store(given.filter(|word| edit(words, word)).count(), Relaxed);
+            dictionaries.retain(|_, words| !words.is_empty());
+            Ok(())
+        };
+        catalog::change(&node, draft).await?;
+        Ok(format!(":{}\r\n", count.load(Relaxed)).into_bytes())
+    })))
+}
+
+/// `FT.DICTDUMP dictionary`
+pub fn dump_words(call: &mut Control<'_, '_>) -> CommandResult {
+    let name = (call.session.origin.database, call.request.arg(1).to_vec());
+    let lexicon = call.node.indexes.metadata().lexicon;
+    let words = lexicon.dictionaries.get(&name);
+    call.reply.set(words.map_or(0, Words::len));
+    (words.into_iter().flatten()).for_each(|word| call.reply.bulk(word));
+    Ok(())
+}
