@@ -9,7 +9,6 @@ use crate::extract::{Extract, Part};
 use crate::geo::Point;
 use crate::index::{Coordinates, Occurrence, Space};
 use crate::text::{Language, Role, for_each_term, lower, push_lower};
-use crate::value::Value;
 
 /// The positions that are left free between the values of one field, so that no phrase spans two.
 const VALUE_GAP: u32 = 100;
@@ -34,7 +33,7 @@ pub(crate) struct Parts {
     pub language: Language,
     pub points: Vec<(usize, Coordinates)>,
     pub vectors: Vec<(usize, Vec<Vector>)>,
-    pub sort_keys: Vec<(usize, Value)>,
+    pub sort_keys: Vec<(usize, Vec<u8>)>,
 }
 
 impl Definition {
@@ -136,9 +135,9 @@ impl Parts {
             self.sort_keys.push((
                 place,
                 if field.has(Flag::Unnormalized) {
-                    Value::text(value)
+                    value.to_vec()
                 } else {
-                    Value::text(lower(value))
+                    lower(value)
                 },
             ));
         }

@@ -3,7 +3,6 @@
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 
 use super::{Index, Record};
-use crate::value::Value;
 
 impl Defragment for Index {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
@@ -23,6 +22,7 @@ fn move_tables(index: &mut Index, defragmenter: &mut Defragmenter) -> Progress {
         &mut index.records,
         &mut index.dictionary,
         &mut index.points,
+        &mut index.columns,
         &mut index.expiries,
     ])
 }
@@ -52,14 +52,4 @@ fn move_vector_tables(index: &mut Index, defragmenter: &mut Defragmenter) -> Pro
     )
 }
 
-coterie_base::defragment_fields!(Record: key, terms, sort_keys);
-
-impl Defragment for Value {
-    fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
-        match self {
-            Value::Null | Value::Number(_) => Ok(()),
-            Value::Text(text) => text.defragment(defragmenter),
-            Value::List(values) | Value::Map(values) => values.defragment(defragmenter),
-        }
-    }
-}
+coterie_base::defragment_fields!(Record: key, terms);

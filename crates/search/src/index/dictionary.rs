@@ -9,8 +9,9 @@ use coterie_types::{CowMap, PagedVec};
 use hashbrown::DefaultHashBuilder;
 use smallvec::{SmallVec, smallvec};
 
+use super::CowTable;
+use super::memory::PATH_BYTES;
 use super::postings::{Doc, Occurrence, Postings, Usage};
-use super::{CowTable, PATH_BYTES};
 use crate::phonetic;
 use crate::text::Language;
 

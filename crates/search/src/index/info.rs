@@ -114,10 +114,7 @@ impl Index {
             ("vector_index_sz_mb", megabytes(self.vector_memory())),
             ("offset_vectors_sz_mb", megabytes(words * size_of::<u32>())),
             ("doc_table_size_mb", megabytes(self.table_memory())),
-            (
-                "sortable_values_size_mb",
-                megabytes(self.points.values().map(super::Points::memory).sum()),
-            ),
+            ("sortable_values_size_mb", megabytes(self.sortable_memory())),
             ("key_table_size_mb", megabytes(self.slots.allocation_size())),
             // Redis counts suffix tries and shapes in these three.
             ("tag_overhead_sz_mb", megabytes(0)),

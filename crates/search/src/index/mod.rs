@@ -1,8 +1,10 @@
 //! An index: its documents, and their addition and removal.
 
+mod column;
 mod defragment;
 mod dictionary;
 mod info;
+mod memory;
 mod points;
 mod postings;
 mod saving;
@@ -16,6 +18,7 @@ use std::sync::Arc;
 use coterie_types::{CowMap, PagedVec};
 use hashbrown::DefaultHashBuilder;
 
+pub(crate) use column::Column;
 use dictionary::{BY_SOUND, Dictionary};
 pub(crate) use dictionary::{Space, Term};
 pub use info::Status;
@@ -27,7 +30,7 @@ use table::CowTable;
 pub(crate) use vectors::{Reach, VectorQuery};
 
 use crate::analyze::{Analyzed, Parts};
-use crate::definition::{Definition, Kind};
+use crate::definition::{Definition, Flag, Kind};
 use crate::error::shown;
 use crate::value::Value;
 
@@ -35,8 +38,6 @@ use crate::value::Value;
 const SWEPT_PER_RELEASE: usize = 4;
 /// The entries that `maintain` sweeps at a time.
 const SWEPT_PER_STEP: usize = 32_768;
-/// The bytes of a sorted map that a new entry may unshare.
-const PATH_BYTES: usize = 1024;
 
 /// The facts that the caller records with a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +61,6 @@ pub(crate) struct Summary {
     is_confirmed: bool,
 }
 
-const SLOT_BYTES: usize = size_of::<Option<Record>>() + size_of::<Summary>() + size_of::<f32>();
-
 /// No document has this number.
 const VACANT: u64 = 0;
 
@@ -75,17 +74,6 @@ pub(crate) struct Record {
     pub top_frequency: f32,
     /// Its terms, whose counts its removal lowers.
     terms: Box<[u32]>,
-    sort_keys: Box<[(usize, Value)]>,
-}
-
-impl Record {
-    fn memory(&self) -> usize {
-        let sort_keys = self
-            .sort_keys
-            .iter()
-            .map(|key| size_of_val(key) + key.1.memory());
-        24 + self.key.len() + size_of_val(&*self.terms) + sort_keys.sum::<usize>()
-    }
 }
 
 #[derive(Clone, Default)]
@@ -113,6 +101,7 @@ pub struct Index {
     emptied: u64,
     pub(crate) dictionary: Dictionary,
     pub(crate) points: BTreeMap<usize, Points>,
+    pub(crate) columns: BTreeMap<usize, Column>,
     vectors: BTreeMap<usize, coterie_vector::Index>,
     /// The weight of each field, which is 0 unless it is a text.
     pub(crate) weights: Vec<f64>,
@@ -135,8 +124,11 @@ impl Index {
     /// Makes an empty index.
     pub fn new(definition: Arc<Definition>) -> Index {
         let (mut points, mut vectors) = (BTreeMap::new(), BTreeMap::new());
-        let mut weights = vec![0.0; definition.fields.len()];
+        let (mut weights, mut columns) = (vec![0.0; definition.fields.len()], BTreeMap::new());
         for (place, field) in definition.fields.iter().enumerate() {
+            if field.has(Flag::Sortable) && !matches!(field.kind, Kind::Numeric) {
+                columns.insert(place, Column::default());
+            }
             match &field.kind {
                 Kind::Text { weight } => weights[place] = *weight,
                 Kind::Tag { .. } => {}
@@ -157,6 +149,7 @@ impl Index {
             emptied: 0,
             dictionary: Dictionary::default(),
             points,
+            columns,
             vectors,
             weights,
             total_length: 0.0,
@@ -210,56 +203,6 @@ impl Index {
             .iter()
             .flatten()
             .map(|record| (&*record.key, record.stamp))
-    }
-
-    /// Estimates its bytes, in time that does not depend on the documents.
-    pub fn memory(&self) -> usize {
-        self.table_memory()
-            + self.dictionary.memory()
-            + self.points.values().map(Points::memory).sum::<usize>()
-            + self.vector_memory()
-    }
-
-    fn table_memory(&self) -> usize {
-        self.records.len() * SLOT_BYTES + self.record_bytes + self.expiries.allocated_bytes()
-    }
-
-    fn vector_memory(&self) -> usize {
-        self.vectors
-            .values()
-            .map(coterie_vector::Index::memory)
-            .sum()
-    }
-
-    /// Estimates the part of [`Index::memory`] that compaction will free or new documents will reuse.
-    pub fn garbage(&self) -> usize {
-        self.free.len() * SLOT_BYTES
-            + self.dictionary.garbage()
-            + self
-                .vectors
-                .values()
-                .map(coterie_vector::Index::removed_memory)
-                .sum::<usize>()
-    }
-
-    /// Estimates the part of [`Index::memory`] that a clone no longer shares after its changes.
-    pub fn unshared_memory(&self, later: &Index) -> usize {
-        if later.emptied != self.emptied {
-            return self.memory();
-        }
-        let points = (self.points.values().zip(later.points.values()))
-            .map(|(own, later)| own.unshared_memory(later));
-        let vectors = (self.vectors.values().zip(later.vectors.values()))
-            .map(|(own, later)| own.unshared_memory(later));
-        let new_expiries = later.expiries.len().saturating_sub(self.expiries.len());
-        self.records
-            .unshared_part(&later.records, self.table_memory())
-            + self
-                .expiries
-                .allocated_bytes()
-                .min(new_expiries * PATH_BYTES)
-            + self.dictionary.unshared_memory(&later.dictionary)
-            + points.chain(vectors).sum::<usize>()
     }
 
     /// Brings the documents of some keys into the cache. A lookup has three misses in a row, and here those of all keys overlap.
@@ -403,15 +346,14 @@ impl Index {
             }
         }
         self.set_values(slot, parts.points, parts.vectors);
-        let (terms, sort_keys) = (terms.into(), parts.sort_keys.into());
+        self.set_sort_keys(slot, &parts.sort_keys);
         let record = Record {
             key,
             stamp,
             fingerprint,
             score: parts.score,
             top_frequency,
-            terms,
-            sort_keys,
+            terms: terms.into(),
         };
         self.install(doc, record, parts.length as f32);
     }
@@ -452,6 +394,15 @@ impl Index {
         }
     }
 
+    /// Replaces a slot's values in the columns. They are given in the order of their fields.
+    fn set_sort_keys(&mut self, slot: u32, given: &[(usize, impl AsRef<[u8]>)]) {
+        let mut given = given.iter().peekable();
+        for (field, column) in &mut self.columns {
+            let text = given.next_if(|(place, _)| place == field);
+            column.set(slot, text.map(|it| it.1.as_ref()));
+        }
+    }
+
     fn vacate(&mut self, slot: u32) -> Record {
         let record = self.records[slot as usize]
             .take()
@@ -484,6 +435,7 @@ impl Index {
         let record = self.vacate(slot);
         self.free.push(slot);
         self.set_values(slot, Vec::new(), Vec::new());
+        (self.columns.values_mut()).for_each(|column| column.set(slot, None));
         self.release(&record.terms);
         if self.is_empty() {
             // The tables never shrink otherwise.
@@ -579,18 +531,17 @@ impl Index {
     pub(crate) fn stored(&self, field: usize, slot: u32) -> Option<Value> {
         match self.numbers(field) {
             Some(points) => points.get(slot).first().copied().map(Value::Number),
-            None => self.sort_key(field, slot).cloned(),
+            None => self
+                .columns
+                .get(&field)?
+                .get(slot)
+                .cloned()
+                .map(Value::Text),
         }
     }
 
     /// Returns the values of a field if it is numeric.
     pub(crate) fn numbers(&self, field: usize) -> Option<&Points> {
         matches!(self.definition.fields[field].kind, Kind::Numeric).then(|| &self.points[&field])
-    }
-
-    /// Returns the value of a sortable field that is not numeric.
-    pub(crate) fn sort_key(&self, field: usize, slot: u32) -> Option<&Value> {
-        let mut sort_keys = self.record(slot).sort_keys.iter();
-        sort_keys.find(|it| it.0 == field).map(|it| &it.1)
     }
 }

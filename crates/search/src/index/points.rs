@@ -5,7 +5,7 @@ use std::ops::Range;
 use coterie_types::{CowMap, PagedVec};
 use smallvec::SmallVec;
 
-use super::PATH_BYTES;
+use super::memory::PATH_BYTES;
 use crate::geo::{Circle, Point};
 use crate::value::ordered_bits;
 

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{CowTable, Doc, Index, Occurrence, Record, Run, Stamp, VACANT};
 use crate::definition::Definition;
-use crate::value::Value;
 
 /// Rises when the blocks change, or the terms that a document gets. An index of another format is built again.
 const FORMAT: u32 = 1;
@@ -190,11 +189,9 @@ impl Saver {
 }
 
 impl<'a> SavedRecord<'a> {
-    fn of(index: &Index, record: &'a Record, doc: Doc) -> Self {
-        let sort_keys = record.sort_keys.iter().map(|(field, value)| match value {
-            Value::Text(text) => (*field, &**text),
-            _ => unreachable!("numbers are sorted by their points"),
-        });
+    fn of(index: &'a Index, record: &'a Record, doc: Doc) -> Self {
+        let sort_keys = (index.columns.iter())
+            .filter_map(|(field, column)| Some((*field, &**column.get(doc.slot)?)));
         SavedRecord {
             key: &record.key,
             number: doc.number,
@@ -210,7 +207,6 @@ impl<'a> SavedRecord<'a> {
 
     /// Returns it without terms. Its confirmation will set the version and the expiry.
     fn to_record(&self) -> Record {
-        let sort_keys = self.sort_keys.iter();
         Record {
             key: self.key.into(),
             stamp: Stamp {
@@ -222,7 +218,6 @@ impl<'a> SavedRecord<'a> {
             score: self.score,
             top_frequency: self.top_frequency,
             terms: Box::default(),
-            sort_keys: sort_keys.map(|it| (it.0, Value::text(it.1))).collect(),
         }
     }
 }
@@ -295,6 +290,7 @@ impl Loader {
         for vectors in index.vectors.values_mut() {
             *bytes = vectors.decode_document(slot, bytes)?;
         }
+        index.set_sort_keys(slot, &saved.sort_keys);
         index.install(Doc { number, slot }, saved.to_record(), saved.length);
         index.summaries[slot as usize].is_confirmed = false;
         let terms = Vec::with_capacity(saved.terms.min(RESERVED_MAX));

@@ -4,6 +4,7 @@ mod cursor;
 mod estimate;
 mod evaluate;
 mod explain;
+mod facet;
 mod intersection;
 mod neighbors;
 mod plan;
@@ -123,28 +124,71 @@ pub struct Matches {
     memory: Reservation,
 }
 
+/// The place where a search puts its hits.
+enum Sink<'s, 'q> {
+    /// [`Matches::hits`].
+    List,
+    /// The same, which is passed on and cleared at this length.
+    Chunks(usize, &'s mut dyn FnMut(&[Hit]) -> Result<()>),
+    Rows(&'s mut Rows<'q>),
+}
+
 impl Index {
     /// Finds the hits of a query that was parsed with this index's definition, or that [fits](Query::fits) it.
     pub fn find(&self, query: &Query, scope: &Scope<'_>) -> Result<Matches> {
-        self.search(query, scope, None)
+        self.search(query, scope, &mut Sink::List)
+    }
+
+    /// The same, except that it passes the hits on whenever it has listed `count` of them. It returns only the last ones.
+    #[doc(hidden)]
+    pub fn find_in_chunks(
+        &self,
+        query: &Query,
+        scope: &Scope<'_>,
+        count: usize,
+        consume: &mut dyn FnMut(&[Hit]) -> Result<()>,
+    ) -> Result<Matches> {
+        self.search(query, scope, &mut Sink::Chunks(count, consume))
     }
 
     /// Answers a query that needs no contents. Each hit goes through its steps at once, and is not listed.
     pub fn answer(&self, query: &Query, scope: &Scope<'_>) -> Result<(Matches, Partial)> {
         let mut rows = query.rows(scope);
-        let matches = self.search(query, scope, Some(&mut rows))?;
+        let matches = self.search(query, scope, &mut Sink::Rows(&mut rows))?;
         rows.finish(&matches).map(|partial| (matches, partial))
     }
 
-    fn search(
+    /// Lists the keys that a query [with pages](Query::is_loaded_in_pages) matches, and adds their bytes to a reservation.
+    #[doc(hidden)]
+    pub fn matching_keys(
         &self,
         query: &Query,
         scope: &Scope<'_>,
-        mut rows: Option<&mut Rows<'_>>,
-    ) -> Result<Matches> {
-        if !Arc::ptr_eq(self.definition(), &query.definition) && !query.fits(self.definition()) {
-            return Err(invalid!("ERR the index has changed during the query"));
+        memory: &mut Reservation,
+    ) -> Result<Vec<Vec<u8>>> {
+        self.check_fit(query)?;
+        let (meter, mut keys) = (Meter::new(scope.pool, scope.stop), Vec::new());
+        let search = Search::new(self, (query, 0), scope, &meter);
+        search.evaluate(&search.plan()?).for_each(|found| {
+            let key = &self.record(found.slot).key;
+            meter.tick(16)?;
+            grow(memory, &mut keys, 1)?;
+            memory.try_grow(key.len())?;
+            keys.push(key.to_vec());
+            Ok(())
+        })?;
+        Ok(keys)
+    }
+
+    fn check_fit(&self, query: &Query) -> Result<()> {
+        match Arc::ptr_eq(self.definition(), &query.definition) || query.fits(self.definition()) {
+            true => Ok(()),
+            false => Err(invalid!("ERR the index has changed during the query")),
         }
+    }
+
+    fn search(&self, query: &Query, scope: &Scope<'_>, sink: &mut Sink<'_, '_>) -> Result<Matches> {
+        self.check_fit(query)?;
         let meter = Meter::new(scope.pool, scope.stop);
         let mut matches = Matches {
             total: 0,
@@ -157,8 +201,7 @@ impl Index {
         let mut hits = 0;
         for place in 0..query.branches.len() {
             let mut search = Search::new(self, (query, place), scope, &meter);
-            let rows = rows.as_deref_mut();
-            hits += meter.scoped(|| search.deliver(&mut matches, rows))?;
+            hits += meter.scoped(|| search.deliver(&mut matches, sink))?;
             let unapplied = search.best_score.get().filter(|_| !search.normalizes);
             matches.best_score = matches.best_score.or(unapplied);
         }
@@ -214,18 +257,26 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Adds the branch's hits to the rows, or else to the matches, and returns their number.
-    fn deliver(&mut self, matches: &mut Matches, rows: Option<&mut Rows<'_>>) -> Result<usize> {
+    /// Puts the branch's hits into a sink, and returns their number.
+    fn deliver(&mut self, matches: &mut Matches, sink: &mut Sink<'_, '_>) -> Result<usize> {
         self.find_ranges()?;
         let keeps_all = self.branch.window.is_none() && matches!(self.branch.rank, Rank::Written);
-        let count = if keeps_all && self.is_scan() {
-            self.list(self.scan(), self.index.count(self.scope), matches, rows)?
-        } else if keeps_all && rows.is_some() && self.branch.scorer != Scorer::Bm25Normalized {
+        let count = if keeps_all
+            && let Sink::Rows(rows) = sink
+            && let Some(column) = self.counted_column(rows)
+        {
+            self.count_by(column, &self.plan()?, rows)?
+        } else if keeps_all && self.is_scan() {
+            self.list(self.scan(), self.index.count(self.scope), matches, sink)?
+        } else if keeps_all
+            && !matches!(sink, Sink::List)
+            && self.branch.scorer != Scorer::Bm25Normalized
+        {
             let plan = self.plan()?;
-            self.add_hits(self.evaluate(&plan), Some(&plan), matches, rows)?
+            self.add_hits(self.evaluate(&plan), Some(&plan), matches, sink)?
         } else {
             let ranked = self.window(matches)?;
-            return self.list(ranked.iter().copied(), ranked.len(), matches, rows);
+            return self.list(ranked.iter().copied(), ranked.len(), matches, sink);
         };
         matches.total += count as u64;
         Ok(count)
@@ -237,13 +288,13 @@ impl<'a> Search<'a> {
         found: impl Iterator<Item = Match>,
         count: usize,
         matches: &mut Matches,
-        rows: Option<&mut Rows<'_>>,
+        sink: &mut Sink<'_, '_>,
     ) -> Result<usize> {
-        if rows.is_none() {
+        if let Sink::List = sink {
             grow(&mut matches.memory, &mut matches.hits, count)?;
         }
         let plan = self.is_explained().then(|| self.plan()).transpose()?;
-        self.add_hits(buffered(found), plan.as_ref(), matches, rows)
+        self.add_hits(buffered(found), plan.as_ref(), matches, sink)
     }
 
     fn add_hits(
@@ -251,15 +302,21 @@ impl<'a> Search<'a> {
         mut cursor: impl Cursor,
         plan: Option<&Plan<'_>>,
         matches: &mut Matches,
-        mut rows: Option<&mut Rows<'_>>,
+        sink: &mut Sink<'_, '_>,
     ) -> Result<usize> {
         let plan = plan.filter(|_| self.is_explained());
         cursor.for_each(|found| {
             self.meter.tick(16 + self.query.origins.len())?;
-            match &mut rows {
-                Some(rows) => self.add_row(found, plan, rows),
-                None => self.add_hit(found, plan, matches),
+            match sink {
+                Sink::Rows(rows) => return self.add_row(found, plan, rows),
+                Sink::Chunks(count, consume) if matches.hits.len() == *count => {
+                    consume(&matches.hits)?;
+                    matches.hits.clear();
+                    (matches.memory).resize(matches.hits.capacity() * size_of::<Hit>());
+                }
+                Sink::Chunks(..) | Sink::List => {}
             }
+            self.add_hit(found, plan, matches)
         })
     }
 
@@ -285,6 +342,7 @@ impl<'a> Search<'a> {
             self.explain(plan, found, origins.zip(&mut values))?;
         }
         matches.memory.try_grow(memory_of(&values))?;
+        grow(&mut matches.memory, &mut matches.hits, 1)?;
         matches.hits.push(Hit {
             key: record.key.clone(),
             partition: record.stamp.partition,

@@ -31,13 +31,14 @@ impl Search<'_> {
             }),
             Rank::Stored { field, .. } => match index.numbers(field) {
                 Some(points) => self.least(cursor, keep, |it| number(points.get(it.slot).first())),
-                _ if descending => {
-                    self.least(cursor, keep, |it| Reverse(index.sort_key(field, it.slot)))
+                None => {
+                    let column = index.columns.get(&field);
+                    let text = |found: &Match| column?.get(found.slot);
+                    match descending {
+                        true => self.least(cursor, keep, |it| Reverse(text(it))),
+                        false => self.least(cursor, keep, |it| (text(it).is_none(), text(it))),
+                    }
                 }
-                _ => self.least(cursor, keep, |it| {
-                    let key = index.sort_key(field, it.slot);
-                    (key.is_none(), key)
-                }),
             },
         }
     }

@@ -72,6 +72,25 @@ impl<'q> Groups<'q> {
         self.groups.len()
     }
 
+    /// Returns its only column, if it has no other reducers than `COUNT`.
+    pub fn counted_by(&self) -> Option<usize> {
+        let counts = (self.reducers.iter()).all(|it| matches!(it, Reducer::Count(_)));
+        (counts && self.columns.len() == 1).then(|| self.columns[0])
+    }
+
+    /// Adds a row several times to groups that are [only counted](Self::counted_by). Its key must not be a list.
+    pub fn add_count(&mut self, row: &Row, times: u32, meter: &Meter<'_>) -> Result<()> {
+        meter.tick(16 + 8 * self.reducers.len())?;
+        let key = row.get(self.columns[0]).unwrap_or(&Value::Null);
+        let place = self.find_or_insert(&[key], row.version)?;
+        for reducer in &mut self.groups[place].reducers {
+            if let Reducer::Count(count) = reducer {
+                *count += f64::from(times);
+            }
+        }
+        Ok(())
+    }
+
     pub fn add(&mut self, row: &Row, meter: &Meter<'_>) -> Result<()> {
         let (columns, is_final) = (self.columns, self.phase == Phase::Final);
         let choices = columns.iter().enumerate().map(|(at, &column)| {

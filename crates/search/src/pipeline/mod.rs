@@ -98,6 +98,17 @@ impl Rows<'_> {
         }
     }
 
+    /// Returns the column by which the first step groups the rows, if it does nothing but count them.
+    pub(crate) fn counted_by(&self) -> Option<usize> {
+        self.pipeline.counted_by()
+    }
+
+    /// Lets that step count the last row as this many.
+    pub(crate) fn count_last(&mut self, times: u32) -> Result<()> {
+        self.is_pending = false;
+        self.pipeline.count(&self.row, times, &self.meter)
+    }
+
     /// Leaves out the next hit, and no longer counts it.
     pub fn omit(&mut self) {
         self.omitted += 1;

@@ -84,6 +84,21 @@ impl<'q> Pipeline<'q> {
         pipeline
     }
 
+    pub fn counted_by(&self) -> Option<usize> {
+        match self.stages.first()? {
+            Stage::Group(groups) => groups.counted_by(),
+            _ => None,
+        }
+    }
+
+    /// Counts a row several times, if rows are [only counted](Self::counted_by).
+    pub fn count(&mut self, row: &Row, times: u32, meter: &Meter<'_>) -> Result<()> {
+        match self.stages.first_mut() {
+            Some(Stage::Group(groups)) => groups.add_count(row, times, meter),
+            _ => unreachable!("only a GROUPBY counts rows"),
+        }
+    }
+
     /// Passes a row through the stages. One that keeps it leaves an empty row behind.
     pub fn push(&mut self, row: &mut Row, meter: &Meter<'_>) -> Result<()> {
         meter.scoped(|| {

@@ -23,7 +23,7 @@ use crate::index::{Index, Reach};
 use crate::matching::{Hit, Scope, Scorer};
 use crate::pipeline::{Fusion, Shape, Step};
 use crate::synonyms::Synonyms;
-use crate::syntax::Selection;
+use crate::syntax::{Node, Selection};
 use crate::text::Language;
 
 /// The commands that query an index.
@@ -281,6 +281,28 @@ impl Query {
     /// Returns the options of `WITHCURSOR`.
     pub fn cursor(&self) -> Option<CursorOptions> {
         self.cursor
+    }
+
+    /// Returns whether its cursor can keep keys in place of rows, because each match is loaded and becomes a row by itself.
+    #[doc(hidden)]
+    pub fn is_loaded_in_pages(&self) -> bool {
+        let [branch] = &self.branches[..] else {
+            return false;
+        };
+        self.cursor.is_some()
+            && self.needs_contents()
+            && matches!(branch.rank, Rank::Written)
+            && branch.window.is_none()
+            && branch.selection.vectors.is_empty()
+            && !self.origins.iter().any(|it| matches!(it, Origin::Score))
+            && self.steps.iter().all(|it| matches!(it, Step::Apply(..)))
+    }
+
+    /// Lets it match only the keys of one page.
+    #[doc(hidden)]
+    pub fn restrict_to(&mut self, keys: &[&[u8]]) {
+        let keys = Node::Keys(keys.iter().map(|it| it.to_vec()).collect());
+        self.branches[0].selection.restrict(vec![keys]);
     }
 
     /// Returns whether the rows need the contents of the hits.

@@ -170,6 +170,6 @@ impl Value for Suggestions {
 
     fn commands_for(&self, edits: &[u8]) -> Option<Vec<Command>> {
         let edits = Edit::decode_all(edits).ok()?;
-        Some(edits.iter().map(Edit::to_command).collect())
+        Some(edits.iter().copied().map(Edit::to_command).collect())
     }
 }

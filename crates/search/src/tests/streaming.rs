@@ -90,3 +90,22 @@ fn the_extremes_of_a_number_keep_ties_and_missing_values_in_order() {
         ("* SORTBY n DESC LIMIT 3 9", "second third none"),
     ]);
 }
+
+#[test]
+fn a_facet_counts_as_the_rows_would() {
+    let mut store = Store::with("SCHEMA n NUMERIC kind TAG SORTABLE", &[]);
+    for (round, n) in (0..9000).chain((0..9000).step_by(7)).enumerate() {
+        match round % 11 {
+            0 => store.set(&format!("k{n} n {n}")),
+            1 if round > 9000 => store.remove(format!("k{n}").as_bytes()),
+            kind => store.set(&format!("k{n} n {n} kind Kind{}", kind + round / 8000)),
+        }
+    }
+    for query in ["*", "`@n:[100 200]`", "-@kind:{kind3}", "@kind:{none}"] {
+        let group = "GROUPBY 1 @kind REDUCE COUNT 0 AS a REDUCE COUNT 0 AS b SORTBY 1 @kind MAX 99";
+        // The filter makes each match a row.
+        let expected = store.ask(Aggregate, &format!("{query} FILTER 1 {group}"));
+        assert!(expected.is_array(), "{expected}");
+        assert_eq!(store.ask(Aggregate, &format!("{query} {group}")), expected);
+    }
+}
