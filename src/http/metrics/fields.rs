@@ -62,6 +62,7 @@ const ROWS: &[Row] = &[
     ("search_number_of_indexes", Gauge, "redis_search_number_of_indexes", "Secondary indexes."),
     ("search_indexing", Gauge, "redis_search_indexing", "Indexes that are being built; their queries wait."),
     ("search_indexing_paused", Gauge, "coterie_search_indexing_paused", "Indexes that can't be built for lack of memory; their queries fail."),
+    ("search_scanned_keys", Counter, "coterie_search_scanned_keys_total", "Keys that were looked at to build indexes."),
     ("search_total_num_docs_in_indexes", Gauge, "coterie_search_documents", "Documents in this node's indexes."),
     ("search_used_memory_indexes", Gauge, "redis_search_used_memory_indexes_bytes", "Memory of this node's indexes."),
     ("search_errors_indexing_failures", Gauge, "coterie_search_indexing_failures", "Times that a document could not be indexed, since its index was built; see FT.INFO."),

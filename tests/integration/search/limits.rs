@@ -74,7 +74,7 @@ fn cursors_take_only_a_part_of_the_memory() {
     let (_server, mut client) = indexed(options());
     fill_large(&mut client, 800, 5000);
     client.expect_ok("CONFIG SET max-working-memory 12mb");
-    let open = "FT.AGGREGATE idx * LOAD 1 tag WITHCURSOR COUNT 1";
+    let open = "FT.AGGREGATE idx * LOAD 1 tag LIMIT 0 800 WITHCURSOR COUNT 1";
     let id = client.run(open).items()[1].text();
     refuses(&mut client, open, "cursors of this node");
     run(&mut client, &[&format!("FT.CURSOR DEL idx {id}"), open]);

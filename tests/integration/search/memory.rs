@@ -30,7 +30,13 @@ fn holds_only_results(client: &mut Connection) {
         assert_eq!(flat(&client.run(&wide(steps))), expected);
     }
     lacks_memory(client, &wide(""));
-    lacks_memory(client, &wide("WITHCURSOR"));
+    lacks_memory(client, &wide("FILTER @n>=0 WITHCURSOR COUNT 10"));
+    let mut cursor = client.run(&wide("WITHCURSOR COUNT 50"));
+    for _ in 0..DOCUMENTS / 50 {
+        assert_eq!(cursor.items()[0].items().len(), 1 + 50);
+        cursor = client.run(&format!("FT.CURSOR READ idx {}", cursor.items()[1].text()));
+    }
+    assert_eq!(flat(&cursor), "0 0");
 }
 
 #[test]
@@ -54,17 +60,34 @@ fn shards_hold_and_send_only_their_results() {
 }
 
 #[test]
+fn documents_are_loaded_without_a_list_of_them() {
+    let (_server, mut client) = indexed(options());
+    // Such a list would take two megabytes.
+    fill(&mut client, 20_000);
+    client.expect_ok(LIMIT);
+    for query in ["*", "-word1"] {
+        let facet =
+            format!("FT.AGGREGATE idx {query} GROUPBY 1 @tag REDUCE COUNT 0 AS n TIMEOUT 0");
+        let odd = if query == "*" { 10_000 } else { 9999 };
+        assert_eq!(
+            flat(&client.run(&facet)),
+            format!("2 tag even n 10000 tag odd n {odd}")
+        );
+    }
+}
+
+#[test]
 fn queries_that_fit_only_alone_take_turns() {
     let (server, mut client) = indexed(options());
-    // So many hits are listed on a thread of its own, and take a megabyte.
+    // So many groups are made on a thread of its own, and take over half of the limit.
     fill(&mut client, 10_000);
-    client.expect_ok("CONFIG SET max-working-memory 1800kb");
+    client.expect_ok("CONFIG SET max-working-memory 3mb");
     std::thread::scope(|scope| {
         for mut client in [(); 4].map(|()| server.connect()) {
             scope.spawn(move || {
                 run(
                     &mut client,
-                    &["FT.AGGREGATE idx * GROUPBY 1 @tag TIMEOUT 0"],
+                    &["FT.AGGREGATE idx * GROUPBY 1 @text LIMIT 0 1 TIMEOUT 0"],
                 )
             });
         }

@@ -7,6 +7,7 @@ mod catalog;
 mod cluster;
 mod cold;
 mod copies;
+mod cursors;
 mod doctor;
 mod failover;
 mod items;
@@ -20,6 +21,7 @@ mod series;
 mod skipped;
 mod snapshots;
 mod temporary;
+mod tenants;
 mod transactions;
 mod writes;
 

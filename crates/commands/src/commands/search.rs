@@ -82,6 +82,11 @@ const fn local(head: Head, handler: fn(&mut Control<'_, '_>) -> CommandResult) -
     command(head, Handler::Control(handler), Flags::READONLY)
 }
 
+/// The same for one that may have to query an index.
+const fn load(head: Head, handler: Change) -> CommandSpec {
+    command(head, Handler::Agreed(handler), Flags::READONLY)
+}
+
 /// A command that changes the catalog.
 const fn change(head: Head, handler: Change) -> CommandSpec {
     command(
@@ -210,7 +215,7 @@ pub static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const CURSOR_PARTS: &[CommandSpec] = &[
-    local(("ft.cursor|read", -4, "Returns the next rows of an aggregation.", &[INDEX, CURSOR, Argument::new("count", "integer").after("COUNT").optional()]), cursors::read),
+    load(("ft.cursor|read", -4, "Returns the next rows of an aggregation.", &[INDEX, CURSOR, Argument::new("count", "integer").after("COUNT").optional()]), cursors::read),
     local(("ft.cursor|del", 4, "Closes a cursor.", &[INDEX, CURSOR]), cursors::delete),
     command(("ft.cursor|help", 2, "Lists the subcommands.", &[]), Handler::Control(cursor_help), Flags::empty()),
 ];

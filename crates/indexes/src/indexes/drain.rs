@@ -1,4 +1,4 @@
-//! Turns the marks of an index, and the keys that were there before it, into batches.
+//! Turns the marks of an index into batches.
 //!
 //! A drain holds all partitions that have marks at once. No transaction that has marked a key is under way then, so a
 //! batch that takes the last mark ends in a snapshot. It copies the present values, so a rollback needs nothing more.
@@ -10,22 +10,22 @@ use coterie_protocol::PartitionId;
 use coterie_search::Source;
 use hashbrown::HashSet;
 
-use super::Search;
 use super::contents::{Batch, Document, logged};
-use super::document::{Key, has_type, stamp};
+use super::document::stamp;
 use super::items::Items;
 use super::live::LiveIndex;
 use super::pace::{Interrupt, Pace};
+use super::{Search, scan};
 use crate::node::Node;
 use crate::seams::{Limit, plant};
 use crate::store::marks::{Mark, Marks, Part};
 use crate::store::{Partition, PartitionGuard, Store};
 
 /// Number of keys that are copied or scanned under one lock, and that a thread with other clients copies.
-const BATCH_KEYS: Limit = Limit::new(256).in_unit_tests(2);
+pub const BATCH_KEYS: Limit = Limit::new(256).in_unit_tests(2);
 const BRIEF_KEYS: usize = 32;
 /// Size of the documents after which a batch ends early.
-const BATCH_BYTES: usize = 256 << 10;
+pub const BATCH_BYTES: usize = 256 << 10;
 
 /// The state of an index after a drain.
 pub enum Drained {
@@ -145,8 +145,10 @@ impl LiveIndex {
         let batch = self.subscribe(guards, now_ms);
         self.queue.lock().push(batch);
         for guard in &mut *guards {
-            while let Some(number) = self.scan(guard, now_ms) {
+            while self.unscanned_from(guard).is_some() {
+                scan::slice(node, &[self], guard, now_ms);
                 self.check_memory(node)?;
+                let number = self.queue.lock().pushed();
                 drop(self.contents_from(node, number, pace)?);
             }
         }
@@ -164,7 +166,7 @@ impl LiveIndex {
         }
     }
 
-    fn marks<'p>(&self, partition: &'p mut Partition) -> Option<&'p mut Marks> {
+    pub fn marks<'p>(&self, partition: &'p mut Partition) -> Option<&'p mut Marks> {
         partition.marks(self.database, &self.subscription)
     }
 
@@ -301,55 +303,6 @@ impl LiveIndex {
             marks.add(key, Part::Rest);
         }
         Some(items)
-    }
-
-    /// Queues the next keys of the first partition that has yet to be scanned.
-    pub fn scan_next(&self, node: &Node, pace: &Pace) -> Result<(), Interrupt> {
-        self.check_memory(node)?;
-        let first = self.queue.lock().unscanned.first().copied();
-        if let Some(id) = first {
-            let mut guard = pace.wait(|time| node.engine.store().lock_within(id, time))?;
-            let half = guard.half_of(self.database);
-            guard.show(half);
-            self.scan(&mut guard, now_ms(node));
-        }
-        Ok(())
-    }
-
-    /// Returns the number of the batch; `None` if nothing remains to be scanned.
-    fn scan(&self, partition: &mut Partition, now_ms: u64) -> Option<u64> {
-        let from = self.marks(partition)?.unscanned?;
-        let (id, mut documents, mut visited, mut bytes) = (partition.id(), Vec::new(), 0, 0);
-        let (source, mut hashes) = (self.definition.source(), Vec::new());
-        let next = partition.scan_entries(self.database, from, |entry| {
-            let is_covered = self.subscription.covers(entry.key()) && has_type(entry, source);
-            if is_covered && source == Source::Item {
-                // Its items may take many slices, which marks see to.
-                hashes.push(Key::from(entry.key()));
-            } else if is_covered {
-                let place = (&*partition, self.database);
-                let document = Document::of(&self.definition, place, Some(entry), now_ms);
-                bytes += document.bytes();
-                documents.push((entry.key().into(), document));
-            }
-            visited += 1;
-            visited >= BATCH_KEYS.get() || bytes >= BATCH_BYTES
-        });
-        hashes
-            .iter()
-            .for_each(|key| self.mark(partition, key, Part::Whole));
-        self.marks(partition)?.unscanned = next;
-        let batch = Batch {
-            documents,
-            logged: Vec::from_iter(logged(partition).map(|it| (id, it))),
-            now_ms,
-            ..Batch::default()
-        };
-        let mut queue = self.queue.lock();
-        if next.is_none() {
-            queue.unscanned.remove(&id);
-        }
-        Some(queue.push(batch))
     }
 
     /// Marks keys that have not changed, so that they are copied again.

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::Search;
 use super::drain::Drained;
 use super::live::{LiveIndex, SizeRequest};
 use super::pace::{Interrupt, MOMENT, Pace};
+use super::{Search, scan};
 use crate::aside::aside;
 use crate::node::Node;
 use crate::seams::{has_threads, preempt};
@@ -31,6 +31,8 @@ enum Progress {
     /// A long command, a long query or a lack of memory is in the way.
     Blocked,
     Working,
+    /// It is being built, and ready for more keys.
+    Scanning,
     /// It works, but writes arrive faster.
     Lagging,
 }
@@ -55,7 +57,7 @@ pub async fn keep_indexing(node: Arc<Node>) {
         .await;
         cursors_due = cursors_due.or_else(|| has_cursors.then(|| Instant::now() + CURSORS_EVERY));
         match (progress, cursors_due) {
-            (Progress::Working | Progress::Lagging, _) => continue,
+            (Progress::Working | Progress::Scanning | Progress::Lagging, _) => continue,
             (Progress::Blocked, _) => {}
             (Progress::Idle, Some(due)) => _ = timeout_at(due, changed.notified()).await,
             (Progress::Idle, None) => changed.notified().await,
@@ -75,22 +77,15 @@ fn drop_idle_cursors(node: &Node) -> bool {
 
 /// Works on some indexes in turn, until the time is over or none has more than new marks. Those have woken the next turn.
 fn take_turn(node: &Node, indexes: &[Arc<LiveIndex>]) -> Progress {
-    let (mut busy, mut outcome, began) = (Vec::from_iter(indexes), Progress::Idle, Instant::now());
+    let (mut busy, mut outcome, began) = (
+        Vec::from_iter(indexes.iter().map(Arc::as_ref)),
+        Progress::Idle,
+        Instant::now(),
+    );
     loop {
-        let mut lagging = Vec::new();
-        busy.retain(|index| {
-            let progress = step(node, index).unwrap_or(Progress::Blocked);
-            match progress {
-                Progress::Lagging => lagging.push((index.database, index.subscription.clone())),
-                Progress::Blocked => {
-                    outcome = progress;
-                    index.work.notify_one();
-                }
-                Progress::Idle | Progress::Working => {}
-            }
-            matches!(progress, Progress::Working | Progress::Lagging)
-        });
-        node.indexes.set_lagging(lagging);
+        if !take_steps(node, &mut busy) {
+            outcome = Progress::Blocked;
+        }
         if busy.is_empty() || began.elapsed() >= TURN || !has_threads() {
             break;
         }
@@ -105,6 +100,30 @@ fn take_turn(node: &Node, indexes: &[Arc<LiveIndex>]) -> Progress {
     } else {
         Progress::Working
     }
+}
+
+/// Works a little on each index, and keeps those that can go on. Returns `false` if any is blocked, which a later turn takes up.
+fn take_steps(node: &Node, busy: &mut Vec<&LiveIndex>) -> bool {
+    let (mut lagging, mut scanning, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
+    for index in std::mem::take(busy) {
+        match step(node, index).unwrap_or(Progress::Blocked) {
+            Progress::Idle => {}
+            Progress::Blocked => blocked.push(index),
+            Progress::Scanning => scanning.push(index),
+            Progress::Working => busy.push(index),
+            Progress::Lagging => {
+                lagging.push((index.database, index.subscription.clone()));
+                busy.push(index);
+            }
+        }
+    }
+    node.indexes.set_lagging(lagging);
+    match scan::advance(node, &scanning) {
+        Ok(()) => busy.extend(scanning),
+        Err(_) => blocked.extend(scanning),
+    }
+    blocked.iter().for_each(|it| it.work.notify_one());
+    blocked.is_empty()
 }
 
 fn publish_sizes(node: &Node, indexes: &[Arc<LiveIndex>]) {
@@ -150,7 +169,7 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     }
     match drained {
         Drained::Behind(bytes) if is_too_much(node, bytes) => return Ok(Progress::Lagging),
-        Drained::Building => index.scan_next(node, &pace)?,
+        Drained::Building => index.check_memory(node)?,
         _ => {}
     }
     let mut has_more = index.work_a_little(node, &pace)?;
@@ -160,6 +179,7 @@ fn step(node: &Node, index: &LiveIndex) -> Result<Progress, Interrupt> {
     }
     Ok(match drained {
         Drained::Snapshot(_) if !has_more => Progress::Idle,
+        Drained::Building => Progress::Scanning,
         _ => Progress::Working,
     })
 }

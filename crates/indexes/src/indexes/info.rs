@@ -65,6 +65,10 @@ pub fn fields(node: &Node) -> Vec<(&'static str, u64)> {
         sum("search_number_of_indexes", |_| 1),
         sum("search_indexing", |it| (it.unscanned() > 0).into()),
         ("search_indexing_paused", paused.count() as u64),
+        (
+            "search_scanned_keys",
+            Search::of(node).scanned_keys.load(Relaxed),
+        ),
         sum("search_total_num_docs_in_indexes", |it| {
             it.sizes.documents.load(Relaxed) as u64
         }),

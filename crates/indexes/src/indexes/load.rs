@@ -11,8 +11,9 @@ use super::contents::{Contents, Seen, logged};
 use super::document::{Key, has_type, live_field, unreadable, with_content};
 use super::items;
 use super::live::LiveIndex;
-use super::local::Data;
+use super::local::{Data, Task};
 use super::pace::{Interrupt, Pace};
+use crate::node::Node;
 use crate::seams::plant;
 use crate::store::cold::PinnedQueue;
 use crate::store::module::Value;
@@ -30,6 +31,7 @@ pub struct Matched {
 }
 
 /// The point at which a snapshot was taken.
+#[derive(Clone)]
 pub struct State {
     /// The number of its last batch.
     batch: u64,
@@ -51,7 +53,7 @@ pub struct Loader<'a> {
     pub store: &'a Store,
     pub index: &'a LiveIndex,
     pub query: &'a Query,
-    pub matched: &'a Matched,
+    pub state: &'a State,
     pub pace: &'a Pace,
     /// Whether a document that no longer matches is left out. Otherwise the query has to run again.
     pub omits: bool,
@@ -74,29 +76,50 @@ enum Step {
 /// The value of an item, if it is live, and whether that is known to be the indexed one.
 type ReadItem = (Option<Vec<u8>>, bool);
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
+    pub fn new(
+        node: &'a Node,
+        task: &'a Task,
+        state: &'a State,
+        pace: &'a Pace,
+        omits: bool,
+    ) -> Self {
+        Loader {
+            store: node.engine.store(),
+            index: &task.index,
+            query: task.question.query().expect("only a query has matches"),
+            state,
+            pace,
+            omits,
+            seen: state.seen.clone(),
+        }
+    }
+
     /// Returns `None` if the query has to run again.
     pub fn load(
         &mut self,
+        matches: &Matches,
         data: &mut Data<'_, '_>,
         scope: &Scope<'_>,
     ) -> Result<Option<Partial>, Interrupt> {
         let mut rows = self.query.rows(scope).brief(self.pace.is_brief());
         let is_done = match self.index.definition.source() {
-            Source::Item => self.load_items(data, &mut rows, scope)?,
-            _ => self.load_keys(data, &mut rows)?,
+            Source::Item => self.load_items(&matches.hits, data, &mut rows, scope)?,
+            _ => self.load_keys(&matches.hits, data, &mut rows)?,
         };
-        let finish = || self.explain(rows.finish(&self.matched.matches));
+        let finish = || self.explain(rows.finish(matches));
         is_done.then(finish).transpose()
     }
 
-    fn load_keys(
+    /// Adds the rows of some hits. Returns `false` if the query has to run again.
+    pub fn load_keys(
         &mut self,
+        hits: &[Hit],
         data: &mut Data<'_, '_>,
         rows: &mut Rows<'_>,
     ) -> Result<bool, Interrupt> {
         let (mut cold, mut cold_hits) = (PinnedQueue::default(), Vec::new());
-        let (hits, mut next) = (&self.matched.matches.hits, 0);
+        let mut next = 0;
         while let Some(hit) = hits.get(next) {
             self.pace.check()?;
             self.explain(rows.flush())?;
@@ -163,13 +186,11 @@ impl Loader<'_> {
     fn look_up<'p>(&mut self, partition: &'p Partition, key: &[u8]) -> (Option<&'p Entry>, bool) {
         // Samples leave no marks.
         let is_same = self.index.definition.source() != Source::Labels
-            && self
-                .index
-                .is_unchanged_since(self.matched.state.batch, partition);
+            && self.index.is_unchanged_since(self.state.batch, partition);
         if !is_same && let Some(logged) = logged(partition) {
             Arc::make_mut(&mut self.seen).insert(partition.id(), logged);
         }
-        let (source, now_ms) = (self.index.definition.source(), self.matched.state.now_ms);
+        let (source, now_ms) = (self.index.definition.source(), self.state.now_ms);
         let entry = partition.entry(self.index.database, key);
         (
             entry.filter(|it| has_type(it, source) && !it.is_expired(now_ms)),
@@ -210,6 +231,7 @@ impl Loader<'_> {
 
     fn load_items(
         &mut self,
+        hits: &[Hit],
         data: &mut Data<'_, '_>,
         rows: &mut Rows<'_>,
         scope: &Scope<'_>,
@@ -219,9 +241,9 @@ impl Loader<'_> {
             read: HashMap::new(),
             memory: scope.pool.reservation(Consumer::Query),
         };
-        for (place, hit) in self.matched.matches.hits.iter().enumerate() {
+        for (place, hit) in hits.iter().enumerate() {
             self.pace.check()?;
-            let (value, is_same) = self.read_item((place, hit), data, &mut cold)?;
+            let (value, is_same) = self.read_item((hits, place), data, &mut cold)?;
             self.pace
                 .allow(value.as_ref().is_none_or(|it| it.len() <= BRIEF_BYTES / 4))?;
             let document = value.and_then(|it| coterie_json::Document::parse(&it).ok());
@@ -234,11 +256,12 @@ impl Loader<'_> {
 
     fn read_item(
         &mut self,
-        (place, hit): (usize, &Hit),
+        (hits, place): (&[Hit], usize),
         data: &mut Data<'_, '_>,
         cold: &mut ColdItems,
     ) -> Result<ReadItem, Interrupt> {
-        let ([key, field], now_ms) = (items::split(&hit.key), self.matched.state.now_ms);
+        let hit = &hits[place];
+        let ([key, field], now_ms) = (items::split(&hit.key), self.state.now_ms);
         let value_in = |entry: &Entry| live_field(entry, &field, now_ms);
         if let Some(item) = cold.read.remove(&place) {
             cold.memory
@@ -258,7 +281,7 @@ impl Loader<'_> {
         self.pace.allow(pinned.is_empty())?;
         if let Some(entry) = self.read_cold(&mut pinned, &key)? {
             value = value_in(&entry);
-            cold.keep(self.matched, place, &entry, is_same)?;
+            cold.keep((hits, place), &entry, is_same, now_ms)?;
         }
         Ok((value, is_same))
     }
@@ -270,7 +293,7 @@ impl Loader<'_> {
         entry: Option<&Entry>,
         is_same: bool,
     ) -> Result<bool, Interrupt> {
-        let (source, now_ms) = (self.index.definition.source(), self.matched.state.now_ms);
+        let (source, now_ms) = (self.index.definition.source(), self.state.now_ms);
         let added = entry.and_then(|entry| {
             with_content(entry, source, now_ms, |it| {
                 self.add(rows, hit, Some(it), is_same)
@@ -319,12 +342,11 @@ impl ColdItems {
     /// Keeps the items of the hits after a place.
     fn keep(
         &mut self,
-        matched: &Matched,
-        place: usize,
+        (hits, place): (&[Hit], usize),
         entry: &Entry,
         is_same: bool,
+        now_ms: u64,
     ) -> Result<(), Interrupt> {
-        let hits = &matched.matches.hits;
         if self.places.is_none() {
             self.memory
                 .try_grow(hits.len() * size_of::<(usize, usize, ReadItem)>())?;
@@ -340,7 +362,7 @@ impl ColdItems {
         let own = places.remove(entry.key()).into_iter().flatten();
         for later in own.filter(|it| *it > place) {
             let [_, field] = items::split(&hits[later].key);
-            let value = live_field(entry, &field, matched.state.now_ms);
+            let value = live_field(entry, &field, now_ms);
             self.memory.try_grow(value.as_ref().map_or(0, Vec::len))?;
             self.read.insert(later, (value, is_same));
         }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use coterie_base::working_memory::Consumer;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_search::{Index, Query, Scope};
+use coterie_search::{Index, Matches, Query, Scope};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -90,9 +91,11 @@ pub struct Task {
 }
 
 /// The outcome of a look at the index.
-enum Examined {
+pub enum Examined {
     Answered(Found),
     Matched(Matched),
+    /// A document that it has loaded no longer matches, so it has to run again.
+    Stale,
 }
 
 /// The right to threads of its own, which a query keeps once any part of it takes long. Such a thread has it too, since it
@@ -147,12 +150,14 @@ impl Task {
         let mut runs = 0;
         loop {
             runs += 1;
-            let found = match self.match_when_built(node, threads).await? {
+            let omits = runs == RUNS;
+            let found = match self.match_when_built(node, threads, omits).await? {
+                Examined::Stale => None,
                 Examined::Answered(found) => Some(found),
                 Examined::Matched(matched) => {
                     let load = move |task: &Task, node: &Node, pace: &Pace| {
                         let data = &mut Data::Shared(node.engine.store());
-                        task.load(node, data, &matched, pace, runs == RUNS)
+                        task.load(node, data, &matched, pace, omits)
                     };
                     self.perform(node, threads, load).await?
                 }
@@ -179,13 +184,12 @@ impl Task {
                 done => return done,
             }
         }
-        match self.examine(node, data, pace)? {
-            Examined::Answered(found) => Ok(found),
-            Examined::Matched(matched) => {
-                let found = self.load(node, data, &matched, pace, true)?;
-                Ok(found.expect("a run that omits documents is the last"))
-            }
-        }
+        let found = match self.examine(node, data, pace, true)? {
+            Examined::Answered(found) => Some(found),
+            Examined::Matched(matched) => self.load(node, data, &matched, pace, true)?,
+            Examined::Stale => None,
+        };
+        Ok(found.expect("a run that omits documents is the last"))
     }
 
     /// Does a part of the work, on another thread once any part takes long.
@@ -216,6 +220,7 @@ impl Task {
         self: &Arc<Self>,
         node: &Arc<Node>,
         threads: &mut Threads,
+        omits: bool,
     ) -> Result<Examined, Interrupt> {
         let (is_count, mut waited) = (matches!(*self.question, Question::Count), Duration::ZERO);
         loop {
@@ -223,6 +228,7 @@ impl Task {
                 node,
                 &mut Data::Shared(node.engine.store()),
                 pace,
+                omits,
             ) {
                 Err(Interrupt::Building) if is_count && waited >= COUNTED_WITHIN => {
                     let contents = task.index.contents_from(node, 0, pace)?;
@@ -246,12 +252,13 @@ impl Task {
         }
     }
 
-    /// Takes a snapshot, and finds all that it tells without the documents.
+    /// Takes a snapshot, and finds all that it tells. Only a query with many hits also loads its documents here.
     fn examine(
         &self,
         node: &Node,
         data: &mut Data<'_, '_>,
         pace: &Pace,
+        omits: bool,
     ) -> Result<Examined, Interrupt> {
         self.check_copied(node, data, pace)?;
         let mut pins = !pace.is_brief();
@@ -269,7 +276,11 @@ impl Task {
             }
             let snapshot = Snapshot::pin(node, &self.index, contents);
             let stop = || pace.is_over() || !snapshot.review();
-            match self.ask(node, &snapshot.index, state, pace, &stop) {
+            let examined = match self.may_stream() {
+                true => self.stream((node, data), &snapshot, state, pace, omits),
+                false => self.ask(node, &snapshot.index, state, pace, &stop),
+            };
+            match examined {
                 Err(it) if snapshot.has_caused(&it) && !pace.is_over() => pins = false,
                 examined => break examined?,
             }
@@ -307,20 +318,31 @@ impl Task {
     ) -> Result<Examined, Interrupt> {
         pace.allow(!pace.is_brief() || index.estimate(query) <= BRIEF_NS)?;
         let found = match *self.question {
+            Question::Matching(_) => {
+                let mut memory = scope.pool.reservation(Consumer::Query);
+                let keys = index.matching_keys(query, scope, &mut memory);
+                let answer = Answer::Names(keys.map_err(|error| pace.explain(error))?, memory);
+                return Ok(Examined::Answered(Found::new(answer, state.seen)));
+            }
             Question::Rows(_) if !query.needs_contents() => {
                 (index.answer(query, scope)).map(|(matches, rows)| (matches, Some(rows)))
             }
             _ => index.find(query, scope).map(|matches| (matches, None)),
         };
         let (matches, rows) = found.map_err(|error| pace.explain(error))?;
-        // Ties can have another order on each node, and all pages of a result must have the same.
-        if self.horizon_ms.is_some() && matches.may_cut_ties {
-            return Err(CommandError::NotLed.into());
-        }
+        self.check_ties(&matches)?;
         Ok(match rows {
             Some(rows) => Examined::Answered(Found::new(Answer::Rows(rows), state.seen)),
             None => Examined::Matched(Matched { matches, state }),
         })
+    }
+
+    /// Ties can have another order on each node, and all pages of a result must have the same.
+    pub fn check_ties(&self, matches: &Matches) -> Result<(), Interrupt> {
+        match self.horizon_ms.is_some() && matches.may_cut_ties {
+            true => Err(CommandError::NotLed.into()),
+            false => Ok(()),
+        }
     }
 
     /// Fails while a standby copies one of the partitions from its primary (Q8). A copy may begin at any time.
@@ -355,21 +377,14 @@ impl Task {
         pace: &Pace,
         omits: bool,
     ) -> Result<Option<Found>, Interrupt> {
-        let query = self.question.query().expect("only a query has matches");
-        let mut loader = Loader {
-            store: node.engine.store(),
-            index: &self.index,
-            query,
-            matched,
-            pace,
-            omits,
-            seen: matched.state.seen.clone(),
-        };
+        let mut loader = Loader::new(node, self, &matched.state, pace, omits);
         let answer = match &*self.question {
-            Question::Series(it) => it.load((node, self), &mut loader, data)?,
+            Question::Series(it) => {
+                it.load((node, self), &matched.matches.hits, &mut loader, data)?
+            }
             _ => self
                 .in_scope(node, matched.state.now_ms, &|| pace.is_over(), |scope| {
-                    loader.load(data, scope)
+                    loader.load(&matched.matches, data, scope)
                 })?
                 .map(Answer::Rows),
         };
@@ -519,7 +534,7 @@ impl Task {
                 self.question.reserve(&mut memory, bytes)?;
                 Answer::Names(names, memory)
             }
-            Question::Count | Question::Rows(_) | Question::Series(_) => {
+            Question::Count | Question::Rows(_) | Question::Matching(_) | Question::Series(_) => {
                 let queue = self.index.queue.lock();
                 let unscanned = queue
                     .unscanned
@@ -539,7 +554,7 @@ impl Task {
         (self.partitions.as_ref()).is_none_or(|it| it.binary_search(&id).is_ok())
     }
 
-    fn in_scope<R>(
+    pub fn in_scope<R>(
         &self,
         node: &Node,
         now_ms: u64,
@@ -565,7 +580,7 @@ pub const CHANGED: CommandError =
     CommandError::line("ERR The index was altered or dropped during the query");
 
 impl Found {
-    fn new(answer: Answer, seen: Seen) -> Found {
+    pub fn new(answer: Answer, seen: Seen) -> Found {
         Found {
             answer,
             seen,

@@ -24,13 +24,16 @@ mod load;
 mod local;
 pub mod manage;
 mod pace;
+mod pages;
 mod predecessor;
 pub mod profile;
 pub mod query;
 mod question;
+mod scan;
 pub mod settings;
 mod skipped;
 mod snapshot;
+mod stream;
 pub mod temporary;
 mod usage;
 
@@ -77,6 +80,8 @@ struct Search {
     threads: Arc<Semaphore>,
     /// How often a query has moved to one of them.
     offloads: AtomicU64,
+    /// Number of keys that builds have looked at.
+    scanned_keys: AtomicU64,
     /// The part of the working memory that the cursors of all indexes may hold.
     cursor_quota: Arc<MemoryPool>,
 }
@@ -97,6 +102,7 @@ impl Default for Search {
             saving_due: Notify::new(),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             offloads: AtomicU64::new(0),
+            scanned_keys: AtomicU64::new(0),
             cursor_quota: MemoryPool::unlimited(),
         }
     }

@@ -59,8 +59,7 @@ impl Task {
     /// Returns the same task for the predecessor of its index, if that can answer it. It fails if the predecessor ends meanwhile.
     pub(super) fn for_predecessor(&self) -> Option<Task> {
         let index = (self.index.predecessor.load_full()).filter(|_| !self.index.is_built())?;
-        let fits =
-            matches!(&*self.question, Question::Rows(query) if query.fits(&index.definition));
+        let fits = matches!(&*self.question, Question::Rows(query) | Question::Matching(query) if query.fits(&index.definition));
         fits.then(|| Task {
             index,
             ..self.clone()

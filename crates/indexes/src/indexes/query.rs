@@ -16,7 +16,7 @@ use super::live::LiveIndex;
 use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, GLOBAL_SCORES, PUSHDOWN, Question, settings};
-use super::{Search, build_reply, find, info, refusal};
+use super::{Search, build_reply, cursors, find, info, pages, refusal};
 use crate::aside::aside;
 use crate::config::{Config, OnTimeout};
 use crate::executor::routing::router::SPREAD;
@@ -124,6 +124,7 @@ impl Asker {
             let index = find_latest(node, origin, &self.name).await?;
             self.permissions.admit(node, &index.definition, READ)?;
             let inquiry = prepare(node, index, words.clone()).await?;
+            let inquiry = pages::for_keys(node, inquiry).await?;
             attempts_left -= 1;
             match inquiry.ask_with(ticket.take(), node, origin).await {
                 Err(error) if attempts_left > 0 && error.to_string() == CHANGED.to_string() => {
@@ -132,6 +133,9 @@ impl Asker {
                 answers => break (inquiry, answers?),
             }
         };
+        if let Question::Matching(query) = &*inquiry.question {
+            return cursors::open_with_keys((node, origin), &inquiry, query, answers).await;
+        }
         let finish = Finish {
             limit: reply_limit::of_clients(&node.config.load()),
             node: node.clone(),
@@ -188,9 +192,9 @@ pub async fn prepare(
     })
 }
 
-fn deadline_of(question: &Question, config: &Config) -> Option<Instant> {
+pub(super) fn deadline_of(question: &Question, config: &Config) -> Option<Instant> {
     let own = match question {
-        Question::Rows(query) => query.timeout(),
+        Question::Rows(query) | Question::Matching(query) => query.timeout(),
         Question::Spelling(check) => check.timeout(),
         Question::Profile(question) => question.query.timeout(),
         Question::Series(_) => return None,
@@ -297,7 +301,9 @@ impl Finish {
                     reports.iter().for_each(|report| reply.raw(report));
                 }))
             }
-            Question::Series(_) => unreachable!("its commands write their own replies"),
+            Question::Series(_) | Question::Matching(_) => {
+                unreachable!("their replies are written elsewhere")
+            }
             Question::Count => {
                 let (count, pace) = (answers.whole()?.count, Pace::until(self.deadline));
                 info::reply(
@@ -362,11 +368,13 @@ impl Finish {
                 results.write(it)
             }));
         };
-        let reply =
-            (self.index.cursors).open(&self.node, results, options, (self.resp, self.limit))?;
-        // The indexer drops idle cursors.
-        self.index.work.notify_one();
-        Ok(reply)
+        cursors::open(
+            &self.node,
+            &self.index,
+            results,
+            options,
+            (self.resp, self.limit),
+        )
     }
 }
 

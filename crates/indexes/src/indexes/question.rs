@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::labels::{self, Keyed, SeriesQuestion};
 use super::live::LiveIndex;
 use super::profile::{self, ProfileQuestion};
-use super::{Search, refusal};
+use super::{Search, pages, refusal};
 use crate::executor::CommandError;
 use crate::node::Node;
 
@@ -21,6 +21,8 @@ pub enum Question {
     Tags(Vec<u8>),
     /// The keys of all documents.
     Keys,
+    /// The keys that an aggregation matches, for its cursor.
+    Matching(Box<Query>),
     /// The number of documents. Only this question is answered while the index is built.
     Count,
     /// A query of time series by their labels.
@@ -73,6 +75,17 @@ impl Question {
             (b"tags", [field]) => return Ok(Question::Tags(field.to_vec())),
             (b"keys", []) => return Ok(Question::Keys),
             (b"count", []) => return Ok(Question::Count),
+            (pages::MATCHING, _) => {
+                return pages::parse_matching(&arguments, definition, &settings)
+                    .map(Question::Matching);
+            }
+            (pages::REMAINING, _) => {
+                return pages::parse_page(&arguments, definition, &settings)
+                    .map(Question::Matching);
+            }
+            (pages::PAGE, _) => {
+                return pages::parse_page(&arguments, definition, &settings).map(Question::Rows);
+            }
             (b"spelling", _) => {
                 let check = SpellCheck::parse(&arguments, definition, &settings);
                 return Ok(Question::Spelling(check.map_err(refusal)?.into()));
@@ -100,7 +113,7 @@ impl Question {
     /// Returns the query that finds its documents, if it needs any.
     pub fn query(&self) -> Option<&Query> {
         match self {
-            Question::Rows(query) => Some(query),
+            Question::Rows(query) | Question::Matching(query) => Some(query),
             Question::Series(question) => Some(&question.search),
             Question::Tags(_)
             | Question::Keys
@@ -144,7 +157,7 @@ impl Question {
         let mut memory = pool.reservation(Consumer::Query);
         Ok(match self {
             Question::Rows(_) => Answer::Rows(Partial::decode(bytes, pool).map_err(refusal)?),
-            Question::Tags(_) | Question::Keys => {
+            Question::Tags(_) | Question::Keys | Question::Matching(_) => {
                 Answer::Names(self.decode_list(bytes, &mut memory)?, memory)
             }
             Question::Count => Answer::Count(postcard::from_bytes(bytes).map_err(|_| MALFORMED)?),

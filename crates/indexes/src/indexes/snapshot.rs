@@ -49,6 +49,11 @@ impl<'i> Snapshot<'i> {
         }
     }
 
+    /// Gives up the lock now, as a query must before it waits for a partition.
+    pub fn release(&self) {
+        self.lock.take();
+    }
+
     /// Must be called often while the query runs. Returns whether the snapshot still fits in the working memory.
     pub fn review(&self) -> bool {
         let now = Instant::now();

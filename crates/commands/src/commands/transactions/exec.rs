@@ -128,11 +128,11 @@ pub fn execute_all<'k>(
     for (command, request) in commands {
         reach.add(command.spec, *request, is_confined);
     }
-    // It could not start over for a linked key.
+    // It could not start over for a linked key, or for the documents of a cursor.
     let may_link = |it: &(&Command, _)| {
         it.0.spec
             .categories
-            .intersects(Categories::TIMESERIES | Categories::KEYSPACE)
+            .intersects(Categories::TIMESERIES | Categories::KEYSPACE | Categories::SEARCH)
     };
     reach.everything |= !is_confined
         && !commands.iter().all(|it| it.0.spec.may_be_repeated())

@@ -4,7 +4,7 @@
 
 use crate::executor::CommandError;
 use crate::executor::session::multi::Queue;
-use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::spec::{CommandSpec, Flags, Handler};
 
 /// An early change would remain although a watched key aborts the transaction.
 const WATCHED: CommandError = CommandError::line(
@@ -15,7 +15,9 @@ const BETWEEN: CommandError = CommandError::line(
 );
 
 pub fn is_change(spec: &CommandSpec) -> bool {
-    spec.uses_search_metadata() && matches!(spec.handler, Handler::Agreed(_))
+    spec.uses_search_metadata()
+        && matches!(spec.handler, Handler::Agreed(_))
+        && !spec.flags.contains(Flags::READONLY)
 }
 
 pub fn may_use(spec: &CommandSpec) -> bool {

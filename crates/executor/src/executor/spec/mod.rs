@@ -30,7 +30,7 @@ pub enum Handler {
     Control(fn(&mut Control<'_, '_>) -> CommandResult),
     /// Takes long or has to wait: a future writes the reply, while other connections go on.
     Deferred(fn(&mut Control<'_, '_>) -> Result<Deferred, CommandError>),
-    /// As `Control`, but returns a future in place of a reply if the cluster has to agree on the change.
+    /// As `Control`, but returns a future in place of a reply if it needs the cluster, as for agreeing on a change.
     Agreed(fn(&mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError>),
     /// Opens a unit, in which it executes other commands.
     Unit(UnitHandler),
@@ -275,8 +275,12 @@ impl CommandSpec {
     /// Returns whether a restart of its transaction undoes all that the command has done.
     #[doc(hidden)]
     pub fn may_be_repeated(&self) -> bool {
-        matches!(self.handler, Handler::Data(_) | Handler::Script(_))
-            || self.flags.intersects(Flags::FAST | Flags::READONLY)
+        match self.handler {
+            Handler::Data(_) | Handler::Script(_) => true,
+            // The only read of this kind advances a cursor.
+            Handler::Agreed(_) => false,
+            _ => self.flags.intersects(Flags::FAST | Flags::READONLY),
+        }
     }
 
     /// Returns whether it may read any partition, and changes nothing.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use coterie_base::working_memory::Reservation;
 use coterie_protocol::{OwnedRequest, Request};
 use coterie_search::Definition;
+use coterie_search::Hit;
 use coterie_series::Series;
 use coterie_series::query::{Kind, Query};
 use coterie_types::chunks::Chunk;
@@ -103,6 +104,7 @@ impl SeriesQuestion {
     pub fn load(
         &self,
         (node, task): (&Node, &Task),
+        hits: &[Hit],
         loader: &mut Loader<'_>,
         data: &mut Data<'_, '_>,
     ) -> Result<Option<Answer>, Interrupt> {
@@ -113,13 +115,7 @@ impl SeriesQuestion {
                 .map(Vec::as_slice)
                 .filter(|it| task.includes(store.partition_of(it)))
                 .collect(),
-            _ => loader
-                .matched
-                .matches
-                .hits
-                .iter()
-                .map(|it| &*it.key)
-                .collect(),
+            _ => hits.iter().map(|it| &*it.key).collect(),
         };
         let mut budget = Budget {
             node,

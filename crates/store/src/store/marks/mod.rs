@@ -60,6 +60,12 @@ impl Subscription {
         })
     }
 
+    /// Returns its prefixes, of which a key has at most one.
+    #[doc(hidden)]
+    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
+        self.prefixes.iter().map(|it| &**it)
+    }
+
     /// Returns whether a key has one of its prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))

@@ -1,0 +1,65 @@
+//! Loads the documents of a query with many hits while it matches, so that it never lists them all.
+
+use coterie_search::{Error, Hit, Scope, Source};
+
+use super::load::{Loader, Matched, State};
+use super::local::{Data, Examined, Found, Task};
+use super::pace::{Interrupt, Pace};
+use super::question::{Answer, Question};
+use super::snapshot::Snapshot;
+use crate::node::Node;
+use crate::seams::Limit;
+
+/// The hits that are listed at a time. A query with no more than that ends its snapshot before it loads.
+const CHUNK_HITS: Limit = Limit::new(1024).in_unit_tests(2);
+
+impl Task {
+    /// Items are listed whole, so that each cold hash is read once for all of them.
+    pub fn may_stream(&self) -> bool {
+        matches!(&*self.question, Question::Rows(query) if query.needs_contents())
+            && self.index.definition.source() != Source::Item
+    }
+
+    pub fn stream(
+        &self,
+        (node, data): (&Node, &mut Data<'_, '_>),
+        snapshot: &Snapshot<'_>,
+        state: State,
+        pace: &Pace,
+        omits: bool,
+    ) -> Result<Examined, Interrupt> {
+        let mut loader = Loader::new(node, self, &state, pace, omits);
+        let query = loader.query;
+        self.in_scope(node, state.now_ms, &|| pace.is_over(), |scope| {
+            // `None` until the first chunk.
+            let (mut rows, mut loaded) = (query.rows(scope), None);
+            let mut load = |hits: &[Hit]| {
+                snapshot.release();
+                match loaded.insert(loader.load_keys(hits, data, &mut rows)) {
+                    Ok(true) => Ok(()),
+                    _ => Err(Error::Timeout),
+                }
+            };
+            // Loading must not review the snapshot, which can wait while a partition is locked.
+            let stop = &|| pace.is_over() || !snapshot.review();
+            let matching = Scope { stop, ..*scope };
+            let found =
+                (snapshot.index).find_in_chunks(query, &matching, CHUNK_HITS.get(), &mut load);
+            let loaded = loaded.transpose()?;
+            if loaded == Some(false) {
+                return Ok(Examined::Stale);
+            }
+            let matches = found.map_err(|error| pace.explain(error))?;
+            self.check_ties(&matches)?;
+            if loaded.is_none() {
+                let state = state.clone();
+                return Ok(Examined::Matched(Matched { matches, state }));
+            }
+            if !loader.load_keys(&matches.hits, data, &mut rows)? {
+                return Ok(Examined::Stale);
+            }
+            let answer = Answer::Rows(rows.finish(&matches).map_err(|it| pace.explain(it))?);
+            Ok(Examined::Answered(Found::new(answer, loader.seen.clone())))
+        })
+    }
+}
