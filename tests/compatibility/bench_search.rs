@@ -112,7 +112,18 @@ fn one_command_replaces_only_its_section_of_the_page() {
     );
     assert!(page.starts_with(BEFORE) && page.ends_with(AFTER), "{page}");
     assert!(!page.contains("old figures"), "{page}");
-    expect_figures(&page, &["A phrase", "KNN", "One node", "The leader"]);
+    expect_figures(
+        &page,
+        &[
+            "A phrase",
+            "The top ten",
+            "A facet",
+            "KNN",
+            "One node",
+            "The leader",
+            "A write and",
+        ],
+    );
 }
 
 #[test]

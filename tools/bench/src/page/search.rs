@@ -9,16 +9,20 @@ use super::{
     text::table,
 };
 use crate::{
-    cases::search::{COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, VALKEY, VECTORS},
+    cases::search::{
+        COLUMNS, COTERIE, FAILOVER, JSON, Options, RESTART, TEXT, VALKEY, VECTORS, WAITING, WAITS,
+    },
     error::Result,
 };
 
 /// Each row has a title, a case and a metric.
-const COMPARED: [[&str; 3]; 9] = [
+const COMPARED: [[&str; 3]; 11] = [
     ["Indexing a gloss", TEXT, "indexing us"],
     ["A term", TEXT, "term us"],
     ["Two terms", TEXT, "conjunction us"],
     ["A phrase", TEXT, "phrase us"],
+    ["The top ten by a number", COLUMNS, "top ten us"],
+    ["A facet", COLUMNS, "facet us"],
     ["Linking a vector", VECTORS, "linking us"],
     ["KNN at recall 0.99", VECTORS, "KNN us"],
     ["`JSON.SET`", JSON, "JSON.SET us"],
@@ -29,7 +33,8 @@ const METHOD: &str = "\
 The texts are the 117,659 glosses of Princeton's WordNet, with English stemming and stop words. A query takes its words from a
 random gloss, counts its matches and returns the ten best keys. The vectors are 10,000 glosses embedded by all-MiniLM-L6-v2, in
 graphs with `M` 16 and `EF_CONSTRUCTION` 200. Each side uses the least `EF_RUNTIME` that finds 99% of the ten nearest to 500 other
-glosses. The JSON documents are 50,000 generated orders of 1 KB, which are written and read whole.
+glosses. The JSON documents are 50,000 generated orders of 1 KB, which are written and read whole. The top ten and the facet
+are of 100,000 items with a sortable price and a sortable tag, which has 50 values. The slow query has 500 fuzzy words.
 
 Sixteen connections send pipelines of 30. Coterie's times include the network, the store and the write-ahead log, while tantivy and faiss
 are libraries, called from Python. Indexing, linking and memory are per node, and are measured once.
@@ -46,7 +51,12 @@ pub fn write(root: &Path, run: &Run, options: &Options) -> Result<()> {
         scale => (format!("{SEARCH} at {scale} times the size"), SCALED),
     };
     let (costs, waits) = (costs(run, options)?, waits(run, options)?);
-    sections::write(root, run, &heading, &[method, &costs, &waits])
+    sections::write(
+        root,
+        run,
+        &heading,
+        &[method, &costs, &waits, &longest_waits(run)?],
+    )
 }
 
 fn costs(run: &Run, options: &Options) -> Result<String> {
@@ -54,7 +64,7 @@ fn costs(run: &Run, options: &Options) -> Result<String> {
     let (labels, mut rows) = (&COTERIE[..columns.len()], Vec::new());
     for [title, case, metric] in COMPARED {
         let (name, peers) = match case {
-            TEXT => ("tantivy", ["tantivy"; 3]),
+            TEXT | COLUMNS => ("tantivy", ["tantivy"; 3]),
             VECTORS => ("faiss", ["faiss"; 3]),
             _ if options.valkey_json.is_none() => continue,
             _ => ("valkey-json", [VALKEY[0], VALKEY[1], VALKEY[1]]),
@@ -92,4 +102,14 @@ fn waits(run: &Run, options: &Options) -> Result<String> {
         "Text and KNN queries",
     ];
     Ok(table(&header, rows))
+}
+
+fn longest_waits(run: &Run) -> Result<String> {
+    let [alone, beside] = WAITING.map(|label| run.figure(WAITS, label, "longest wait ms"));
+    let title = "A write and a search, on one node".to_owned();
+    let header = ["Longest wait, ms", "Alone", "Beside a slow query"];
+    Ok(table(
+        &header,
+        vec![vec![title, rounded(alone?), rounded(beside?)]],
+    ))
 }

@@ -4,6 +4,8 @@ use super::peers::Peers;
 use crate::{error::Result, resp::write_command};
 
 pub const TEXT_INDEX: &str = "FT.CREATE texts PREFIX 1 text: SCHEMA text TEXT";
+pub const ITEM_INDEX: &str =
+    "FT.CREATE items PREFIX 1 item: SCHEMA price NUMERIC SORTABLE kind TAG SORTABLE";
 pub const VECTOR_INDEX: &str = "FT.CREATE vectors PREFIX 1 vector: SCHEMA vector VECTOR HNSW 10 \
     TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200";
 pub const VECTOR_BYTES: usize = 384 * size_of::<f32>();
@@ -26,6 +28,22 @@ pub fn request(line: &str, values: &[&[u8]]) -> Request {
 pub fn text_writes(peers: &Peers) -> Result<Vec<Request>> {
     peers.ask("make_texts")?;
     Ok(writes("text", lines(&peers.file("texts")?)))
+}
+
+pub fn item_writes(peers: &Peers) -> Result<Vec<Request>> {
+    peers.ask("make_items")?;
+    let (prices, kinds) = (peers.file("prices")?, peers.file("kinds")?);
+    let write = |(number, (price, kind))| {
+        request(
+            &format!("HSET item:{number} price ? kind ?"),
+            &[price, kind],
+        )
+    };
+    Ok(lines(&prices)
+        .zip(lines(&kinds))
+        .enumerate()
+        .map(write)
+        .collect())
 }
 
 pub fn vector_writes(peers: &Peers) -> Result<Vec<Request>> {

@@ -7,11 +7,13 @@ pub(super) mod queries;
 mod recovery;
 pub(super) mod targets;
 mod unindexed;
+mod waits;
 
 use std::path::PathBuf;
 
 pub use peers::versions;
 pub use targets::{COTERIE, REDIS, VALKEY};
+pub use waits::WAITING;
 
 use crate::{
     cases::{
@@ -23,6 +25,8 @@ use crate::{
 
 pub const PREFIX: &str = "search-";
 pub const TEXT: &str = "search-text";
+pub const COLUMNS: &str = "search-columns";
+pub const WAITS: &str = "search-waits";
 pub const VECTORS: &str = "search-vectors";
 pub const JSON: &str = "search-json";
 pub const UNINDEXED: &str = "search-unindexed";
@@ -75,6 +79,18 @@ pub fn entries() -> Vec<Entry> {
             "indexing WordNet's glosses, per node; queries for the total and the ten best keys",
             queries::TEXT,
             queries::text,
+        ),
+        entry(
+            COLUMNS,
+            "the total and the top ten by a sortable number; the counts of a sortable tag's values",
+            queries::COLUMNS,
+            queries::columns,
+        ),
+        entry(
+            WAITS,
+            "the longest wait for a write and a search of one index, alone and beside a query that takes seconds",
+            waits::METRICS,
+            waits::prepare,
         ),
         entry(
             VECTORS,

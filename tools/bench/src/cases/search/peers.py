@@ -9,6 +9,7 @@ import random
 import re
 import sys
 import time
+from collections.abc import Callable
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,8 @@ import tantivy
 
 MODEL = "Xenova/all-MiniLM-L6-v2"
 DIMENSIONS, EMBEDDED, K = 384, 10_000, 10
-TEXT_QUERIES, VECTOR_QUERIES = 2000, 500
+TEXT_QUERIES, VECTOR_QUERIES, ITEM_QUERIES = 2000, 500, 20
+ITEMS, KINDS = 100_000, 50
 
 # The type checker's environment has no NumPy.
 Array = Any
@@ -92,6 +94,13 @@ def background_micros() -> float:
     return (time.process_time() - time.thread_time()) * 1e6
 
 
+def repeated(query: Callable[[], int]) -> str:
+    """Returns the mean time of a query, and its total."""
+    start = time.thread_time()
+    totals = [query() for _ in range(ITEM_QUERIES)]
+    return f"{(time.thread_time() - start) * 1e6 / ITEM_QUERIES} {totals[0]}"
+
+
 class Peers:
     def __init__(self, wordnet: str, cache: str, out: str, scale: str) -> None:
         faiss.omp_set_num_threads(1)
@@ -107,21 +116,27 @@ class Peers:
         self.queries = text_queries(self.texts, min(TEXT_QUERIES, len(self.texts)))
         for name, lines in {"texts": self.texts, **self.queries}.items():
             (self.out / name).write_text("\n".join(lines))
-        self.index = tantivy.Index(tantivy.SchemaBuilder().add_text_field("text", tokenizer_name="english").build())
+        self.open_index(tantivy.SchemaBuilder().add_text_field("text", tokenizer_name="english"), len(self.texts))
+
+    def open_index(self, fields: Any, size: int) -> None:
+        self.index, self.size = tantivy.Index(fields.build()), size
         self.index.register_tokenizer("english", tokenizing().filter(tantivy.Filter.stemmer("english")).build())
         # This much memory leaves one segment, which is the fastest to search.
         self.writer = self.index.writer(1 << 30, 1)
         self.counted = background_micros()
 
-    def add_texts(self, first: str, end: str) -> float:
+    def add(self, documents: list[Any], end: int) -> float:
         """Returns the time of tantivy's own threads since the last call, which leaves out Python's."""
-        for document in [tantivy.Document(text=text) for text in self.texts[int(first) : int(end)]]:
+        for document in documents:
             self.writer.add_document(document)
-        if int(end) == len(self.texts):
+        if end == self.size:
             self.writer.commit()
             self.index.reload()
         before, self.counted = self.counted, background_micros()
         return self.counted - before
+
+    def add_texts(self, first: str, end: str) -> float:
+        return self.add([tantivy.Document(text=text) for text in self.texts[int(first) : int(end)]], int(end))
 
     def search(self, kind: str) -> str:
         """Returns the mean time and number of matches of one kind of query."""
@@ -132,6 +147,27 @@ class Peers:
         start = time.thread_time()
         matches = sum(search(parse(query, fields), K).count for query in queries)
         return f"{(time.thread_time() - start) * 1e6 / len(queries)} {matches / len(queries)}"
+
+    def make_items(self) -> None:
+        """Writes a random price and kind for each item, one a line, and opens an empty index."""
+        chance, count = random.Random(1), round(ITEMS * self.scale)
+        self.items = [(chance.randrange(10**7), f"kind{chance.randrange(KINDS)}") for _ in range(count)]
+        for place, name in enumerate(["prices", "kinds"]):
+            (self.out / name).write_text("\n".join(str(item[place]) for item in self.items))
+        fields = tantivy.SchemaBuilder().add_integer_field("price", indexed=True, fast=True)
+        self.open_index(fields.add_text_field("kind", fast=True, tokenizer_name="raw"), count)
+
+    def add_items(self, first: str, end: str) -> float:
+        items = self.items[int(first) : int(end)]
+        return self.add([tantivy.Document(price=price, kind=kind) for price, kind in items], int(end))
+
+    def top_ten(self) -> str:
+        search = self.index.searcher().search
+        return repeated(lambda: search(tantivy.Query.all_query(), K, order_by_field="price").count)
+
+    def facet(self) -> str:
+        aggregate, terms = self.index.searcher().aggregate, {"kinds": {"terms": {"field": "kind", "size": KINDS}}}
+        return repeated(lambda: len(aggregate(tantivy.Query.all_query(), terms)["kinds"]["buckets"]))
 
     def make_vectors(self) -> None:
         """Writes the vectors and those of the queries, which are not among them, and opens an empty graph."""

@@ -1,10 +1,10 @@
-//! Indexing and queries, beside tantivy for text and faiss for vectors.
+//! Indexing and queries, beside tantivy for text and sortable fields, and faiss for vectors.
 
 use std::rc::Rc;
 
 use super::{
     Side,
-    corpus::{self, Request, TEXT_INDEX, VECTOR_INDEX},
+    corpus::{self, ITEM_INDEX, Request, TEXT_INDEX, VECTOR_INDEX, request},
     peers::Peers,
     targets::{Target, load_in_turns, targets},
 };
@@ -24,6 +24,12 @@ pub const TEXT: &[Metric] = &[
     compared("phrase us", 1),
     hint("phrase matches", 1),
 ];
+pub const COLUMNS: &[Metric] = &[
+    compared("top ten us", 1),
+    hint("matches", 0),
+    compared("facet us", 0),
+    hint("groups", 0),
+];
 pub const VECTORS: &[Metric] = &[
     compared("linking us", 0),
     compared("KNN us", 0),
@@ -31,6 +37,19 @@ pub const VECTORS: &[Metric] = &[
     hint("width", 0),
 ];
 const KINDS: [&str; 3] = ["term", "conjunction", "phrase"];
+/// The peer's method for each query of the sortable fields, our command, and how often that is sent.
+const COLUMN_QUERIES: [(&str, &str, usize); 2] = [
+    (
+        "top_ten",
+        "FT.SEARCH items * NOCONTENT SORTBY price DESC",
+        2000,
+    ),
+    (
+        "facet",
+        "FT.AGGREGATE items * GROUPBY 1 @kind REDUCE COUNT 0",
+        64,
+    ),
+];
 const RECALL: f64 = 0.99;
 const WIDTH_MAX: usize = 1 << 14;
 
@@ -61,6 +80,30 @@ pub fn text(settings: &Settings) -> Result<Vec<Side>> {
         Ok(sample)
     });
     sides.insert(0, tantivy);
+    Ok(sides)
+}
+
+pub fn columns(settings: &Settings) -> Result<Vec<Side>> {
+    let peers = Peers::start(settings)?;
+    let writes = corpus::item_writes(&peers)?;
+    let (_, loaded) = load(settings, (&peers, "add_items"), ITEM_INDEX, &writes)?;
+    let mut sides = vec![Side::new("tantivy", move || {
+        let samples = COLUMN_QUERIES.iter().map(|it| peers.numbers::<2>(it.0));
+        Ok(samples.collect::<Result<Vec<_>>>()?.concat())
+    })];
+    for (target, _) in loaded {
+        sides.push(Side::new(target.label, move || {
+            let mut sample = Vec::new();
+            for (_, line, count) in COLUMN_QUERIES {
+                let queries = vec![request(line, &[]); count];
+                sample.extend([
+                    target.cost_of(&queries)?,
+                    mean_matches(&target, &queries[..1])?,
+                ]);
+            }
+            Ok(sample)
+        }));
+    }
     Ok(sides)
 }
 

@@ -64,7 +64,7 @@ fn prepare(
     Ok(sides)
 }
 
-fn load(group: &Group, indexes: &[&str], writes: &[Request]) -> Result<()> {
+pub fn load(group: &Group, indexes: &[&str], writes: &[Request]) -> Result<()> {
     let leader = group.leader_first()?[0];
     for index in indexes {
         leader.control()?.pipeline(&[request(index, &[])])?;
