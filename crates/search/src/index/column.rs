@@ -70,6 +70,13 @@ impl Column {
         self.values[self.ordinal(slot)].text.as_ref()
     }
 
+    /// Returns the number of documents with each ordinal, if the index has so many in all.
+    pub fn counts(&self, documents: usize) -> Vec<u32> {
+        let mut counts = Vec::from_iter(self.values.iter().map(|it| it.documents));
+        counts[MISSING as usize] = documents as u32 - counts.iter().sum::<u32>();
+        counts
+    }
+
     pub(super) fn set(&mut self, slot: u32, text: Option<&[u8]>) {
         if self.get(slot).map(|it| &**it) == text {
             return;

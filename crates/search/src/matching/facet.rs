@@ -30,21 +30,31 @@ impl<'a> Search<'a> {
         rows: &mut Rows<'_>,
     ) -> Result<usize> {
         let mut memory = self.meter.reservation();
-        memory.try_grow(column.ordinal_end() * size_of::<u32>())?;
+        memory.try_grow(2 * column.ordinal_end() * size_of::<u32>())?;
         let (mut counts, mut firsts) = (vec![0_u32; column.ordinal_end()], Vec::<Match>::new());
-        let total = self.evaluate(plan).for_each(|found| {
-            let count = &mut counts[column.ordinal(found.slot)];
-            *count += 1;
-            if *count == 1 {
-                grow(&mut memory, &mut firsts, 1)?;
-                firsts.push(*found);
+        // The column has counted all documents, so they are read only until each value has had its first.
+        let known = (matches!(plan, Plan::All) && self.scope.is_whole(self.index))
+            .then(|| column.counts(self.index.len()));
+        let groups = (known.as_ref()).map(|it| it.iter().filter(|count| **count > 0).count());
+        let mut cursor = self.evaluate(plan);
+        while Some(firsts.len()) != groups
+            && let Some(chunk) = cursor.next_chunk()?
+        {
+            for found in chunk {
+                let count = &mut counts[column.ordinal(found.slot)];
+                *count += 1;
+                if *count == 1 {
+                    grow(&mut memory, &mut firsts, 1)?;
+                    firsts.push(*found);
+                }
             }
-            Ok(())
-        })?;
+        }
+        drop(cursor);
+        let counts = known.unwrap_or(counts);
         for found in &firsts {
             self.add_row(found, None, rows)?;
             rows.count_last(counts[column.ordinal(found.slot)])?;
         }
-        Ok(total)
+        Ok(counts.iter().sum::<u32>() as usize)
     }
 }
