@@ -11,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::CowTable;
 use super::memory::PATH_BYTES;
-use super::postings::{Doc, Occurrence, Postings, Usage};
+use super::postings::{Doc, LengthClass, Occurrence, Postings, Usage};
 use crate::phonetic;
 use crate::text::Language;
 
@@ -201,7 +201,7 @@ impl Dictionary {
     pub fn add(
         &mut self,
         key: &[u8],
-        doc: Doc,
+        doc: (Doc, LengthClass),
         occurrence: Occurrence,
         listings: u32,
     ) -> (u32, u32) {
@@ -215,17 +215,16 @@ impl Dictionary {
         let id = self
             .find(hash, key)
             .unwrap_or_else(|| self.insert(hash, key));
-        let term = term_mut(&mut self.terms, id);
-        let new = listings & !term.listings;
+        let new = listings & !term(&self.terms, id).listings;
         if new != 0 {
-            term.listings |= new;
+            term_mut(&mut self.terms, id).listings |= new;
             stems_of(key, new).for_each(|stem| self.list_under_stem(id, stem));
         }
         id
     }
 
     /// Adds an occurrence at the end of a term's list, and returns how often the term occurs in that document.
-    pub fn push(&mut self, id: u32, doc: Doc, occurrence: Occurrence) -> u32 {
+    pub fn push(&mut self, id: u32, doc: (Doc, LengthClass), occurrence: Occurrence) -> u32 {
         let term = term_mut(&mut self.terms, id);
         let count = term.postings.push(doc, occurrence, &mut self.postings);
         if count == 1 {

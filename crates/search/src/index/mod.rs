@@ -23,8 +23,7 @@ use dictionary::{BY_SOUND, Dictionary};
 pub(crate) use dictionary::{Space, Term};
 pub use info::Status;
 pub(crate) use points::{Coordinates, Points, Region};
-use postings::Run;
-pub(crate) use postings::{Doc, EVERY_NUMBER, Numbers, Occurrence};
+pub(crate) use postings::{Doc, EVERY_NUMBER, LengthClass, Numbers, Occurrence, Run};
 pub use saving::{LoadError, Loader, Saved, Saver};
 use table::CowTable;
 pub(crate) use vectors::{Reach, VectorQuery};
@@ -335,8 +334,9 @@ impl Index {
         let mut top_frequency = 0.0f32;
         let by_sound = u32::from(self.definition.has_phonetic_field()) * BY_SOUND;
         let listings = parts.language.bit() | by_sound;
+        let class = LengthClass::of(parts.length as f32);
         for (key, occurrence) in parts.tokens() {
-            let (term, count) = self.dictionary.add(key, doc, occurrence, listings);
+            let (term, count) = self.dictionary.add(key, (doc, class), occurrence, listings);
             if count == 1 {
                 terms.push(term);
             }
@@ -523,8 +523,8 @@ impl Index {
 
     /// Returns the documents that have a term, in the order of writing.
     pub(crate) fn docs_with<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = Doc> {
-        let entries = term.postings.within(EVERY_NUMBER).flat_map(Run::iter);
-        entries.map(|(doc, _)| doc).filter(|&doc| self.is_live(doc))
+        let docs = term.postings.within(EVERY_NUMBER).flat_map(Run::docs);
+        docs.filter(|&doc| self.is_live(doc))
     }
 
     /// Returns the first value of a numeric or sortable field.

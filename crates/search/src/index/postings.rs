@@ -10,6 +10,9 @@ const POSITION_BITS: u32 = 21;
 /// The bit of a payload that tells an offset into `Block::occurrences` from a single occurrence.
 const SEVERAL: u32 = 1 << 31;
 
+/// The bits of an entry's head that have its [`LengthClass`]. The others have its number above the block's base.
+const CLASS_BITS: u32 = 5;
+
 /// A range of document numbers.
 pub(crate) type Numbers = Range<u64>;
 pub(crate) const EVERY_NUMBER: Numbers = 0..u64::MAX;
@@ -43,13 +46,51 @@ impl Occurrence {
     }
 }
 
+/// The length of a document, rounded down to half a power of two. A list has it at hand, and the exact length is a cache miss away.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LengthClass(u8);
+
+impl LengthClass {
+    pub const MAX: LengthClass = LengthClass((1 << CLASS_BITS) - 1);
+
+    /// The bits of a length from this one on are its exponent and the first of its mantissa.
+    const SHIFT: u32 = 22;
+    const ONE: u32 = 1_f32.to_bits() >> Self::SHIFT;
+
+    pub fn of(length: f32) -> LengthClass {
+        let class = (length.max(1.0).to_bits() >> Self::SHIFT) - Self::ONE;
+        LengthClass(class.min(Self::MAX.0.into()) as u8)
+    }
+
+    /// Returns a length that no document of this class or a higher one is below.
+    #[inline]
+    pub fn floor(self) -> f32 {
+        match self.0 {
+            0 => 0.0,
+            class => f32::from_bits((u32::from(class) + Self::ONE) << Self::SHIFT),
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Entry {
-    /// The document's number above the block's base.
-    offset: u32,
+    /// See [`CLASS_BITS`].
+    head: u32,
     slot: u32,
     /// The only occurrence, or `SEVERAL` and the place of their count, which they follow.
     payload: Occurrence,
+}
+
+impl Entry {
+    #[inline]
+    fn offset(&self) -> u32 {
+        self.head >> CLASS_BITS
+    }
+
+    #[inline]
+    fn class(&self) -> LengthClass {
+        LengthClass(self.head as u8 & LengthClass::MAX.0)
+    }
 }
 
 /// Consecutive entries of a list. A block is never empty.
@@ -87,12 +128,32 @@ impl<'a> Run<'a> {
         self.entries.len()
     }
 
+    /// Returns a bound of the number of its occurrences.
+    pub fn work(self) -> usize {
+        self.len() + self.block.occurrences.len()
+    }
+
+    #[inline]
+    pub fn docs(self) -> impl Iterator<Item = Doc> {
+        self.entries.iter().map(move |entry| self.block.doc(entry))
+    }
+
     #[inline]
     pub fn iter(self) -> impl Iterator<Item = (Doc, &'a [Occurrence])> {
-        self.entries.iter().map(move |entry| {
-            let (number, slot) = (self.block.number(entry), entry.slot);
-            (Doc { number, slot }, self.block.occurrences(entry))
-        })
+        (self.entries.iter()).map(move |it| (self.block.doc(it), self.block.occurrences(it)))
+    }
+
+    /// Drops the entries that have one occurrence and can be skipped, and takes the next.
+    #[inline]
+    pub fn next_except(
+        &mut self,
+        can_skip: impl Fn(Occurrence, LengthClass) -> bool,
+    ) -> Option<(Doc, LengthClass, &'a [Occurrence])> {
+        let mut rest = self.entries.iter();
+        let entry =
+            rest.find(|it| it.payload.0 & SEVERAL != 0 || !can_skip(it.payload, it.class()));
+        self.entries = rest.as_slice();
+        entry.map(|it| (self.block.doc(it), it.class(), self.block.occurrences(it)))
     }
 
     /// Returns the entries whose numbers are wanted, and reads no occurrences of the others.
@@ -120,7 +181,15 @@ impl Block {
 
     #[inline]
     fn number(&self, entry: &Entry) -> u64 {
-        self.base + u64::from(entry.offset)
+        self.base + u64::from(entry.offset())
+    }
+
+    #[inline]
+    fn doc(&self, entry: &Entry) -> Doc {
+        Doc {
+            number: self.number(entry),
+            slot: entry.slot,
+        }
     }
 
     #[inline]
@@ -149,7 +218,7 @@ impl Block {
     fn has_room_for(&self, doc: Doc) -> bool {
         self.entries.len() < BLOCK_ENTRIES
             && self.occurrences.len() < BLOCK_OCCURRENCES
-            && doc.number - self.base <= u64::from(u32::MAX)
+            && doc.number - self.base <= u64::from(u32::MAX >> CLASS_BITS)
     }
 
     /// Adds an occurrence to the last entry, and returns how many that now has.
@@ -255,9 +324,14 @@ impl Postings {
     }
 
     /// Adds an occurrence in the newest document, and returns how many it has there.
-    pub(super) fn push(&mut self, doc: Doc, occurrence: Occurrence, usage: &mut Usage) -> u32 {
+    pub(super) fn push(
+        &mut self,
+        (doc, class): (Doc, LengthClass),
+        occurrence: Occurrence,
+        usage: &mut Usage,
+    ) -> u32 {
         let entry = |base| Entry {
-            offset: (doc.number - base) as u32,
+            head: ((doc.number - base) as u32) << CLASS_BITS | u32::from(class.0),
             slot: doc.slot,
             payload: occurrence,
         };
@@ -309,10 +383,11 @@ impl Postings {
             last: sealed.drain(first..at).next().map(|it| usage.unseal(it)),
         };
         let mut dropped = 0;
-        for (doc, occurrences) in swept.within(&EVERY_NUMBER).iter() {
+        for entry in &swept.entries {
+            let doc = swept.doc(entry);
             if is_live(doc) {
-                for &occurrence in occurrences {
-                    kept.push(doc, occurrence, usage);
+                for &occurrence in swept.occurrences(entry) {
+                    kept.push((doc, entry.class()), occurrence, usage);
                 }
             } else {
                 dropped += 1;
@@ -364,11 +439,11 @@ impl<'a> Cursor<'a> {
         // Galloping takes time logarithmic in the distance, so it suits both dense and sparse lookups.
         let rest = &block.entries[self.at..];
         let (mut passed, mut reach) = (0, 8);
-        while reach < rest.len() && rest[reach - 1].offset < offset {
+        while reach < rest.len() && rest[reach - 1].offset() < offset {
             (passed, reach) = (reach, reach * 3);
         }
         self.at += passed
-            + rest[passed..reach.min(rest.len())].partition_point(|entry| entry.offset < offset);
+            + rest[passed..reach.min(rest.len())].partition_point(|entry| entry.offset() < offset);
         let entry = &block.entries[self.at];
         self.next = block.number(entry);
         (self.next == number).then(|| block.occurrences(entry))
@@ -379,3 +454,32 @@ coterie_base::defragment_fields!(Postings: sealed, last);
 coterie_base::defragment_fields!(Block: entries, occurrences);
 coterie_base::defragment_fields!(Entry);
 coterie_base::defragment_fields!(Occurrence);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_class_rises_with_the_length_and_its_floor_stays_below() {
+        let lengths = (0..100_000).chain([u32::MAX]).map(|it| it as f32);
+        assert!(lengths.clone().map(LengthClass::of).is_sorted());
+        assert!(lengths.clone().all(|it| LengthClass::of(it).floor() <= it));
+        assert_eq!(LengthClass::of(100.0).floor(), 96.0);
+    }
+
+    #[test]
+    fn numbers_far_apart_keep_their_entries() {
+        let reach = u64::from(u32::MAX >> CLASS_BITS);
+        let numbers = [1, 1 + reach, 2 + reach, 1 << 40];
+        let (mut postings, mut usage) = (Postings::default(), Usage::default());
+        for number in numbers {
+            let doc = (Doc { number, slot: 0 }, LengthClass::MAX);
+            postings.push(doc, Occurrence(0), &mut usage);
+        }
+        let docs = postings.within(EVERY_NUMBER).flat_map(Run::docs);
+        assert_eq!(Vec::from_iter(docs.map(|it| it.number)), numbers);
+        assert_eq!(postings.block_count(), 3);
+        let mut cursor = postings.cursor();
+        assert!(numbers.iter().all(|it| cursor.find(*it).is_some()));
+    }
+}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CowTable, Doc, Index, Occurrence, Record, Run, Stamp, VACANT};
+use super::{CowTable, Doc, Index, LengthClass, Occurrence, Record, Run, Stamp, VACANT};
 use crate::definition::Definition;
 
 /// Rises when the blocks change, or the terms that a document gets. An index of another format is built again.
@@ -231,7 +231,7 @@ pub struct Loader {
     /// For each slot, the number of its terms and those that have been loaded.
     terms: Vec<(usize, Vec<u32>)>,
     /// The present term's documents, each with the end of its part of `occurrences`.
-    docs: Vec<(Doc, usize)>,
+    docs: Vec<((Doc, LengthClass), usize)>,
     occurrences: Vec<Occurrence>,
 }
 
@@ -308,12 +308,13 @@ impl Loader {
         let index = &mut self.index;
         let (id, mut start) = (index.dictionary.intern(key, listings), 0);
         // In a loop of their own, the cache misses of many documents overlap.
-        for (doc, _) in &mut self.docs {
+        for ((doc, class), _) in &mut self.docs {
             self.terms[doc.slot as usize].1.push(id);
             *doc = index.doc(doc.slot);
+            *class = LengthClass::of(index.lengths[doc.slot as usize]);
         }
         for &(doc, end) in &self.docs {
-            ensure(doc.number > index.dictionary.last_number(id))?;
+            ensure(doc.0.number > index.dictionary.last_number(id))?;
             for &occurrence in &self.occurrences[std::mem::replace(&mut start, end)..end] {
                 index.dictionary.push(id, doc, occurrence);
             }
@@ -321,7 +322,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Leaves the numbers of the documents to the caller.
+    /// Leaves the numbers and classes of the documents to the caller.
     fn read_postings(&mut self, bytes: &mut &[u8]) -> Result<(), LoadError> {
         self.docs.clear();
         self.occurrences.clear();
@@ -332,13 +333,9 @@ impl Loader {
                 ensure(occurrence.field() < self.index.weights.len())?;
                 self.occurrences.push(occurrence);
             }
-            self.docs.push((
-                Doc {
-                    number: VACANT,
-                    slot,
-                },
-                self.occurrences.len(),
-            ));
+            let number = VACANT;
+            let doc = (Doc { number, slot }, LengthClass::MAX);
+            self.docs.push((doc, self.occurrences.len()));
         }
         Ok(())
     }

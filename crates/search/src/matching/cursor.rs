@@ -29,16 +29,19 @@ pub(super) trait Cursor {
 }
 
 /// The matches of a plan, in the order of writing.
-struct Evaluated<'a, S> {
+struct Evaluated<'a, S, C> {
     search: &'a Search<'a>,
     plan: &'a Plan<'a>,
     spans: S,
+    collect: C,
     chunk: Vec<Match>,
     /// The bytes that the search has reserved for other things than the chunk.
     reserved: usize,
 }
 
-impl<S: Iterator<Item = Span>> Cursor for Evaluated<'_, S> {
+impl<S: Iterator<Item = Span>, C: FnMut(&Evaluator<'_>) -> Result<Vec<Match>>> Cursor
+    for Evaluated<'_, S, C>
+{
     fn next_chunk(&mut self) -> Result<Option<&[Match]>> {
         self.chunk = Vec::new();
         self.search.meter.shrink_to(self.reserved);
@@ -46,7 +49,7 @@ impl<S: Iterator<Item = Span>> Cursor for Evaluated<'_, S> {
             return Ok(None);
         };
         let (Search { index, scope, .. }, evaluator) = (self.search, self.search.evaluator(span));
-        self.chunk = evaluator.collect(self.plan)?;
+        self.chunk = (self.collect)(&evaluator)?;
         if !scope.is_whole(index) {
             self.chunk.retain(|found| scope.includes(index, found.slot));
         }
@@ -79,7 +82,17 @@ pub(super) fn buffered(matches: impl Iterator<Item = Match>) -> impl Cursor {
 impl Search<'_> {
     /// Returns the matches of a plan. Until they have ended, nothing else may stay reserved in the meter.
     pub(super) fn evaluate<'a>(&'a self, plan: &'a Plan<'a>) -> impl Cursor + 'a {
+        self.evaluate_with(plan, |evaluator| evaluator.collect(plan))
+    }
+
+    /// The same for those that `collect` finds in each span.
+    pub(super) fn evaluate_with<'a>(
+        &'a self,
+        plan: &'a Plan<'a>,
+        collect: impl FnMut(&Evaluator<'_>) -> Result<Vec<Match>> + 'a,
+    ) -> impl Cursor + 'a {
         Evaluated {
+            collect,
             search: self,
             plan,
             spans: Span::all(self.index, plan),

@@ -14,14 +14,14 @@ use super::plan::{Match, Plan, Values, Word, in_order, numbers_of, within};
 use super::score::Scoring;
 use super::span::{CHUNK, Span};
 use crate::error::Result;
-use crate::index::{Index, Occurrence, Space, Term};
+use crate::index::{Index, Occurrence, Run, Space, Term};
 use crate::meter::Meter;
 use crate::syntax::Proximity;
 
 /// Listing a region's value in the order of writing takes as long as checking this many documents.
 const CHECKS_PER_VALUE: usize = 5;
-/// The bytes that filtering needs for a candidate: its score, and its copy or its part of a Bloom filter.
-const CANDIDATE_BYTES: usize = 48;
+/// The bytes that filtering needs for a candidate: its score, and its copy or its frequency and its part of a Bloom filter.
+const CANDIDATE_BYTES: usize = 64;
 
 pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
@@ -120,78 +120,92 @@ impl Evaluator<'_> {
         Ok(part.to_vec())
     }
 
+    /// Returns the span's part of a term's list.
+    pub fn runs<'t>(&self, term: &'t Term) -> impl Iterator<Item = Run<'t>> + Clone + use<'t> {
+        term.postings.within(self.span.numbers.clone())
+    }
+
     /// Appends the union of a plan that has one list with some other matches.
     fn append_merged(&self, list: &Plan<'_>, others: &[Match], out: &mut Vec<Match>) -> Result<()> {
         match list {
-            Plan::Word(word) => self.append_list(word.term, others, out, |found, slot| {
-                self.score(word, found, slot)
+            Plan::Word(word) => self.append_list(word.term, others, out, |run| {
+                run.iter().filter_map(|(doc, occurrences)| {
+                    let score = self.score(word, self.frequency(word, occurrences)?, doc.slot);
+                    Some(Match {
+                        score,
+                        ..doc.into()
+                    })
+                })
             }),
-            Plan::Exact(term) => self.append_list(term, others, out, |_, _| Some(0.0)),
+            Plan::Exact(term) => {
+                self.append_list(term, others, out, |run| run.docs().map(Match::from))
+            }
             _ => unreachable!("only words and exact terms have a list"),
         }
     }
 
-    fn append_list(
+    fn append_list<'t, I: Iterator<Item = Match>>(
         &self,
-        term: &Term,
+        term: &'t Term,
         mut others: &[Match],
         out: &mut Vec<Match>,
-        score: impl Fn(&[Occurrence], u32) -> Option<f64>,
+        matches_of: impl Fn(Run<'t>) -> I,
     ) -> Result<()> {
-        let runs = term.postings.within(self.span.numbers.clone());
+        let runs = self.runs(term);
         let entries: usize = runs.clone().map(|run| run.len()).sum();
         self.meter
             .grow(out, entries.min(term.live as usize) + others.len())?;
         let has_dead = term.has_dead_entries();
         for run in runs {
-            let mut work = 0;
-            for (doc, occurrences) in run.iter() {
-                work += occurrences.len();
-                if (!has_dead || self.index.is_live(doc))
-                    && let Some(mut score) = score(occurrences, doc.slot)
-                {
-                    while let [other, rest @ ..] = others
-                        && other.number <= doc.number
-                    {
-                        match other.number == doc.number {
-                            true => score = self.scoring.either(other.score, score),
-                            false => out.push(*other),
-                        }
-                        others = rest;
-                    }
-                    out.push(Match {
-                        score,
-                        ..doc.into()
-                    });
-                }
+            self.meter.tick(run.work())?;
+            if others.is_empty() && !has_dead {
+                out.extend(matches_of(run));
+                continue;
             }
-            self.meter.tick(work)?;
+            for mut found in matches_of(run).filter(|it| !has_dead || self.index.is_live(it.doc()))
+            {
+                while let [other, rest @ ..] = others
+                    && other.number <= found.number
+                {
+                    match other.number == found.number {
+                        true => found.score = self.scoring.either(other.score, found.score),
+                        false => out.push(*other),
+                    }
+                    others = rest;
+                }
+                out.push(found);
+            }
         }
         out.extend_from_slice(others);
         Ok(())
     }
 
-    /// Returns the score of a word in a document, if it occurs in one of its fields.
+    /// Returns the weighted count of a word in a document, if it occurs in one of its fields.
     #[inline(always)]
-    fn score(&self, word: &Word<'_>, occurrences: &[Occurrence], slot: u32) -> Option<f64> {
+    pub fn frequency(&self, word: &Word<'_>, occurrences: &[Occurrence]) -> Option<f64> {
         let weight = |occurrence: &Occurrence| {
             word.fields
                 .contains(occurrence.field())
                 .then(|| self.index.weights[occurrence.field()])
         };
-        let frequency = match occurrences {
-            [only] => weight(only)?,
+        match occurrences {
+            [only] => weight(only),
             several => several
                 .iter()
                 .filter_map(weight)
-                .reduce(|sum, weight| sum + weight)?,
-        };
-        Some(
-            word.factor
-                * self
-                    .scoring
-                    .word(frequency, self.index.lengths[slot as usize]),
-        )
+                .reduce(|sum, weight| sum + weight),
+        }
+    }
+
+    #[inline(always)]
+    pub fn score(&self, word: &Word<'_>, frequency: f64, slot: u32) -> f64 {
+        self.score_at_length(word, frequency, self.index.lengths[slot as usize])
+    }
+
+    /// A longer document never scores higher.
+    #[inline(always)]
+    pub fn score_at_length(&self, word: &Word<'_>, frequency: f64, length: f32) -> f64 {
+        word.factor * self.scoring.word(frequency, length)
     }
 
     /// One form of a word usually has most of its documents, so the longest list is merged in without sorting.
@@ -258,7 +272,7 @@ impl Evaluator<'_> {
         let reserved = self.meter.reserved();
         match plan {
             Plan::All => {}
-            Plan::Word(word) => self.retain_words(&[word], matches)?,
+            Plan::Word(word) => _ = self.retain_words(&[word], matches)?,
             Plan::Exact(term) => {
                 let mut cursor = term.postings.cursor();
                 matches.retain(|found| cursor.find(found.number).is_some());
@@ -309,28 +323,33 @@ impl Evaluator<'_> {
             let words = in_union_order(children)
                 .into_iter()
                 .filter_map(Plan::as_word);
-            self.retain_words(&Vec::from_iter(words), matches)
+            self.retain_words(&Vec::from_iter(words), matches).map(drop)
         } else {
             self.probe(&in_union_order(children), matches, |score| score)
         }
     }
 
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
-    fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<()> {
+    /// Returns how often it has found a word in a document.
+    pub fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<usize> {
         self.meter.reserve(matches.len() * CANDIDATE_BYTES)?;
         let candidates = Candidates::new(matches, self.span.count);
-        let mut sums = vec![None; matches.len()];
+        let (mut sums, mut hits, mut entries) = (vec![None; matches.len()], Vec::new(), 0);
         for word in words {
             candidates.intersect(word.term, |at, occurrences| {
-                if let Some(score) = self.score(word, occurrences, matches[at].slot) {
-                    sums[at] = Some(sums[at].map_or(score, |sum| self.scoring.either(sum, score)));
-                }
+                hits.extend(self.frequency(word, occurrences).map(|it| (at, it)));
                 self.meter.tick(occurrences.len())
             })?;
+            entries += hits.len();
+            // In a loop of their own, the cache misses for the lengths overlap.
+            for (at, frequency) in hits.drain(..) {
+                let score = self.score(word, frequency, matches[at].slot);
+                sums[at] = Some(sums[at].map_or(score, |sum| self.scoring.either(sum, score)));
+            }
         }
         let mut sums = sums.into_iter();
         keep_scored(matches, |_| sums.next().flatten());
-        Ok(())
+        Ok(entries)
     }
 
     /// Finds the score of each document in a union, if it matches. `judge` turns that into the score to add, or drops it.
@@ -389,7 +408,7 @@ fn by_size<'p, 'a>(children: &'p [Plan<'a>]) -> (Vec<&'p Plan<'a>>, Option<Plan<
 
 /// Orders the parts of a union. Nested operators come first, so that few levels hold a long list at the same time, and the
 /// longest list comes last.
-fn in_union_order<'p, 'a>(children: &'p [Plan<'a>]) -> Vec<&'p Plan<'a>> {
+pub(super) fn in_union_order<'p, 'a>(children: &'p [Plan<'a>]) -> Vec<&'p Plan<'a>> {
     let length = |child: &Plan<'_>| match child {
         Plan::Word(Word { term, .. }) | Plan::Exact(term) => Some(term.live),
         _ => None,

@@ -7,10 +7,47 @@ use crate::index::{Occurrence, Term};
 /// A seek mispredicts branches and waits for memory, so it takes as long as a scan of so many entries.
 const ENTRIES_PER_SEEK: usize = 24;
 
+/// A set of document numbers with one bit for each, which may seem to have others too.
+pub(super) struct BloomFilter {
+    /// Its length is a power of two.
+    words: Vec<u64>,
+}
+
+impl BloomFilter {
+    pub fn bytes_for(count: usize) -> usize {
+        (2 * count).next_power_of_two() * size_of::<u64>()
+    }
+
+    pub fn new(count: usize) -> BloomFilter {
+        BloomFilter {
+            words: vec![0; Self::bytes_for(count) / size_of::<u64>()],
+        }
+    }
+
+    #[inline]
+    fn place(&self, number: u64) -> (usize, u64) {
+        let word = (number / 64) as usize & (self.words.len() - 1);
+        (word, 1 << (number % 64))
+    }
+
+    #[inline]
+    pub fn may_have(&self, number: u64) -> bool {
+        let (word, bit) = self.place(number);
+        self.words[word] & bit != 0
+    }
+
+    /// Returns whether the number is certainly new.
+    #[inline]
+    pub fn insert(&mut self, number: u64) -> bool {
+        let ((word, bit), is_new) = (self.place(number), !self.may_have(number));
+        self.words[word] |= bit;
+        is_new
+    }
+}
+
 pub(super) struct Candidates<'a> {
     matches: &'a [Match],
-    /// A Bloom filter of their numbers, with one bit for each. Its length is a power of two.
-    filter: Vec<u64>,
+    filter: BloomFilter,
     /// The number of spans, of which one has all candidates.
     spans: usize,
 }
@@ -18,10 +55,9 @@ pub(super) struct Candidates<'a> {
 impl<'a> Candidates<'a> {
     /// There must be a match.
     pub fn new(matches: &'a [Match], spans: usize) -> Self {
-        let mut filter = vec![0; (2 * matches.len()).next_power_of_two()];
+        let mut filter = BloomFilter::new(matches.len());
         for found in matches {
-            let (word, bit) = place(found.number, filter.len());
-            filter[word] |= bit;
+            filter.insert(found.number);
         }
         Candidates {
             matches,
@@ -46,13 +82,9 @@ impl<'a> Candidates<'a> {
             }
             return Ok(());
         }
-        let (filter, mut at) = (&self.filter[..], 0);
-        let may_be_candidate = |number| {
-            let (word, bit) = place(number, filter.len());
-            filter[word] & bit != 0
-        };
+        let mut at = 0;
         for run in term.postings.within(numbers_of(self.matches)) {
-            for (number, occurrences) in run.select(may_be_candidate) {
+            for (number, occurrences) in run.select(|it| self.filter.may_have(it)) {
                 let rest = self.matches[at..].iter();
                 at += rest.take_while(|found| found.number < number).count();
                 if self
@@ -66,9 +98,4 @@ impl<'a> Candidates<'a> {
         }
         Ok(())
     }
-}
-
-#[inline]
-fn place(number: u64, words: usize) -> (usize, u64) {
-    ((number / 64) as usize & (words - 1), 1 << (number % 64))
 }

@@ -12,6 +12,7 @@ mod positions;
 mod profile;
 mod rank;
 mod score;
+mod skipping;
 mod span;
 
 use std::cell::Cell;
@@ -408,7 +409,13 @@ impl<'a> Search<'a> {
                 let nearest = self.nearest(place)?;
                 self.rank(buffered(nearest.into_iter()), keep)
             }
-            None => self.rank(self.evaluate(&self.plan()?), keep),
+            None => {
+                let plan = self.plan()?;
+                match self.skippable(&plan, keep) {
+                    Some(words) => self.rank_skipping(&plan, &words, keep),
+                    None => self.rank(self.evaluate(&plan), keep),
+                }
+            }
         }
     }
 

@@ -24,6 +24,16 @@ pub(super) struct Match {
     pub slot: u32,
 }
 
+impl Match {
+    #[inline]
+    pub fn doc(&self) -> Doc {
+        Doc {
+            number: self.number,
+            slot: self.slot,
+        }
+    }
+}
+
 impl From<Doc> for Match {
     fn from(doc: Doc) -> Match {
         Match {

@@ -14,6 +14,7 @@ mod recorded;
 mod saving;
 mod scan;
 mod searching;
+mod skipping;
 mod snapshots;
 mod snippets;
 mod spelling;

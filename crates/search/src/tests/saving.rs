@@ -22,7 +22,7 @@ const QUERIES: &[&str] = &[
 ];
 
 /// A key, and the variant that it gets unless it is removed.
-type Write = (u8, Option<u8>);
+pub type Write = (u8, Option<u8>);
 
 fn writes(count: usize) -> impl Strategy<Value = Vec<Write>> {
     prop::collection::vec((0..20u8, prop::option::weighted(0.8, 0..6u8)), 0..count)
@@ -53,7 +53,7 @@ fn filled(writes: impl IntoIterator<Item = Write>) -> Store {
 }
 
 /// Returns the blocks, between which it makes the writes; `None` if these empty the index.
-fn save(store: &mut Store, size: usize, writes: &[Write]) -> Option<Vec<Vec<u8>>> {
+pub fn save(store: &mut Store, size: usize, writes: &[Write]) -> Option<Vec<Vec<u8>>> {
     let (mut saver, mut blocks, mut writes) = (Saver::default(), Vec::new(), writes.iter());
     loop {
         let mut block = Vec::new();
@@ -67,7 +67,7 @@ fn save(store: &mut Store, size: usize, writes: &[Write]) -> Option<Vec<Vec<u8>>
     }
 }
 
-fn load(store: &Store, blocks: &[Vec<u8>]) -> Result<Index, LoadError> {
+pub fn load(store: &Store, blocks: &[Vec<u8>]) -> Result<Index, LoadError> {
     let mut loader = Loader::new(store.index.definition().clone());
     blocks.iter().try_for_each(|block| loader.add(block))?;
     loader.finish()

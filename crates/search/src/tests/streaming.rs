@@ -20,7 +20,7 @@ fn many_matches_stream_through_ranking_and_groups() {
     }
     equal_documents_tie_in_all_chunks(&store);
     // A list of the matches would take 720 kB.
-    store.pool.set_limit(600_000);
+    store.pool.set_limit(680_000);
     store.check(&[
         ("all LIMIT 0 2", "k0 k1"),
         ("`all -a0` SORTBY n DESC LIMIT 1 2", "k29997 k29995"),
