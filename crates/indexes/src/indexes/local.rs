@@ -275,14 +275,16 @@ impl Task {
                 break self.ask(node, &contents.index, state, pace, &|| pace.is_over())?;
             }
             let snapshot = Snapshot::pin(node, &self.index, contents);
-            let stop = || pace.is_over() || !snapshot.review();
-            let examined = match self.may_stream() {
-                true => self.stream((node, data), &snapshot, state, pace, omits),
-                false => self.ask(node, &snapshot.index, state, pace, &stop),
+            let examined = if self.may_stream() {
+                self.stream((node, data), snapshot, state, pace, omits)
+            } else {
+                let stop = || pace.is_over() || !snapshot.review();
+                let examined = self.ask(node, &snapshot.index, state, pace, &stop);
+                snapshot.end(examined, pace)
             };
-            match examined {
-                Err(it) if snapshot.has_caused(&it) && !pace.is_over() => pins = false,
-                examined => break examined?,
+            match examined? {
+                Some(examined) => break examined,
+                None => pins = false,
             }
         };
         self.check_copied(node, data, pace).map(|()| examined)

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::contents::Contents;
 use super::live::LiveIndex;
-use super::pace::{Interrupt, MOMENT};
+use super::pace::{Interrupt, MOMENT, Pace};
 use super::reservation;
 use crate::lock::ReadGuard;
 use crate::node::Node;
@@ -73,8 +73,19 @@ impl<'i> Snapshot<'i> {
         fits
     }
 
-    /// Returns whether a query has failed only for the snapshot's memory, which it would not need under the lock.
-    pub fn has_caused(&self, interrupt: &Interrupt) -> bool {
+    /// Passes on the outcome of matching, or `None` if that has failed only for the snapshot's memory, and can succeed under the lock.
+    pub fn end<T>(
+        self,
+        outcome: Result<T, Interrupt>,
+        pace: &Pace,
+    ) -> Result<Option<T>, Interrupt> {
+        match outcome {
+            Err(it) if self.has_caused(&it) && !pace.is_over() => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    fn has_caused(&self, interrupt: &Interrupt) -> bool {
         match interrupt {
             Interrupt::Timeout => self.is_refused.get(),
             Interrupt::Memory(it) => {

@@ -1,6 +1,6 @@
 //! Loads the documents of a query with many hits while it matches, so that it never lists them all.
 
-use coterie_search::{Error, Hit, Scope, Source};
+use coterie_search::{Error, Matches, Scope, Source};
 
 use super::load::{Loader, Matched, State};
 use super::local::{Data, Examined, Found, Task};
@@ -20,46 +20,53 @@ impl Task {
             && self.index.definition.source() != Source::Item
     }
 
+    /// Returns `None` if the snapshot's memory was refused.
     pub fn stream(
         &self,
         (node, data): (&Node, &mut Data<'_, '_>),
-        snapshot: &Snapshot<'_>,
+        snapshot: Snapshot<'_>,
         state: State,
         pace: &Pace,
         omits: bool,
-    ) -> Result<Examined, Interrupt> {
+    ) -> Result<Option<Examined>, Interrupt> {
         let mut loader = Loader::new(node, self, &state, pace, omits);
         let query = loader.query;
         self.in_scope(node, state.now_ms, &|| pace.is_over(), |scope| {
-            // `None` until the first chunk.
-            let (mut rows, mut loaded) = (query.rows(scope), None);
-            let mut load = |hits: &[Hit]| {
+            let (mut rows, mut has_loaded, mut ended) = (query.rows(scope), false, None);
+            let mut load = |chunk: &Matches| {
                 snapshot.release();
-                match loaded.insert(loader.load_keys(hits, data, &mut rows)) {
-                    Ok(true) => Ok(()),
-                    _ => Err(Error::Timeout),
-                }
+                has_loaded = true;
+                let checked = self.check_ties(chunk);
+                ended = match checked.and_then(|()| loader.load_keys(&chunk.hits, data, &mut rows))
+                {
+                    Ok(true) => return Ok(()),
+                    failed => Some(failed.map(|_| Examined::Stale)),
+                };
+                // Any error stops the matching, and `ended` has the reason.
+                Err(Error::Timeout)
             };
             // Loading must not review the snapshot, which can wait while a partition is locked.
             let stop = &|| pace.is_over() || !snapshot.review();
             let matching = Scope { stop, ..*scope };
             let found =
                 (snapshot.index).find_in_chunks(query, &matching, CHUNK_HITS.get(), &mut load);
-            let loaded = loaded.transpose()?;
-            if loaded == Some(false) {
-                return Ok(Examined::Stale);
+            if let Some(ended) = ended {
+                return snapshot.end(ended, pace);
             }
-            let matches = found.map_err(|error| pace.explain(error))?;
+            let Some(matches) = snapshot.end(found.map_err(|it| pace.explain(it)), pace)? else {
+                return Ok(None);
+            };
             self.check_ties(&matches)?;
-            if loaded.is_none() {
+            if !has_loaded {
                 let state = state.clone();
-                return Ok(Examined::Matched(Matched { matches, state }));
+                return Ok(Some(Examined::Matched(Matched { matches, state })));
             }
             if !loader.load_keys(&matches.hits, data, &mut rows)? {
-                return Ok(Examined::Stale);
+                return Ok(Some(Examined::Stale));
             }
             let answer = Answer::Rows(rows.finish(&matches).map_err(|it| pace.explain(it))?);
-            Ok(Examined::Answered(Found::new(answer, loader.seen.clone())))
+            let found = Found::new(answer, loader.seen.clone());
+            Ok(Some(Examined::Answered(found)))
         })
     }
 }

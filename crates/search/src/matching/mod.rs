@@ -130,7 +130,7 @@ enum Sink<'s, 'q> {
     /// [`Matches::hits`].
     List,
     /// The same, which is passed on and cleared at this length.
-    Chunks(usize, &'s mut dyn FnMut(&[Hit]) -> Result<()>),
+    Chunks(usize, &'s mut dyn FnMut(&Matches) -> Result<()>),
     Rows(&'s mut Rows<'q>),
 }
 
@@ -147,7 +147,7 @@ impl Index {
         query: &Query,
         scope: &Scope<'_>,
         count: usize,
-        consume: &mut dyn FnMut(&[Hit]) -> Result<()>,
+        consume: &mut dyn FnMut(&Matches) -> Result<()>,
     ) -> Result<Matches> {
         self.search(query, scope, &mut Sink::Chunks(count, consume))
     }
@@ -206,13 +206,15 @@ impl Index {
             let unapplied = search.best_score.get().filter(|_| !search.normalizes);
             matches.best_score = matches.best_score.or(unapplied);
         }
-        let cuts = |it: &Window| it.offset > 0 || (1..hits).contains(&it.end());
-        matches.may_cut_ties |= query
-            .steps
-            .iter()
-            .any(|it| matches!(it, Step::Limit(it) if cuts(it)));
+        matches.may_cut_ties |= has_step_that_cuts(query, hits);
         Ok(matches)
     }
+}
+
+/// Returns whether a `LIMIT` among the steps may drop some of so many rows.
+fn has_step_that_cuts(query: &Query, rows: usize) -> bool {
+    let cuts = |it: &Window| it.offset > 0 || (1..rows).contains(&it.end());
+    (query.steps.iter()).any(|it| matches!(it, Step::Limit(it) if cuts(it)))
 }
 
 /// The matching of one branch.
@@ -311,7 +313,8 @@ impl<'a> Search<'a> {
             match sink {
                 Sink::Rows(rows) => return self.add_row(found, plan, rows),
                 Sink::Chunks(count, consume) if matches.hits.len() == *count => {
-                    consume(&matches.hits)?;
+                    matches.may_cut_ties |= has_step_that_cuts(self.query, *count + 1);
+                    consume(matches)?;
                     matches.hits.clear();
                     (matches.memory).resize(matches.hits.capacity() * size_of::<Hit>());
                 }

@@ -109,3 +109,17 @@ fn a_facet_counts_as_the_rows_would() {
         assert_eq!(store.ask(Aggregate, &format!("{query} {group}")), expected);
     }
 }
+
+#[test]
+fn the_first_chunk_tells_that_a_later_step_cuts() {
+    let store = Store::with("SCHEMA n NUMERIC", &["a n 1", "b n 1", "c n 1", "d n 1"]);
+    for (limit, cuts) in [(2, true), (4, false)] {
+        let line = format!("* LOAD 1 @x SORTBY 2 @x DESC LIMIT 0 {limit}");
+        let (query, mut told) = (store.parse(Aggregate, &split(&line)).unwrap(), Vec::new());
+        let found = (store.index).find_in_chunks(&query, &Scope::all(0), 2, &mut |chunk| {
+            told.push(chunk.may_cut_ties);
+            Ok(())
+        });
+        assert_eq!((told, found.unwrap().may_cut_ties), (vec![cuts], cuts));
+    }
+}
