@@ -13,10 +13,13 @@ RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates curl \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/target/release/coterie /source/target/release/coterie-ctl /usr/local/bin/
+COPY packaging/container/entrypoint /usr/local/bin/
 COPY packaging/container/start-member /usr/local/bin/
 RUN install -d -o 999 -g 999 /data
 USER 999:999
-ENV COTERIE_BIND=* COTERIE_DIR=/data
+ENV COTERIE_BIND="* -::*" COTERIE_DIR=/data
+WORKDIR /data
 VOLUME /data
 EXPOSE 6379 16379 16379/udp
+ENTRYPOINT ["entrypoint"]
 CMD ["coterie"]

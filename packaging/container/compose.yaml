@@ -15,7 +15,7 @@ x-environment: &environment
   # Containers share their host, and pause for longer than the default allows.
   COTERIE_FAILURE_TIMEOUT_MS: "1000"
   COTERIE_API_PORT: "8080"
-  COTERIE_HTTP_BIND: "*"
+  COTERIE_HTTP_BIND: "* -::*"
   COTERIE_HTTP_PORT: "9121"
 
 x-node: &node

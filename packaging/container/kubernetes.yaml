@@ -50,7 +50,7 @@ spec:
             - {name: COTERIE_CLUSTER_ENABLED, value: "no"}
             # Pods share their host, and pause for longer than the default allows.
             - {name: COTERIE_FAILURE_TIMEOUT_MS, value: "1000"}
-            - {name: COTERIE_HTTP_BIND, value: "*"}
+            - {name: COTERIE_HTTP_BIND, value: "* -::*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
             # The memory limit is 1.5 times this plus 100 MiB, so that a full node refuses writes and is not killed.
             - {name: COTERIE_MAXMEMORY, value: 1536mb}

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import select
+import shlex
 import shutil
 import signal
 import subprocess
@@ -26,14 +27,15 @@ def instruction(name: str) -> str:
 
 
 USER, GROUP = map(int, instruction("USER").split(":"))
+ENTRYPOINT: list[str] = json.loads(instruction("ENTRYPOINT"))
 COMMAND: list[str] = json.loads(instruction("CMD"))
-ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/bin"} | dict(it.split("=") for it in instruction("ENV").split())
+ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/bin"} | dict(it.split("=") for it in shlex.split(instruction("ENV")))
 
 
 def image() -> list[str | Path]:
     """Returns the options of bwrap for a root folder with this machine's libraries and the programs of the image."""
     options: list[str | Path] = ["--proc", "/proc", "--dev", "/dev", "--dir", "/tmp"]
-    for folder in ("/usr", "/usr/bin", "/usr/local", "/usr/local/bin", "/etc", "/etc/ssl", "/run"):
+    for folder in ("/usr", "/usr/bin", "/usr/local", "/usr/local/bin", "/etc", "/etc/ssl", "/run", instruction("WORKDIR")):
         options += ["--perms", "755", "--dir", folder]
     options += ["--symlink", "usr/bin", "/bin"]
     for folder in ("/lib", "/lib64", "/usr/lib", "/usr/lib64"):
@@ -44,7 +46,8 @@ def image() -> list[str | Path]:
     for name in BASE_PROGRAMS + [it for it in installed if it == "curl"]:
         options += ["--ro-bind", str(shutil.which(name, path="/usr/bin:/bin")), f"/usr/bin/{name}"]
     programs = Path(os.environ["PROGRAMS"])
-    for program in (programs / "coterie", programs / "coterie-ctl", PACKAGING / "container/start-member"):
+    scripts = [PACKAGING / it for it in re.findall(r"^COPY packaging/(\S+)", DOCKERFILE, re.MULTILINE)]
+    for program in (programs / "coterie", programs / "coterie-ctl", *scripts):
         options += ["--ro-bind", program, f"/usr/local/bin/{program.name}"]
     return options
 
@@ -81,7 +84,8 @@ class Container:
                 file.seek(0)
                 descriptors.append(file.fileno())
                 command += ["--perms", "644", "--file", str(file.fileno()), path]
-            command += ["--remount-ro", "/", "--chdir", "/", "--info-fd", str(writer), *self.as_user(specification.command)]
+            command += ["--remount-ro", "/", "--chdir", instruction("WORKDIR")]
+            command += ["--info-fd", str(writer), *self.as_user(specification.command)]
             output = stack.enter_context(log.open("a"))
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, pass_fds=descriptors)
             os.close(writer)

@@ -8,7 +8,7 @@ import threading
 import time
 from pathlib import Path
 
-from containers import COMMAND, GROUP, USER, Container, Specification
+from containers import COMMAND, ENTRYPOINT, GROUP, USER, Container, Specification
 from control_plane import ControlPlane, Object
 from network import Host, get
 from support import in_background
@@ -120,7 +120,7 @@ class Pod:
         for variable in container.get("env", []):
             source = variable.get("valueFrom")
             environment[variable["name"]] = self.value(source) if source else expand(variable.get("value", ""), environment)
-        command = container.get("command", []) + container.get("args", []) or COMMAND
+        command = container.get("command", ENTRYPOINT) + container.get("args", [] if "command" in container else COMMAND)
         mounts = {it["mountPath"]: (self.volumes[it["name"]], not it.get("readOnly")) for it in container.get("volumeMounts", [])}
         search = [f"{self.metadata['namespace']}.svc.cluster.local", "svc.cluster.local", "cluster.local"]
         specification = Specification([expand(it, environment) for it in command], environment, mounts, search)

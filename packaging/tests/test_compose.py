@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
-from containers import COMMAND, GROUP, USER, Container, Specification, print_logs
+from containers import COMMAND, ENTRYPOINT, GROUP, USER, Container, Specification, print_logs
 from network import Host, Network, get
 from support import PACKAGING, PATIENCE_SECONDS, eventually
 from writer import Writer
@@ -46,7 +46,7 @@ class Compose(unittest.TestCase):
         volume, path = SERVICES[name]["volumes"][0].split(":")
         (self.folder / volume).mkdir(exist_ok=True)
         shutil.chown(self.folder / volume, USER, GROUP)
-        return Specification(SERVICES[name].get("command", COMMAND), environment, {path: (self.folder / volume, True)})
+        return Specification(ENTRYPOINT + SERVICES[name].get("command", COMMAND), environment, {path: (self.folder / volume, True)})
 
     def start(self, name: str, specification: Specification | None = None, address: str | None = None) -> None:
         host = Host(self.network, name, address)
@@ -108,7 +108,7 @@ class Compose(unittest.TestCase):
         with self.logs_on_failure():
             for name in SERVICES:
                 earlier = self.specification(name)
-                earlier.command = ["start-member", f"{name}:6379", *(f"{it}:6379" for it in SERVICES)]
+                earlier.command = [*ENTRYPOINT, "start-member", f"{name}:6379", *(f"{it}:6379" for it in SERVICES)]
                 for variable in ("COTERIE_CLUSTER_SIZE", "COTERIE_JOIN", "COTERIE_CLUSTER_ANNOUNCE_HOSTNAME"):
                     del earlier.environment[variable]
                 earlier.environment["FOUND_CLUSTER"] = "yes"
@@ -119,3 +119,20 @@ class Compose(unittest.TestCase):
                 self.start(name)
                 self.assertEqual(self.wait_for_cluster(), members)
             self.lose_first_volume(members)
+
+    def test_the_image_takes_the_commands_of_redis_image(self) -> None:
+        volume = self.specification("one").mounts
+        (self.folder / "one/redis.conf").write_text("port 7000\n")
+        # Without IPv6, the server skips that address.
+        address = "[::1]:7000" if Path("/proc/net/if_inet6").exists() else "127.0.0.1:7000"
+
+        def ctl(*arguments: str) -> bool:
+            return self.containers["one"].execute("coterie-ctl", "--address", address, *arguments).returncode == 0
+
+        with self.logs_on_failure():
+            for command in ("--port 7000", "redis.conf", "redis-server --port 7000", "coterie --port 7000"):
+                self.start("one", Specification(ENTRYPOINT + command.split(), {}, volume))
+                eventually(f"{command} serves", lambda: ctl("set", "key", "value"))
+                self.assertTrue(ctl("backup", "backups"))
+                self.assertEqual(self.kill("one", PATIENCE_SECONDS), 0)
+            self.assertTrue(any((self.folder / "one/backups").iterdir()))
