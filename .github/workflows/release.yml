@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages and the image for a tag such as v0.1.15.
+# Publishes the archives, the Debian packages, the image and the Helm chart for a tag such as v0.1.15.
 name: Release
 
 on:
@@ -30,8 +30,11 @@ jobs:
             exit 1
           fi
       - name: Build and try the release
-        # An artifact loses the permissions of its files, and an archive keeps them.
-        run: packaging/release dist && tar --create --file dist.tar dist
+        run: |
+          packaging/release dist
+          packaging/package-chart "ghcr.io/${GITHUB_REPOSITORY,,}" dist
+          # An artifact loses the permissions of its files, and an archive keeps them.
+          tar --create --file dist.tar dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist
@@ -62,4 +65,4 @@ jobs:
           docker buildx build --platform linux/amd64,linux/arm64 --push \
             --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}" dist/image
       - name: Publish the files
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/*.tar.gz dist/*.deb dist/SHA256SUMS
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/*.tar.gz dist/*.deb dist/*.tgz dist/SHA256SUMS

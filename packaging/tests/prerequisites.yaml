@@ -1,4 +1,4 @@
-# What all-options.yaml expects: a claim for backups, and a stand-in for the Prometheus Operator's kind ServiceMonitor.
+# What all-options.yaml expects: a claim for backups, and stand-ins for the Prometheus Operator's kinds.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -16,6 +16,21 @@ spec:
   group: monitoring.coreos.com
   scope: Namespaced
   names: {kind: ServiceMonitor, plural: servicemonitors}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema:
+        openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: prometheusrules.monitoring.coreos.com
+spec:
+  group: monitoring.coreos.com
+  scope: Namespaced
+  names: {kind: PrometheusRule, plural: prometheusrules}
   versions:
     - name: v1
       served: true

@@ -5,6 +5,9 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
+
+import yaml
 
 PACKAGING = Path(__file__).resolve().parent.parent
 CHART = PACKAGING / "helm/coterie"
@@ -18,6 +21,12 @@ def run(*command: str | Path, stdin: str = "") -> str:
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=2 * PATIENCE_SECONDS, check=False)
     assert done.returncode == 0, f"{' '.join(map(str, command))} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def render(*values: str, release: str = "coterie", namespace: str = "default", chart: Path = CHART) -> list[dict[str, Any]]:
+    """Returns the objects of the chart. Each of `values` is NAME=JSON."""
+    options = [f"--namespace={namespace}", *(f"--set-json={it}" for it in values)]
+    return [it for it in yaml.safe_load_all(run("helm", "--kubeconfig=/dev/null", "template", release, chart, *options)) if it]
 
 
 def in_background(work: Callable[[], object]) -> threading.Thread:

@@ -1,15 +1,21 @@
 """Checks what the Helm chart renders and refuses, without a cluster."""
 
+import tempfile
 import unittest
+from pathlib import Path
 
-import yaml
 from control_plane import Object
-from support import CHART, PACKAGING, run
+from support import CHART, PACKAGING, render, run
 
 
-def render(*values: str, release: str = "coterie") -> list[Object]:
-    text = run("helm", "--kubeconfig=/dev/null", "template", release, CHART, *(f"--set-json={it}" for it in values))
-    return [it for it in yaml.safe_load_all(text) if it]
+def pods(objects: list[Object]) -> list[Object]:
+    """Returns every pod and pod template."""
+    workloads = [it["spec"].get("jobTemplate", it) for it in objects if it["kind"] in ("Pod", "Job", "CronJob", "StatefulSet")]
+    return [it["spec"].get("template", it) for it in workloads]
+
+
+def images(objects: list[Object]) -> set[str]:
+    return {it["image"] for pod in pods(objects) for it in pod["spec"]["containers"]}
 
 
 def server(*values: str) -> Object:
@@ -72,6 +78,10 @@ class Chart(unittest.TestCase):
             "resources=null": "Set resources.limits.memory",
             "backup.enabled=true": "either backup.url or",
             'backup.url="bucket/prefix"': "backup/url",
+            'image.digest="abc"': "image/digest",
+            'commonLabels={"app.kubernetes.io/component": "node"}': "app.kubernetes.io/component",
+            "prometheusRule.enabled=true": "needs serviceMonitor.enabled",
+            'serviceMonitor.enabled=true,prometheusRule={"enabled": true, "disabledAlerts": ["Slow"]}': "names Slow",
         }.items():
             with self.assertRaisesRegex(AssertionError, f"(?s)exited with 1:.*{message}"):
                 render(values)
@@ -100,3 +110,80 @@ class Chart(unittest.TestCase):
             rules = [rule for it in render(f"replicaCount={count}") for rule in it.get("rules", [])]
             [names] = (it["resourceNames"] for it in rules if "delete" in it["verbs"])
             self.assertEqual(min(int(it.removeprefix("data-coterie-")) for it in names), count)
+
+    def test_settings_are_written_as_the_server_takes_them(self) -> None:
+        for values, expected in {
+            "bf-error-rate=0.001": ["--bf-error-rate=0.001"],
+            "maxclients=1000000": ["--maxclients=1000000"],
+            "tls-auth-clients-user=false": ["--tls-auth-clients-user=off"],
+            "latency-tracking-info-percentiles=[50, 99.9]": ["--latency-tracking-info-percentiles=50 99.9"],
+            'user=["a on >x", "b off"]': ["--user=a on >x", "--user=b off"],
+        }.items():
+            usual = server()["args"]
+            self.assertEqual([it for it in server(f"config.{values}")["args"] if it not in usual], expected)
+
+    def test_all_pods_get_the_image_and_all_objects_the_labels(self) -> None:
+        digest = f"sha256:{'0' * 64}"
+        image = f'image={{"registry": "example.com:5000", "repository": "team/coterie", "tag": "1", "digest": "{digest}"}}'
+        objects = render(image, 'commonLabels={"team": "a"}', 'backup={"enabled": true, "existingClaim": "claim"}')
+        self.assertEqual(images(objects), {f"example.com:5000/team/coterie:1@{digest}"})
+        self.assertEqual({it["metadata"]["labels"].get("team") for it in objects + pods(objects)}, {"a"})
+
+    def test_the_chart_of_a_release_has_its_image_and_its_checksum(self) -> None:
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        run(PACKAGING / "package-chart", "example.com/team/coterie", folder)
+        version = server()["image"].split(":")[1]
+        self.assertEqual(images(render(chart=folder / f"coterie-{version}.tgz")), {f"example.com/team/coterie:{version}"})
+        run("env", "--chdir", folder, "sha256sum", "--check", "SHA256SUMS")
+
+    def test_the_checksum_changes_exactly_when_the_pods_do(self) -> None:
+        def template(*values: str) -> tuple[str, Object]:
+            [found] = (it["spec"]["template"] for it in render(*values) if it["kind"] == "StatefulSet")
+            return found["metadata"]["annotations"].pop("coterie/checksum"), found
+
+        checksum, usual = template()
+        same = ["replicaCount=5", "networkPolicy.enabled=true", "upgrade.checkPods=false"]
+        others = ['image.tag="1"', "config.threads=2", 'podLabels.a="b"', 'podAnnotations.a="b"', 'commonLabels.a="b"']
+        for values in same + others:
+            other_checksum, other = template(values)
+            self.assertEqual((other_checksum == checksum, other == usual), (values in same, values in same), values)
+
+    def test_the_network_policy_has_no_rule_that_admits_everybody(self) -> None:
+        for values, expected in {
+            "api.enabled=false": [[], [6379], [9121]],
+            "api.enabled=true": [[], [6379, 8080], [9121]],
+            "networkPolicy.clients=[],networkPolicy.monitoring=[]": [[]],
+        }.items():
+            objects = render("networkPolicy.enabled=true", values)
+            [rules] = (it["spec"]["ingress"] for it in objects if it["kind"] == "NetworkPolicy")
+            self.assertTrue(all(it["from"] for it in rules))
+            self.assertEqual([[it["port"] for it in rule.get("ports", [])] for rule in rules], expected)
+            [peer] = rules[0]["from"]
+            for pod in pods(objects):
+                self.assertLessEqual(peer["podSelector"]["matchLabels"].items(), pod["metadata"]["labels"].items())
+
+    def test_the_values_of_an_older_chart_get_the_checks(self) -> None:
+        newer = "upgrade image.registry image.digest commonLabels networkPolicy prometheusRule extraVolumes extraVolumeMounts"
+        objects = render(*(f"{it}=null" for it in newer.split()))
+        self.assertEqual(images(objects), images(render()))
+        self.assertEqual([it["metadata"]["name"] for it in objects], [it["metadata"]["name"] for it in render()])
+
+    def test_no_check_refuses_a_rollback(self) -> None:
+        hooks = {it["metadata"]["name"] for it in render() if "rollback" in it["metadata"].get("annotations", {}).get("helm.sh/hook", "")}
+        self.assertEqual(hooks, {"coterie-scale-down"})
+
+    def test_a_release_without_hooks_gets_only_the_checks_that_it_asks_for(self) -> None:
+        without = "scaleDown.enabled=false,leaderService.enabled=false"
+        self.assertFalse({"Job", "Role"} & {it["kind"] for it in render(without)})
+        jobs = [it["metadata"]["name"] for it in render(without, "upgrade.checkSettings=true") if it["kind"] == "Job"]
+        self.assertEqual(jobs, ["coterie-check-settings"])
+
+    def test_the_check_does_not_wait_for_a_secret_that_the_upgrade_creates(self) -> None:
+        objects = render('extraEnv=[{"name": "A", "valueFrom": {"secretKeyRef": {"name": "new", "key": "a"}}}, {"name": "B"}]')
+        is_optional = {
+            pod["metadata"]["labels"]["app.kubernetes.io/component"]: variable["valueFrom"]["secretKeyRef"].get("optional", False)
+            for pod in pods(objects)
+            for variable in pod["spec"]["containers"][0]["env"]
+            if variable["name"] == "A"
+        }
+        self.assertEqual(is_optional, {"node": False, "check-settings": True})

@@ -203,6 +203,46 @@ class Defaults(InNamespace):
             self.assertEqual(self.members().keys(), before.keys())
 
 
+class Mistakes(InNamespace):
+    FOR_SPEED = "--set=shutdownDelaySeconds=0,config.partitions=16"
+
+    def apply(self, *values: str) -> None:
+        self.helm("upgrade", "--install", "coterie", CHART, TIMEOUT, self.FOR_SPEED, *(f"--set={it}" for it in values))
+
+    def check_refused(self, hook: str, reason: str, *values: str) -> None:
+        """The hook fails the upgrade with this reason, and the StatefulSet stays as it is."""
+        state = ["get", "statefulset/coterie", "--output=jsonpath={.metadata.uid} {.metadata.generation}"]
+        before, log = self.kubectl(*state), f"coterie-{hook}-*.log"
+        for earlier in cluster.folder.glob(log):
+            earlier.unlink()
+        with self.assertRaisesRegex(AssertionError, f"(?s)pre-upgrade hooks failed.*coterie-{hook}"):
+            self.apply(*values)
+        [said] = cluster.folder.glob(log)
+        self.assertRegex(said.read_text(), reason)
+        self.assertEqual(self.kubectl(*state), before)
+
+    def test_an_upgrade_repairs_mistakes_and_makes_none(self) -> None:
+        with self.step("install with a misspelt setting, and repair that"):
+            self.apply("config.durabilty=always")
+            eventually("all pods have run", lambda: len(list(cluster.folder.glob("coterie-?.coterie.log"))) == 3)
+            self.helm("upgrade", "coterie", CHART, "--wait", TIMEOUT, self.FOR_SPEED)
+            self.wait_for_nodes(3)
+            self.start_writer(self.secret("coterie", "password"))
+
+        with self.step("refuse a misspelt setting"):
+            self.check_refused("check-settings", "durabilty", "config.durabilty=always")
+
+        with self.step("refuse to restart a pod while another one is down"):
+            pods = [self.node(it) for it in range(3)]
+            pods[0].volumes["data"].chmod(0)
+            pods[0].containers["coterie"].stop(0)
+            eventually("the pod is not ready", lambda: len(self.endpoints()) == 2)
+            self.check_refused("check-pods", "coterie-0 is not ready, and restarting coterie-2", "config.durability=always")
+            self.apply("networkPolicy.enabled=true")
+            self.assertFalse(any(it.deleted.is_set() for it in pods))
+            self.assertNotIn("repair", self.kubectl("get", "jobs,roles"))
+
+
 class Options(InNamespace):
     def test_a_release_with_all_options_grows_and_shrinks(self) -> None:
         certificates = cluster.folder / "certificates"
@@ -213,7 +253,7 @@ class Options(InNamespace):
         tls.check_hostname = False
         tls.load_cert_chain(certificates / "tls.crt", certificates / "tls.key")
         self.kubectl("apply", "--filename", Path(__file__).with_name("prerequisites.yaml"))
-        self.kubectl("wait", "crd/servicemonitors.monitoring.coreos.com", "--for=condition=established", TIMEOUT)
+        self.kubectl("wait", "crd", "--all", "--for=condition=established", TIMEOUT)
         release: list[str | Path] = ["coterie", CHART, "--values", Path(__file__).with_name("all-options.yaml"), TIMEOUT]
 
         with self.step("install one node"):

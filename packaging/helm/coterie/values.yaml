@@ -4,19 +4,30 @@
 replicaCount: 3
 
 image:
+  # A host such as registry.example.com, unless repository begins with one.
+  registry: ""
   repository: coterie
   # Empty for the chart's appVersion.
   tag: ""
+  # Such as sha256:..., to pin the image's contents whatever its tag.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
 upgrade:
   # Lets helm rollback return to the previous version until you run coterie-ctl upgrade finalize.
   hold: true
+  # Before an upgrade changes anything, a hook has the new image check the new settings. With null, this check and the next
+  # are on if scaleDown.enabled is.
+  checkSettings: null
+  # Another hook refuses to restart a ready pod while a second one is down. If no pod is ready, a Job replaces all at once.
+  checkPods: null
 
 # Replaces the prefix of all names, which is RELEASE-coterie, or RELEASE if that contains "coterie".
 fullnameOverride: ""
 clusterDomain: cluster.local
+# For all objects and pods, but not for the volume claims.
+commonLabels: {}
 
 auth:
   # A Secret with the keys password and cluster-secret, and metrics-password for the ServiceMonitor. If this is empty, the
@@ -33,7 +44,7 @@ tls:
 
 # Settings of the server, as in docs/reference/settings.md. maxmemory defaults to 1536mb, or to three quarters of a
 # memory limit that you set.
-# Values are strings, integers or booleans. Quote fractions and the word "off", and write a list as one string.
+# Values are strings, numbers, booleans or lists.
 config:
   # Every library then takes the nodes for one Redis. Set this to null if you have cluster clients.
   cluster-enabled: false
@@ -85,6 +96,22 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
+prometheusRule:
+  # Installs the rules of alerts.yml for this release. Needs serviceMonitor.enabled.
+  enabled: false
+  labels: {}
+  # Names of alerts to leave out, such as CoterieBackupTooOld.
+  disabledAlerts: []
+
+networkPolicy:
+  # Admits only this release's pods and the peers below to the nodes. Each list is the "from" of a NetworkPolicy's rule,
+  # but an empty one admits nobody.
+  enabled: false
+  # For the ports 6379 and 8080. The default is every pod in the release's namespace.
+  clients: [{podSelector: {}}]
+  # For port 9121. The default is every pod in any namespace.
+  monitoring: [{namespaceSelector: {}}]
+
 backup:
   enabled: false
   schedule: "0 * * * *"
@@ -119,6 +146,9 @@ podLabels: {}
 priorityClassName: ""
 affinity: {}
 extraEnv: []
+# The hook that checks the settings gets these too, since a setting may name a file in them.
+extraVolumes: []
+extraVolumeMounts: []
 
 # For all pods.
 nodeSelector: {}

@@ -1,22 +1,9 @@
 # Drains and removes the nodes that a lower replicaCount leaves out, and deletes their volume claims. It can be repeated.
 # shellcheck shell=sh
-set -eu
-trap 'exit 1' TERM
 
-fail() {
-    echo "$*" >&2
-    exit 1
-}
-
-scale=$(kubernetes "/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$NAME/scale?pretty=true" --write-out '\n%{http_code}')
-case $scale in
-*200) current=$(printf '%s\n' "$scale" | sed -n '/^  "spec": {$/,/}/s/^ *"replicas": \([0-9]*\).*/\1/p') ;;
-# Argo CD also runs this hook before the installation.
-*404) current=0 ;;
-*) fail "The StatefulSet $NAME can't be read: $scale" ;;
-esac
+current=$(pod_count)
 # An upgrade that repairs a broken cluster must not depend on that cluster.
-if [ "${current:-0}" -le "$REPLICAS" ]; then
+if [ "$current" -le "$REPLICAS" ]; then
     echo "No node leaves."
     exit 0
 fi
@@ -60,11 +47,5 @@ esac
 
 # A removed node's data would keep its pod from joining again. Kubernetes deletes a claim only once its pod is gone.
 for ordinal in $leaving; do
-    claim=data-$NAME-$ordinal
-    status=$(kubernetes "/api/v1/namespaces/$NAMESPACE/persistentvolumeclaims/$claim" \
-        --request DELETE --output /dev/null --write-out '%{http_code}')
-    case $status in
-    200 | 202 | 404) echo "The claim $claim is deleted." ;;
-    *) fail "The claim $claim can't be deleted: HTTP status $status." ;;
-    esac
+    delete persistentvolumeclaims "data-$NAME-$ordinal"
 done

@@ -38,6 +38,19 @@ labels:
   app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
   app.kubernetes.io/managed-by: {{ .Release.Service }}
   helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+  {{- with .Values.commonLabels }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end -}}
+
+{{/* The labels of a Job's pods. Takes a list: the root context, and the component. */}}
+{{- define "coterie.jobLabels" -}}
+{{- $root := first . -}}
+{{ include "coterie.releaseLabels" $root }}
+app.kubernetes.io/component: {{ last . }}
+{{- with $root.Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end -}}
 
 {{- define "coterie.pod" -}}
@@ -52,7 +65,9 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 {{- end -}}
 
 {{- define "coterie.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- $image := .Values.image -}}
+{{- $tagged := printf "%s:%s" (list $image.registry $image.repository | compact | join "/") ($image.tag | default .Chart.AppVersion) -}}
+image: {{ list $tagged $image.digest | compact | join "@" | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ toJson .Values.securityContext }}
 terminationMessagePolicy: FallbackToLogsOnError

@@ -1,4 +1,4 @@
-{{/* The server's flags. Unlike a misspelt variable, a misspelt flag stops the server, and with it a rolling update. */}}
+{{/* The server's flags. Unlike a misspelt variable, a misspelt flag is an error, and so stops an upgrade. */}}
 
 {{/* A quantity of memory, in bytes. */}}
 {{- define "coterie.bytes" -}}
@@ -41,6 +41,20 @@
 {{- toJson $resources -}}
 {{- end -}}
 
+{{/* A value as the server takes it. The elements of a list become words. */}}
+{{- define "coterie.settingText" -}}
+{{- if kindIs "slice" . -}}
+{{- range $index, $element := . }}{{ if $index }} {{ end }}{{ include "coterie.settingText" $element }}{{ end -}}
+{{- else if kindIs "bool" . -}}
+{{- ternary "yes" "no" . -}}
+{{- else if kindIs "string" . -}}
+{{- . -}}
+{{- else -}}
+{{- /* Helm reads numbers as floats, and would print a million as 1e+06. */ -}}
+{{- toJson . -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "coterie.flags" -}}
 {{- $flags := dict "bind" "* -::*" "http-bind" "* -::*" "http-port" 9121 "dir" "/data" -}}
 {{- $_ := set $flags "join" (printf "%s:6379" (include "coterie.domain" .)) -}}
@@ -80,13 +94,16 @@
 {{- $_ = set $flags "maxmemory" (include "coterie.maxmemory" .) -}}
 {{- end -}}
 
+{{- /* Helm reads the word off as false. This is the only setting that has "off" instead of "no". */ -}}
+{{- if eq (toString (get $flags "tls-auth-clients-user")) "false" -}}
+{{- $_ = set $flags "tls-auth-clients-user" "off" -}}
+{{- end -}}
+
 {{- range $name, $value := $flags }}
-{{- if kindIs "bool" $value -}}
-{{- $value = ternary "yes" "no" $value -}}
-{{- else if not (kindIs "string" $value) -}}
-{{- /* Helm reads numbers as floats, and would print a million as 1e+06. */ -}}
-{{- $value = int64 $value -}}
-{{- end }}
-- {{ printf "--%s=%v" $name $value | quote }}
+{{- /* These take one flag for each element, as they take one line in redis.conf. */ -}}
+{{- $isRepeated := and (kindIs "slice" $value) (has $name (list "user" "rename-command")) -}}
+{{- range ternary $value (list $value) $isRepeated }}
+- {{ printf "--%s=%s" $name (include "coterie.settingText" .) | quote }}
+{{- end -}}
 {{- end -}}
 {{- end -}}

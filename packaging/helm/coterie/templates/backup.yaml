@@ -21,8 +21,7 @@ spec:
       template:
         metadata:
           labels:
-            {{- include "coterie.releaseLabels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
+            {{- include "coterie.jobLabels" (list . "backup") | nindent 12 }}
         spec:
           {{- include "coterie.pod" . | nindent 10 }}
           restartPolicy: Never

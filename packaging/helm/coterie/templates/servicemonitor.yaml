@@ -7,7 +7,7 @@ metadata:
   name: {{ $name }}
   {{- merge (include "coterie.metadata" . | fromYaml) (dict "labels" .Values.serviceMonitor.labels) | toYaml | nindent 2 }}
 spec:
-  # The alert rules take each job for one cluster.
+  # The alert rules take each job in a namespace for one cluster.
   jobLabel: app.kubernetes.io/instance
   selector:
     matchLabels:

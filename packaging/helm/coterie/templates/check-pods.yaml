@@ -1,0 +1,19 @@
+{{- /* The hook that keeps an upgrade from taking the majority away. A rollback is never refused: Helm would leave it pending. */ -}}
+{{- define "coterie.checkPodsRules" -}}
+- {apiGroups: [apps], resources: [statefulsets/scale], verbs: [get], resourceNames: [{{ include "coterie.name" . }}]}
+{{ include "coterie.podRule" (list . "get") }}
+{{- end -}}
+
+{{- if include "coterie.checks" (list . "checkPods") }}
+{{- $metadata := include "coterie.hookMetadata" (list . "check-pods" "pre-upgrade" 0) }}
+{{ include "coterie.account" (list $metadata (include "coterie.checkPodsRules" .)) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "coterie.hookMetadata" (list . "check-pods" "pre-upgrade" 2) | nindent 2 }}
+spec:
+  backoffLimit: 0
+  template:
+    {{- include "coterie.inspectingPod" (list . "check-pods") | nindent 4 }}
+{{- end }}
