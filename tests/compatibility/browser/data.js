@@ -245,7 +245,7 @@ async function suggestions(page) {
   await sees(page, "#value td", MARKUP);
   await save(page, "Add suggestion", { Suggestion: "Refunds" });
   await sees(page, "#value", "2 suggestions");
-  await enter(page, "Prefix", "ref");
+  await enter(page, "Starts with", "ref");
   await sees(page, "#value tbody tr:only-child", "Refunds");
 }
 

@@ -179,7 +179,8 @@ async function search(page) {
   await found(page, "1–20 of 25");
   await sees(page, "td mark", "Running");
   await ask(page, "Query", "@price:[70 70] ~img");
-  assert.deepEqual(await found(page, "1"), [["shoe:7", MARKUP, "red", "70"]]);
+  const fragment = MARKUP.slice(0, MARKUP.lastIndexOf("="));
+  assert.deepEqual(await found(page, "1"), [["shoe:7", `${fragment} … `, "red", "70"]]);
   await sees(page, "td mark", "img");
   await ask(page, "Query", "@nothing:[");
   await sees(page, "[role=status]", "failed");

@@ -18,7 +18,7 @@ export const SUGGESTIONS = {
   inputs,
   create: (key, text, score) => ["FT.SUGADD", key, text, score],
   view(subject) {
-    const [{ key }, prefix, title] = [subject, bytesInput("Prefix"), "Add suggestion"];
+    const [{ key }, prefix, title] = [subject, bytesInput("Starts with"), "Add suggestion"];
     const best = part(async () => {
       const { items } = await run("FT.SUGGET", key, prefix.read(), "MAX", SHOWN_MAX, "WITHPAYLOADS");
       const rows = items.flatMap((text, at) => (at % 2 === 0 ? [[cell(text.bytes), cell(items[at + 1].bytes)]] : []));

@@ -19,7 +19,7 @@ export function snippetOptions({ info, source, fields }) {
 
 /** @param {Uint8Array} bytes */
 export function snippet(bytes) {
-  const text = shown(bytes, SNIPPET_BYTES);
-  const parts = (text.endsWith(SEPARATOR) ? text.slice(0, -SEPARATOR.length) : text).split(new RegExp(`${OPEN}(.*?)${CLOSE}`));
+  // The last separator stays, since the reply does not say whether the text goes on.
+  const parts = shown(bytes, SNIPPET_BYTES).split(new RegExp(`${OPEN}(.*?)${CLOSE}`));
   return element("span", "", ...parts.map((part, place) => (place % 2 === 1 ? element("mark", "", part) : part)));
 }
