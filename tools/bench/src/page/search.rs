@@ -34,7 +34,8 @@ The texts are the 117,659 glosses of Princeton's WordNet, with English stemming 
 random gloss, counts its matches and returns the ten best keys. The vectors are 10,000 glosses embedded by all-MiniLM-L6-v2, in
 graphs with `M` 16 and `EF_CONSTRUCTION` 200. Each side uses the least `EF_RUNTIME` that finds 99% of the ten nearest to 500 other
 glosses. The JSON documents are 50,000 generated orders of 1 KB, which are written and read whole. The top ten and the facet
-are of 100,000 items with a sortable price and a sortable tag, which has 50 values. The slow query has 500 fuzzy words.
+are of all 100,000 items with a sortable price and a sortable tag, which has 50 values. Without a filter, Coterie reads both from
+the order and the counts that it keeps, and tantivy visits each item. The slow query has 500 fuzzy words.
 
 Sixteen connections send pipelines of 30. Coterie's times include the network, the store and the write-ahead log, while tantivy and faiss
 are libraries, called from Python. Indexing, linking and memory are per node, and are measured once.
