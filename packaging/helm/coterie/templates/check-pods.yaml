@@ -1,4 +1,4 @@
-{{- /* The hook that keeps an upgrade from taking the majority away. A rollback is never refused: Helm would leave it pending. */ -}}
+{{- /* The hook that keeps an upgrade from taking the majority away. It skips rollbacks, since Helm leaves a refused one pending. */ -}}
 {{- define "coterie.checkPodsRules" -}}
 - {apiGroups: [apps], resources: [statefulsets/scale], verbs: [get], resourceNames: [{{ include "coterie.name" . }}]}
 {{ include "coterie.podRule" (list . "get") }}
