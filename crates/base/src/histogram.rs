@@ -15,7 +15,14 @@ impl Histogram {
     /// Counts a duration.
     #[inline]
     pub fn record(&self, nanoseconds: u64) {
-        self.buckets[Self::bucket(nanoseconds)].fetch_add(1, Relaxed);
+        self.record_many(nanoseconds, 1);
+    }
+
+    /// Counts a duration several times.
+    #[doc(hidden)]
+    #[inline]
+    pub fn record_many(&self, nanoseconds: u64, count: u64) {
+        self.buckets[Self::bucket(nanoseconds)].fetch_add(count, Relaxed);
     }
 
     #[inline]

@@ -70,26 +70,10 @@ pub fn write(node: &Node, out: &mut Exposition) {
 }
 
 fn histogram(command: &str, counters: &CommandCounters, family: &mut Family<'_>) {
-    let cumulative = counters.durations.cumulative();
-    let up_to = |bound_ns: u64| {
-        let last = cumulative.iter().rfind(|(ceiling, _)| *ceiling <= bound_ns);
-        last.map_or(0, |(_, count)| *count)
-    };
-    for bound_ns in (0..BUCKETS).map(|doublings| 1024u64 << doublings) {
-        let bound = (bound_ns / 1000).to_string();
-        family.part(
-            "_bucket",
-            &[("cmd", command), ("le", &bound)],
-            up_to(bound_ns),
-        );
-    }
-    family.part(
-        "_bucket",
-        &[("cmd", command), ("le", "+Inf")],
-        up_to(u64::MAX),
-    );
-    family.part("_sum", &[("cmd", command)], microseconds(counters));
-    family.part("_count", &[("cmd", command)], up_to(u64::MAX));
+    let bounds = (0..BUCKETS).map(|doublings| 1024u64 << doublings);
+    let bounds = bounds.map(|bound_ns| (bound_ns, (bound_ns / 1000).to_string()));
+    let labels = [("cmd", command)];
+    family.histogram(&labels, &counters.durations, bounds, microseconds(counters));
 }
 
 fn summary(command: &str, counters: &CommandCounters, percents: &[f64], family: &mut Family<'_>) {

@@ -5,6 +5,8 @@
 
 use std::fmt::{Display, Write};
 
+use coterie_base::histogram::Histogram;
+
 /// Media type of the format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -62,6 +64,27 @@ impl Family<'_> {
     /// Writes a sample.
     pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.part("", labels, value);
+    }
+
+    /// Writes a histogram. Each bound is 1024 ns times a power of two, and comes with its label.
+    pub fn histogram(
+        &mut self,
+        labels: &[(&str, &str)],
+        durations: &Histogram,
+        bounds: impl Iterator<Item = (u64, String)>,
+        sum: f64,
+    ) {
+        let cumulative = durations.cumulative();
+        let up_to = |bound_ns: u64| {
+            let last = cumulative.iter().rfind(|(ceiling, _)| *ceiling <= bound_ns);
+            last.map_or(0, |(_, count)| *count)
+        };
+        for (bound_ns, bound) in bounds.chain([(u64::MAX, "+Inf".to_owned())]) {
+            let labels = [labels, &[("le", &bound)]].concat();
+            self.part("_bucket", &labels, up_to(bound_ns));
+        }
+        self.part("_sum", labels, sum);
+        self.part("_count", labels, up_to(u64::MAX));
     }
 
     /// Writes a sample of a histogram or a summary, whose name ends in `suffix`.

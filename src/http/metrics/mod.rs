@@ -6,6 +6,7 @@ mod exposition;
 mod fields;
 mod keys;
 mod region;
+mod requests;
 mod server;
 mod storage;
 mod tier;
@@ -37,6 +38,7 @@ pub async fn metrics(State(site): State<Arc<Site>>, visitor: Visitor) -> Result<
     fields::write(node, &mut out);
     keys::write(node, counted.as_deref(), &mut out);
     commands::write(node, &mut out);
+    requests::write(node, &mut out);
     storage::write(node, &mut out);
     tier::write(node, counted.as_deref(), &mut out);
     cluster::write(node, &mut out);

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::time::Duration;
+use std::time::Instant;
 
 use tokio::sync::Notify;
 
@@ -180,10 +180,8 @@ impl Shared {
         self.statistics.lock().syncs
     }
 
-    pub(crate) fn note_sync(&self, duration: Duration) {
-        let mut statistics = self.statistics.lock();
-        statistics.syncs += 1;
-        statistics.last = Some(duration);
+    pub(crate) fn note_sync(&self, reached: LogOffset, started: Instant, ended: Instant) {
+        self.statistics.lock().note(reached, started, ended);
     }
 
     /// Wakes everything that waits for the marks to move.

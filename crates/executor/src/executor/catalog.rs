@@ -65,7 +65,7 @@ pub(super) fn flush(
         return None;
     }
     let (node, request) = (node.clone(), OwnedRequest::from(request));
-    let mut inner = Session::of(session.origin.clone());
+    let mut inner = Session::for_part(session.origin.clone());
     inner.request.operation = session.request.operation.clone();
     inner.request.keeps_indexes = true;
     Some(Box::pin(flush_and_drop(node, inner, request, database)))

@@ -8,6 +8,7 @@ use coterie_protocol::PartitionId;
 use crate::engine::loads::Load;
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
+use crate::node::request_latency::Phase;
 use crate::replication::Peer;
 use crate::replication::ordered::Ticket;
 
@@ -64,6 +65,23 @@ impl Delay {
     /// Returns whether the request waits for the disk tier, which the requests of other clients need not do.
     pub fn is_for_tier(&self, node: &Node) -> bool {
         self.is_load() || matches!(self, Delay::Room(_)) && node.engine.tiering().must_wait()
+    }
+
+    /// Returns the phase of the request that the wait belongs to.
+    #[doc(hidden)]
+    pub fn phase(&self) -> Phase {
+        match self {
+            Delay::Room(_) => Phase::Disk,
+            Delay::Behind(_) if self.is_load() => Phase::Disk,
+            Delay::Moving | Delay::Leader | Delay::Election(_) | Delay::ReadIndex(..) => {
+                Phase::Forwarding
+            }
+            Delay::Pause(_)
+            | Delay::EarlierReplies
+            | Delay::Behind(_)
+            | Delay::Append
+            | Delay::Aside(_) => Phase::Execution,
+        }
     }
 
     pub(crate) fn load_mut(&mut self) -> Option<&mut Load> {

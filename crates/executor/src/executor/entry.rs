@@ -30,6 +30,7 @@ use super::{CommandError, CommandResult, commit, table};
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
+use crate::node::request_latency::{Phase, Timer};
 use crate::replication::Operation;
 use crate::topology::BoxFuture;
 
@@ -48,6 +49,7 @@ pub struct Pipeline<'r> {
     turn: Option<oneshot::Sender<()>>,
     held: Option<Held>,
     reply_bytes_max: Option<usize>,
+    is_timed: bool,
 }
 
 /// What kind of caller the requests come from.
@@ -69,6 +71,7 @@ impl<'r> Pipeline<'r> {
             turn: None,
             held: None,
             reply_bytes_max: None,
+            is_timed: false,
         }
     }
 
@@ -98,6 +101,14 @@ impl<'r> Pipeline<'r> {
     pub fn limited_to(self, reply_bytes_max: Option<usize>) -> Self {
         Pipeline {
             reply_bytes_max,
+            ..self
+        }
+    }
+
+    /// Has the latency of the requests recorded, because they are those of a client on the network.
+    pub fn timed(self) -> Self {
+        Pipeline {
+            is_timed: true,
             ..self
         }
     }
@@ -147,6 +158,12 @@ pub fn begin<'a>(
         Some(_) => FollowerReads::Forwarded,
         None => FollowerReads::Unasked,
     };
+    if pipeline.is_timed {
+        let timer = &mut session.outstanding.timer;
+        *timer = Timer::default();
+        timer.resume(node.ticks.raw());
+        timer.count(pipeline.requests.len());
+    }
     replies.bytes.clear();
     replies.ends.clear();
     let mut execution = Execution {
@@ -158,13 +175,13 @@ pub fn begin<'a>(
     };
     let outcome = execution.attempt_here(node);
     if execution.is_done() && commit::try_settle(node, &mut execution.session.outstanding) {
-        execution.end(earlier);
+        execution.end(node, earlier);
         return None;
     }
     execution.first = Some(outcome);
     Some(Box::pin(async move {
         execution.finish(node).await;
-        execution.end(earlier);
+        execution.end(node, earlier);
     }))
 }
 
@@ -215,7 +232,9 @@ impl Retry for Execution<'_, '_> {
             self.pipeline.turn = None;
         }
         self.commit(node).await;
+        let phase = delay.phase();
         delay.over(node).await;
+        self.session.outstanding.timer.lap(node, phase);
         ControlFlow::Continue(())
     }
 }
@@ -231,8 +250,9 @@ impl Execution<'_, '_> {
     }
 
     /// Gives the session its earlier haste back. The replies are the caller's from now on.
-    fn end(&mut self, haste: Haste) {
+    fn end(&mut self, node: &Node, haste: Haste) {
         self.session.haste = haste;
+        self.session.outstanding.timer.stop(node);
         self.session.outstanding.memory.release();
     }
 
@@ -321,10 +341,13 @@ impl Execution<'_, '_> {
     /// Waits until the replies so far are final.
     async fn commit(&mut self, node: &Arc<Node>) {
         self.count_replies(node);
-        let outstanding = self.session.outstanding.take();
+        self.session.outstanding.timer.lap(node, Phase::Execution);
+        let mut outstanding = self.session.outstanding.take();
         if !outstanding.is_empty() && !matches!(self.pipeline.caller, Caller::Replay(..)) {
             let (origin, written) = (&self.session.origin, self.replies.bytes.len());
-            let edits = commit::corrections(outstanding, node, origin, written).await;
+            let edits = commit::corrections(&mut outstanding, node, origin, written).await;
+            self.session.outstanding.timer = outstanding.timer;
+            drop(outstanding);
             self.replies.correct(self.committed, edits);
             self.count_replies(node);
         }
@@ -335,7 +358,9 @@ impl Execution<'_, '_> {
     async fn complete(&mut self, node: &Node, pending: Pending) {
         // Nobody could end the wait of a replayed command.
         if !(pending.waits_for_data() && matches!(self.pipeline.caller, Caller::Replay(..))) {
+            let phase = pending.phase();
             let reply = pending.wait(node).await;
+            self.session.outstanding.timer.lap_or_skip(node, phase);
             let reply = self.budget(&node.config.load()).admit(reply);
             self.replies.bytes.extend_from_slice(&reply);
         }

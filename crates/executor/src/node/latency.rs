@@ -1,7 +1,8 @@
 //! The latency monitor: operations that took longer than `latency-monitor-threshold`.
 //!
 //! Events have Redis' names (<https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/latency-monitor/>):
-//! `command` and `fast-command` for commands, `expire-cycle` for the removal of expired keys.
+//! `command` and `fast-command` for commands, `expire-cycle` for the removal of expired keys. The waits of
+//! replies, which Redis does not have, end in `-wait`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +17,12 @@ pub const COMMAND: &str = "command";
 pub const FAST_COMMAND: &str = "fast-command";
 /// Event of one run of the task that removes expired keys.
 pub const EXPIRE_CYCLE: &str = "expire-cycle";
+/// Event of replies that wait for the node that executes their requests.
+pub const FORWARDING_WAIT: &str = "forwarding-wait";
+/// Event of replies that wait for replicas.
+pub const QUORUM_WAIT: &str = "quorum-wait";
+/// Event of replies that wait for this node's disk.
+pub const DISK_WAIT: &str = "disk-wait";
 
 /// Longest latency of an event within one second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -40,6 +40,8 @@ pub mod rates;
 pub mod region;
 pub mod region_link;
 pub mod reply_memory;
+#[doc(hidden)]
+pub mod request_latency;
 pub mod resources;
 pub mod route_checks;
 mod settings;

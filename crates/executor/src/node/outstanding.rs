@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::forward_batch::ForwardBatch;
 use super::reply_memory::ReplyMemory;
+use super::request_latency::Timer;
 use super::turns::Served;
 use crate::engine::loads::Loads;
 use crate::node::messages::PendingMessages;
@@ -61,6 +62,11 @@ pub struct Outstanding {
     pub memory: ReplyMemory,
     /// The time at which the current request stops waiting for working memory.
     pub(crate) memory_deadline: Option<Instant>,
+    /// Times the requests of a client.
+    #[doc(hidden)]
+    pub timer: Timer,
+    /// Whether the session executes a part of a request, or another attempt at one, which this node counts by itself.
+    pub(crate) is_part: bool,
     guards: SmallVec<[Arc<EpochGuard>; 1]>,
 }
 
@@ -210,6 +216,7 @@ impl Outstanding {
         self.memory = std::mem::take(&mut taken.memory);
         self.memory_deadline = taken.memory_deadline;
         self.awaited_wakeups = taken.awaited_wakeups;
+        (self.timer, self.is_part) = (taken.timer, taken.is_part);
         taken
     }
 

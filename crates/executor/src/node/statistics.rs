@@ -9,6 +9,7 @@ use coterie_base::allocator::defragment::Counts;
 use crate::lock::Mutex;
 
 use crate::node::rates::Rates;
+use crate::node::request_latency::RequestLatency;
 
 /// Number of operations in progress.
 #[derive(Default)]
@@ -136,7 +137,7 @@ pub struct Statistics {
     pub connections: AtomicU64,
     /// Number of connections refused because of `maxclients`.
     pub rejected_connections: AtomicU64,
-    /// Number of executed commands.
+    /// Number of executed commands, without the internal ones that carry them between nodes.
     pub commands_processed: AtomicU64,
     /// Requests that other nodes have forwarded here, and count as well.
     pub forwarded_here: AtomicU64,
@@ -194,6 +195,8 @@ pub struct Statistics {
     pub errors: Mutex<std::collections::BTreeMap<String, u64>>,
     /// Growth rates of some of these counters.
     pub rates: Rates,
+    #[doc(hidden)]
+    pub request_latency: RequestLatency,
 }
 
 impl Statistics {
@@ -233,6 +236,7 @@ impl Statistics {
             slow_commands: SlowCommands::default(),
             errors: Mutex::default(),
             rates: Rates::default(),
+            request_latency: RequestLatency::default(),
         }
     }
 
@@ -314,6 +318,7 @@ impl Statistics {
         *self.defragmentation.lock() = Defragmentation::default();
         self.errors.lock().clear();
         self.rates.reset();
+        self.request_latency.reset();
     }
 }
 
@@ -325,6 +330,8 @@ pub struct Tally {
     /// Whether the second of them was counted last.
     is_second: bool,
     total: u64,
+    /// Number of the calls that are of internal commands.
+    pub(crate) internal: u64,
     /// Number of lookups that found a key.
     pub hits: u64,
     /// Number of lookups that did not find a key.
@@ -414,6 +421,7 @@ impl Tally {
         for calls in &mut self.commands {
             self.total += calls.flush(statistics);
         }
+        self.total -= take(&mut self.internal);
         let pairs = [
             (&mut self.total, &statistics.commands_processed),
             (&mut self.hits, &statistics.keyspace_hits),

@@ -277,7 +277,7 @@ impl Caller {
             let replies = execute(
                 node,
                 &mut session,
-                Pipeline::new(requests).limited_to(limit),
+                Pipeline::new(requests).timed().limited_to(limit),
             )
             .await;
             session.publish(node.now_ms());

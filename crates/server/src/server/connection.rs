@@ -37,6 +37,7 @@ use crate::executor::table;
 use crate::executor::turns::{Wakeup, after_others, is_alone};
 use crate::executor::{Haste, commit};
 use crate::node::Node;
+use crate::node::request_latency::Phase;
 use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
 use batch::Progress;
@@ -240,6 +241,7 @@ impl<S: Stream> Connection<S> {
         if self.session.is_subscriber() && !self.input.is_empty() {
             Box::pin(self.await_earlier_messages()).await;
         }
+        self.session.outstanding.timer.restart();
         let mut gathers_since = None;
         while !self.input.is_empty() {
             if self.node.messages.is_backlogged() {
@@ -354,8 +356,11 @@ impl<S: Stream> Connection<S> {
             }
             Outcome::Deferred(pending) => Box::pin(self.wait_for_reply(pending)),
             Outcome::Later(delay) => Box::pin(async move {
-                let node = self.node.clone();
-                self.send_during(pin!(delay.over(&node))).await
+                let (node, phase) = (self.node.clone(), delay.phase());
+                self.resume_timer();
+                self.send_during(pin!(delay.over(&node))).await?;
+                self.lap(phase);
+                Ok(())
             }),
             Outcome::Replied => Box::pin(async { Ok(()) }),
         }
@@ -380,12 +385,15 @@ impl<S: Stream> Connection<S> {
     async fn wait_for_reply(&mut self, pending: Pending) -> Result<(), End> {
         // The replicas of partitions may change meanwhile.
         self.session.outstanding.release();
-        let node = self.node.clone();
+        let (node, phase) = (self.node.clone(), pending.phase());
+        self.resume_timer();
         let mut reply = pin!(pending.wait(&node));
         let replied = self.send_during(reply.as_mut()).await;
         if replied.is_err() {
             reply.await;
         }
+        self.session.outstanding.timer.lap_or_skip(&node, phase);
+        self.session.outstanding.timer.count(1);
         self.append_deferred(&replied?, false);
         Ok(())
     }
@@ -403,8 +411,19 @@ impl<S: Stream> Connection<S> {
         }
         self.session.origin.client.set_silent(false);
         let reply = pending.wait(&self.node).await;
+        self.resume_timer();
+        self.session.outstanding.timer.count(1);
         self.append_deferred(&reply, true);
         Ok(())
+    }
+
+    /// Goes on timing the requests, after a wait that the client has caused.
+    fn resume_timer(&mut self) {
+        (self.session.outstanding.timer).resume(self.node.ticks.raw());
+    }
+
+    fn lap(&mut self, phase: Phase) {
+        self.session.outstanding.timer.lap(&self.node, phase);
     }
 
     /// Sends messages during a wait, and notices if the client disconnects.
@@ -454,6 +473,7 @@ impl<S: Stream> Connection<S> {
         if self.segment.is_some() {
             Box::pin(self.end_segment()).await;
         }
+        self.session.outstanding.timer.stop(&self.node);
         Ok(())
     }
 

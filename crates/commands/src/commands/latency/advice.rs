@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::config::{Config, Durability};
 use crate::node::Node;
-use crate::node::latency::{COMMAND, EXPIRE_CYCLE, Event, FAST_COMMAND};
+use crate::node::latency::{COMMAND, DISK_WAIT, EXPIRE_CYCLE, Event, FAST_COMMAND, FORWARDING_WAIT, QUORUM_WAIT};
 
 /// Returns the report as readable text.
 pub fn advice(node: &Node) -> String {
@@ -79,14 +79,27 @@ fn remedies(event: &str, config: &Config) -> Vec<String> {
                         .into(),
                 );
             }
-            if config.durability == Durability::Always {
-                remedies.push(
-                    "Durability 'always' waits for the disk; that wait is not part of these times, but clients \
-                     see it."
-                        .into(),
-                );
-            }
         }
+        FORWARDING_WAIT => remedies.push(
+            "Requests wait for another node, or for an election: ask the leader for its LATENCY DOCTOR, and look \
+             for changes of leader in the log."
+                .into(),
+        ),
+        QUORUM_WAIT => remedies.push(
+            "Replies wait for replicas: check the CPU, the disk and the network of the other nodes. \
+             'coterie-ctl cluster status' shows how far each is behind."
+                .into(),
+        ),
+        DISK_WAIT if config.durability == Durability::Always => remedies.push(
+            "With durability 'always', each write waits for a sync of this node's disk: use a faster one, or \
+             'everysec' if replicas protect the data."
+                .into(),
+        ),
+        DISK_WAIT => remedies.push(
+            "Requests wait for this node's disk, to make room in the write-ahead log or to read from the disk \
+             tier: check what else uses the disk."
+                .into(),
+        ),
         EXPIRE_CYCLE => remedies.push(
             "Many keys expire at the same moment: spread their expiry times, or lower 'active-expire-effort'."
                 .into(),

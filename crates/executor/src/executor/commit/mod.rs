@@ -19,7 +19,9 @@ use super::reply::{Edit, Replies, WRITE_UNKNOWN, apply, error};
 use super::session::{Origin, Session};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
+use crate::node::request_latency::Phase;
 use crate::replication::Replication;
+use crate::wal::Durability;
 use forwarded::{Collected, Collector, Delivery};
 use read_repair::verify;
 
@@ -40,13 +42,14 @@ pub async fn settle(
         let log = node.engine.log();
         if !local.is_reached(log) {
             Box::pin(local.reached(log)).await;
+            outstanding.timer.lap(node, Phase::Disk);
         }
         outstanding.clear();
     } else if outstanding.is_empty() {
         // There are only local reads, which wait for nothing. Their epoch may end.
         outstanding.release();
     } else if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
-        return Box::pin(wait_for_part(outstanding.take(), node, origin, out)).await;
+        return Box::pin(wait_for_part(outstanding, node, origin, out)).await;
     } else {
         Box::pin(wait_for_quorum(outstanding, node, origin, out)).await;
     }
@@ -54,13 +57,15 @@ pub async fn settle(
 }
 
 async fn wait_for_part(
-    mut outstanding: Outstanding,
+    outstanding: &mut Outstanding,
     node: &Arc<Node>,
     origin: &Origin,
     out: &mut Vec<u8>,
 ) -> Option<Box<Remainder>> {
+    let mut taken = outstanding.take();
     let (mut edits, mut remainder) =
-        complete(&mut outstanding, node, origin, out.len(), Delivery::InParts).await;
+        complete(&mut taken, node, origin, out.len(), Delivery::InParts).await;
+    outstanding.timer = taken.timer;
     if let Some(remainder) = &mut remainder {
         remainder.split_off(origin, out, &mut edits);
     }
@@ -81,19 +86,19 @@ pub(super) fn try_settle(node: &Node, outstanding: &mut Outstanding) -> bool {
 }
 
 /// Waits until the conditions of all replies in `out` are met, and corrects the replies.
-pub async fn wait(outstanding: Outstanding, node: &Arc<Node>, origin: &Origin, out: &mut Vec<u8>) {
-    let edits = corrections(outstanding, node, origin, out.len()).await;
+pub async fn wait(mut outstanding: Outstanding, node: &Arc<Node>, origin: &Origin, out: &mut Vec<u8>) {
+    let edits = corrections(&mut outstanding, node, origin, out.len()).await;
     apply(edits, out);
 }
 
 /// The same for replies that end at these offsets, which are corrected too.
 pub async fn wait_each(
-    outstanding: Outstanding,
+    mut outstanding: Outstanding,
     node: &Arc<Node>,
     origin: &Origin,
     (out, ends): (&mut Vec<u8>, &mut Vec<usize>),
 ) {
-    let edits = corrections(outstanding, node, origin, out.len()).await;
+    let edits = corrections(&mut outstanding, node, origin, out.len()).await;
     if !edits.is_empty() {
         let mut replies = Replies {
             bytes: std::mem::take(out),
@@ -106,13 +111,13 @@ pub async fn wait_each(
 
 /// Waits in the same way, and returns the corrections for replies of `written_bytes`.
 pub(super) async fn corrections(
-    mut outstanding: Outstanding,
+    outstanding: &mut Outstanding,
     node: &Arc<Node>,
     origin: &Origin,
     written_bytes: usize,
 ) -> Vec<Edit> {
     let delivery = Delivery::AtOnce;
-    let (edits, _) = complete(&mut outstanding, node, origin, written_bytes, delivery).await;
+    let (edits, _) = complete(outstanding, node, origin, written_bytes, delivery).await;
     edits
 }
 
@@ -126,10 +131,14 @@ async fn complete(
 ) -> (Vec<Edit>, Option<Box<Remainder>>) {
     batching::send_all(node, outstanding);
     let local = outstanding.barrier.local();
-    local.reached(node.engine.log()).await;
+    if !local.is_reached(node.engine.log()) {
+        local.reached(node.engine.log()).await;
+        outstanding.timer.lap(node, Phase::Disk);
+    }
     let Some(replication) = node.replication() else {
         if let Some(mut served) = outstanding.woken.take() {
             let _ = timeout(time_limit(node, 0), served.changed()).await;
+            outstanding.timer.lap(node, Phase::Disk);
         }
         return (Vec::new(), None);
     };
@@ -154,19 +163,28 @@ async fn complete(
             ))
             .await;
         }
+        outstanding.timer.lap(node, Phase::Quorum);
     }
     edits.reserve(forwarded);
     let mut collected = Collected::new(node, origin, written_bytes, delivery);
     let next = collector
         .collect((node, origin), &mut deadline, &mut collected, &mut edits)
         .await;
+    if forwarded > 0 {
+        outstanding.timer.lap(node, Phase::Forwarding);
+    }
     // A finished collector frees its ids before the other waits.
     let (answered, paused) = (collector.answered, next.map(|at| (collector, at)));
     await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+    time_replicas(outstanding, node);
+    let awaits_others = outstanding.messages.are_awaited || outstanding.woken.is_some();
     outstanding.messages.complete(node, answered).await;
     if let Some(mut served) = outstanding.woken.take() {
         // Their node may be frozen, and this reply must still be in time.
         let _ = timeout(time_limit(node, 0) / 10, served.changed()).await;
+    }
+    if awaits_others {
+        outstanding.timer.lap(node, Phase::Forwarding);
     }
     collected.budget.enforce(node, &origin.client);
     let messages = std::mem::take(&mut outstanding.messages);
@@ -192,7 +210,28 @@ pub async fn wait_for_quorum(
         apply(edits, out);
         outstanding.messages.complete(node, 0).await;
     }
+    match outstanding.barrier.conditions().is_empty() {
+        // Only messages were awaited.
+        true => outstanding.timer.lap(node, Phase::Forwarding),
+        false => time_replicas(outstanding, node),
+    }
     outstanding.clear();
+}
+
+/// Ends the phase of a wait for replicas. If they have to sync, it counts for the disk until this node's own sync has ended.
+fn time_replicas(outstanding: &mut Outstanding, node: &Node) {
+    let (conditions, timer) = (outstanding.barrier.conditions(), &mut outstanding.timer);
+    if conditions.is_empty() || !timer.is_running() {
+        return;
+    }
+    let log = node.engine.log();
+    let is_always = log.durability() == Durability::Always;
+    let synced = (conditions.iter()).filter(|it| is_always || it.quorum.terms.synced);
+    let end = synced.map(|it| it.offset).max();
+    match end.and_then(|end| log.synced_for(end)) {
+        Some(after_sync) => timer.lap_both(node, Phase::Disk, (Phase::Quorum, after_sync)),
+        None => timer.lap(node, Phase::Quorum),
+    }
 }
 
 /// Replaces the replies of writes with errors unless replicas acknowledge them in time.

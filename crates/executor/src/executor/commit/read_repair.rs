@@ -50,7 +50,7 @@ pub(super) async fn verify(
         let Some(quorum) = concerned.first().map(|key| key.quorum) else {
             continue;
         };
-        let mut session = Session::of(origin.clone());
+        let mut session = Session::for_part(origin.clone());
         session.origin.consistency.read = Some(topology::Quorum::Count(1));
         let reply = Box::pin(execute_one(node, &mut session, &read.request)).await;
         let names = Vec::from_iter(

@@ -149,7 +149,7 @@ async fn execute_split(
     let replies: Arc<Mutex<Budget>> = Arc::new(Mutex::new(Budget::new(limit)));
     let mut tasks = JoinSet::new();
     for (index, part) in split.requests.drain(..).enumerate() {
-        let (node, mut session) = (node.clone(), Session::of(origin.clone()));
+        let (node, mut session) = (node.clone(), Session::for_part(origin.clone()));
         session.request.operation.clone_from(&operation);
         let replies = replies.clone();
         tasks.spawn(async move {
@@ -395,7 +395,7 @@ async fn execute_on(
     peer: &Peer,
     partitions: Option<&[PartitionId]>,
 ) -> Option<Reply> {
-    let mut session = Session::of(origin.clone());
+    let mut session = Session::for_part(origin.clone());
     let spared = pass.map(|pass| pass.spared.clone()).unwrap_or_default();
     if peer.index == 0 {
         session.request.spared = spared;

@@ -169,6 +169,13 @@ impl Session {
         }
     }
 
+    /// Like [`Session::of`], for a request that the statistics, the slow log and the monitors of this node know already.
+    pub(crate) fn for_part(origin: Origin) -> Self {
+        let mut session = Session::of(origin);
+        session.outstanding.is_part = true;
+        session
+    }
+
     /// `RESET`: returns to the state of a new connection. Like Redis, keeps the name and version of the client library.
     pub fn reset(&mut self) {
         self.origin.database = DatabaseId(0);

@@ -211,7 +211,7 @@ pub(crate) fn is_unit_request(request: Request<'_>) -> bool {
 impl Session {
     /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
     pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
-        let mut session = Session::of(origin.clone());
+        let mut session = Session::for_part(origin.clone());
         session.origin.internal |= is_unit_request(request);
         session
     }

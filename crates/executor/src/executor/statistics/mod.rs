@@ -14,12 +14,13 @@ use super::batch::Batch;
 use super::reply::error_line;
 use super::session::multi::is_unit_request;
 use super::session::{Origin, Session};
-use super::spec::{CommandSpec, Flags, Handler};
+use super::spec::{Categories, CommandSpec, Flags, Handler};
 use super::table::{self, Command};
 use super::{Deferred, reply_limit};
 use crate::config::Config;
 use crate::executor::admission::resources::record_bytes;
 use crate::node::clients::{Charge, Client};
+use crate::node::request_latency::Phase;
 use crate::node::slowlog::{PackedArguments, shorten};
 use crate::node::{Node, latency, monitor};
 pub use redaction::redacted;
@@ -37,12 +38,16 @@ pub fn finish(
     batch: &mut Batch,
     reply_bytes: usize,
 ) {
-    let nanoseconds = keep(node, session, command, request, batch);
-    let (server, call) = ((node, &*batch.config), (command.spec, request));
-    load::note_sizes(server, &session.origin, call, Some(reply_bytes));
+    let (nanoseconds, call) = (lap(node, batch), (command.spec, request));
     if load::is_load_counted(node, &batch.config) {
-        load::count_load(server, call, nanoseconds, reply_bytes);
+        load::count_load((node, &batch.config), call, nanoseconds, reply_bytes);
     }
+    if session.outstanding.is_part {
+        return;
+    }
+    keep(node, session, (command, request), batch, nanoseconds);
+    let server = (node, &*batch.config);
+    load::note_sizes(server, &session.origin, call, Some(reply_bytes));
     let address = &session.origin.client.address;
     show_to_monitors(node, session, address, command.spec, request);
 }
@@ -55,7 +60,11 @@ pub fn finish_forwarded(
     request: Request<'_>,
     batch: &mut Batch,
 ) {
-    keep(node, session, command, request, batch);
+    let nanoseconds = lap(node, batch);
+    if session.outstanding.is_part {
+        return;
+    }
+    keep(node, session, (command, request), batch, nanoseconds);
     let call = (command.spec, request);
     load::note_sizes((node, &batch.config), &session.origin, call, None);
     let address = &session.origin.client.address;
@@ -102,7 +111,8 @@ pub(crate) fn finish_in_script(
     request: Request<'_>,
     batch: &mut Batch,
 ) {
-    keep(node, session, command, request, batch);
+    let nanoseconds = lap(node, batch);
+    keep(node, session, (command, request), batch, nanoseconds);
     show_to_monitors(node, session, SCRIPT, command.spec, request);
     if is_monitored(command.spec) {
         node.monitors.remote.show(&session.origin, || {
@@ -117,18 +127,23 @@ pub(crate) fn finish_in_script(
     }
 }
 
-/// Returns the duration of the command in nanoseconds.
+/// Returns the duration of the command that has just ended, in nanoseconds.
+#[inline(always)]
+fn lap(node: &Node, batch: &mut Batch) -> u64 {
+    let now = node.ticks.raw();
+    let began = std::mem::replace(&mut batch.ticks, now);
+    node.ticks.delta_as_nanos(began, now)
+}
+
 #[inline(always)]
 fn keep(
     node: &Node,
     session: &Session,
-    command: &Command,
-    request: Request<'_>,
+    (command, request): (&Command, Request<'_>),
     batch: &mut Batch,
-) -> u64 {
-    let now = node.ticks.raw();
-    let nanoseconds = node.ticks.delta_as_nanos(batch.ticks, now);
-    batch.ticks = now;
+    nanoseconds: u64,
+) {
+    batch.tally.internal += u64::from(command.spec.flags.contains(Flags::INTERNAL));
     batch
         .tally
         .call(&node.statistics, command.index, nanoseconds);
@@ -147,7 +162,6 @@ fn keep(
             arguments,
         );
     }
-    nanoseconds
 }
 
 /// Returns whether a command belongs in the slow log or the latency monitor.
@@ -217,7 +231,10 @@ fn show_to_monitors(
 #[doc(hidden)]
 #[inline]
 pub fn show_script(node: &Node, session: &Session, spec: &CommandSpec, request: Request<'_>) {
-    if matches!(spec.handler, Handler::Script(_)) && node.monitors.any() {
+    if matches!(spec.handler, Handler::Script(_))
+        && node.monitors.any()
+        && !session.outstanding.is_part
+    {
         show(node, session, &session.origin.client.address, spec, request);
     }
 }
@@ -244,6 +261,10 @@ pub struct Pending {
     /// commands that never wait for data.
     worked: Option<u64>,
     withheld: bool,
+    /// Whether the command is counted as a part of another request.
+    is_part: bool,
+    /// See [`Pending::phase`].
+    phase: Option<Phase>,
     /// Whether a large reply enters `COMMANDLOG`.
     is_logged: bool,
     /// The request, if the load of its keys is to be counted.
@@ -263,11 +284,15 @@ impl Pending {
         began: u64,
         withheld: bool,
     ) -> Self {
-        let address = &session.origin.client.address;
-        show_to_monitors(node, session, address, command.spec, request);
-        let call = (command.spec, request);
-        load::note_sizes((node, &node.config.load()), &session.origin, call, None);
+        let is_part = session.outstanding.is_part;
+        if !is_part {
+            let address = &session.origin.client.address;
+            show_to_monitors(node, session, address, command.spec, request);
+            let call = (command.spec, request);
+            load::note_sizes((node, &node.config.load()), &session.origin, call, None);
+        }
         let waits = command.spec.flags.contains(Flags::BLOCKING);
+        let is_asked_for = waits || command.spec.categories.contains(Categories::CONNECTION);
         let worked = waits.then(|| node.ticks.delta_as_nanos(began, node.ticks.raw()));
         let kept = if waits { record_bytes(request) } else { 0 };
         Pending {
@@ -278,6 +303,8 @@ impl Pending {
             began,
             worked,
             withheld,
+            is_part,
+            phase: (!is_asked_for).then_some(Phase::Forwarding),
             is_logged: load::is_logged(&session.origin, command.spec),
             counted: None,
             _memory: (kept > SMALL_BYTES)
@@ -295,7 +322,15 @@ impl Pending {
         if load::is_load_counted(node, &batch.config) {
             self.counted = Some(Box::new(request.into()));
         }
+        self.phase = self.phase.and(Some(Phase::Execution));
         self
+    }
+
+    /// Returns the phase that the wait for the reply belongs to; `None` if the client has asked for it, as with `BLPOP`
+    /// and `WAIT`.
+    #[doc(hidden)]
+    pub fn phase(&self) -> Option<Phase> {
+        self.phase
     }
 
     /// Returns whether the command waits for data. It must not be served if its client disconnects meanwhile.
@@ -310,34 +345,44 @@ impl Pending {
     }
 
     /// Waits for the encoded reply, and records the command. Returns nothing if the reply is withheld.
-    pub async fn wait(self, node: &Node) -> Vec<u8> {
-        let reply = self.reply.await;
+    pub async fn wait(mut self, node: &Node) -> Vec<u8> {
+        // The future ends here, before its command is recorded.
+        let reply = std::mem::replace(&mut self.reply, Box::pin(std::future::pending())).await;
+        let config = node.config.load_full();
+        if reply == reply_limit::TOO_LARGE {
+            reply_limit::enforce(node, &self.client);
+        }
+        if let Some(request) = &self.counted {
+            let call = (self.command.spec, request.request());
+            load::count_load((node, &config), call, self.worked.unwrap_or(0), reply.len());
+        }
+        if !self.is_part {
+            self.record(node, &config, &reply);
+        }
+        if self.withheld { Vec::new() } else { reply }
+    }
+
+    fn record(&self, node: &Node, config: &Config, reply: &[u8]) {
         let since_begin = || node.ticks.delta_as_nanos(self.began, node.ticks.raw());
         let nanoseconds = self.worked.unwrap_or_else(since_begin);
+        let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
         let counters = node.statistics.command(self.command.index);
         counters.calls.fetch_add(1, Relaxed);
         counters.nanoseconds.fetch_add(nanoseconds, Relaxed);
-        node.statistics.commands_processed.fetch_add(1, Relaxed);
-        if let Some(line) = error_line(&reply) {
+        if !spec.flags.contains(Flags::INTERNAL) {
+            node.statistics.commands_processed.fetch_add(1, Relaxed);
+        }
+        if let Some(line) = error_line(reply) {
             counters.failed.fetch_add(1, Relaxed);
             node.statistics.count_error(&String::from_utf8_lossy(line));
-            if reply == reply_limit::TOO_LARGE {
-                reply_limit::enforce(node, &self.client);
-            }
         }
-        let config = node.config.load_full();
         if config.latency_tracking {
             counters.durations.record(nanoseconds);
         }
-        let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
-        if self.is_logged && load::is_large_reply(&config, reply.len()) {
+        if self.is_logged && load::is_large_reply(config, reply.len()) {
             load::note_large_reply(node, &self.client, self.arguments.unpack(), reply.len());
         }
-        if let Some(request) = &self.counted {
-            let (call, worked) = ((spec, request.request()), self.worked.unwrap_or(0));
-            load::count_load((node, &config), call, worked, reply.len());
-        }
-        if is_slow(&config, spec, microseconds) {
+        if is_slow(config, spec, microseconds) {
             let arguments = || self.arguments.unpack();
             note_slow(
                 node,
@@ -348,6 +393,5 @@ impl Pending {
                 arguments,
             );
         }
-        if self.withheld { Vec::new() } else { reply }
     }
 }

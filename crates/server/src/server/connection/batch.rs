@@ -16,6 +16,7 @@ use crate::executor::pipeline::{FrontEnd, Next, Requests};
 use crate::executor::prefetch::Prepared;
 use crate::executor::session::{ReplyMode, Session};
 use crate::node::long_commands::Needs;
+use crate::node::request_latency::Phase;
 use crate::server::buffers;
 use crate::server::window::{AHEAD_BYTES, Window};
 
@@ -45,7 +46,9 @@ impl<S: Stream> Connection<S> {
         self.take_messages();
         self.flush_at = self.output.unsent() + FLUSH_BYTES;
         self.show_buffers();
+        self.session.outstanding.timer.resume(batch.ticks);
         let progress = self.execute_windows(&mut batch);
+        (self.session.outstanding.timer).lap_at(&self.node, Phase::Execution, batch.ticks);
         batching::send_all(&self.node, &mut self.session.outstanding);
         batch.tally.flush(&self.node.statistics);
         self.session.publish(batch.moment.now_ms);
@@ -125,6 +128,7 @@ impl<S: Stream> Connection<S> {
             requests.extend(window.requests(indices.clone(), &self.scanner, &self.input));
             Context::new(&self.node, &mut self.session, out, batch).run(&requests, &mut resp)
         };
+        self.session.outstanding.timer.count(done);
         let next = indices.start + done;
         self.input.advance(window.bytes(indices.start..next));
         self.take_messages();

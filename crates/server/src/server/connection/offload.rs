@@ -17,6 +17,7 @@ use crate::executor::session::Session;
 use crate::executor::statistics::Pending;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
+use crate::node::request_latency::Phase;
 
 impl<S: Stream> Connection<S> {
     /// Executes the request at the start of the input on another thread.
@@ -46,6 +47,7 @@ impl<S: Stream> Connection<S> {
         let deferred = retry(&node, &mut long, Thread::Offloaded(needs)).await?;
         drop((long, memory));
         self.session.outstanding.loads.unpin();
+        (self.session.outstanding.timer).count(usize::from(deferred.is_none()));
         self.suspend(deferred.map_or(Outcome::Replied, Outcome::Deferred))
             .await
     }
@@ -68,6 +70,7 @@ impl<S: Stream> Retry for Long<'_, S> {
         };
         let (connection, request) = (&mut *self.connection, self.request.clone());
         connection.incomplete = true;
+        connection.resume_timer();
         connection.session.origin.client.details.lock().is_busy = true;
         let outcome = run_aside(
             node,
@@ -80,6 +83,7 @@ impl<S: Stream> Retry for Long<'_, S> {
             Err(error) => return Ok(Err(io::Error::other(error).into())),
         };
         connection.incomplete = false;
+        connection.lap(Phase::Execution);
         connection.pin_segment();
         connection.session.origin.client.details.lock().is_busy = false;
         connection.track_watches();

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::{Connection, End, Stream};
 use crate::executor::commit::Remainder;
+use crate::node::request_latency::Phase;
 
 /// Time that a client has for a part while the remainder holds request ids.
 const IDS_HELD_FOR: Duration = Duration::from_secs(1);
@@ -32,10 +33,10 @@ impl<S: Stream> Connection<S> {
                 .await?;
             self.session.set_blocked(false);
             self.begin_part();
-            match remainder
-                .resume(&node, &origin, &mut self.output.bytes, room)
-                .await
-            {
+            self.resume_timer();
+            let rest = (remainder.resume(&node, &origin, &mut self.output.bytes, room)).await;
+            self.lap(Phase::Forwarding);
+            match rest {
                 Some(next) => remainder = next,
                 None => return Ok(()),
             }

@@ -103,7 +103,7 @@ impl Call {
             return errors(&refusal.into(), count);
         }
         let owned = Vec::from_iter(requests.into_iter().map(|it| OwnedRequest::new(&it)));
-        let pipeline = Pipeline::new(owned).with_ids(&ids.ids);
+        let pipeline = Pipeline::new(owned).timed().with_ids(&ids.ids);
         let pipeline = pipeline.in_turn(self.turn).counted_in(self.replies);
         let replies = execute(node, &mut session, pipeline).await.into_bytes();
         match replies.len() + HEAD_BYTES > self.body_limit {
