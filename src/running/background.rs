@@ -139,6 +139,7 @@ pub async fn sample(node: Arc<Node>) {
         if polls.is_due(&node) {
             node.note_memory(node.used_memory());
         }
+        node.audit.report_dropped();
         node.hot_keys.stop_if_due(node.now_ms());
         routes.sample(
             node.replication().map(|it| &**it),

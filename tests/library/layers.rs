@@ -44,6 +44,7 @@ const LAYERS: &[&str] = &[
     "version",
     "cluster_version",
     "redis_version",
+    "audit",
     "compaction",
     "events",
     "allocator",

@@ -10,6 +10,8 @@ pub mod allocator;
 #[doc(hidden)]
 pub mod aside;
 #[doc(hidden)]
+pub mod audit;
+#[doc(hidden)]
 pub mod clock;
 #[doc(hidden)]
 pub mod cluster_version;

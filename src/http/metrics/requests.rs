@@ -8,7 +8,8 @@ use super::exposition::{Exposition, Family, Kind};
 /// Writes these metrics.
 pub fn write(node: &Node, out: &mut Exposition) {
     let latency = &node.statistics.request_latency;
-    let help = "Time from the request of a client of this node until its reply is ready to be sent.";
+    let help =
+        "Time from the request of a client of this node until its reply is ready to be sent.";
     let mut family = out.family(Kind::Histogram, "coterie_request_duration_seconds", help);
     histogram(&mut family, &[], &latency.total());
     let help = "Time that a request has spent in a phase, if it had that phase.";

@@ -1,5 +1,6 @@
-//! Metrics about the process: what it is, its limits, its slow log.
+//! Metrics about the process: what it is, its limits, its slow log and its audit log.
 
+use coterie_base::audit::{self, Counts};
 use coterie_commands::commands::report::{Topic, without_data};
 use coterie_executor::node::Node;
 
@@ -33,6 +34,20 @@ pub fn write(node: &Node, out: &mut Exposition) {
     out.gauge("redis_slowlog_length", "Entries of the slow log.", node.slow_log.len());
     out.gauge("redis_slowlog_last_id", "Id of the newest entry of the slow log.", id);
     out.gauge("redis_last_slow_execution_duration_seconds", "Duration of the newest command in the slow log.", microseconds as f64 / 1e6);
+    audit_events(node, out, ("coterie_audit_events_total", "Events of the audit log, including dropped ones."), |it| it.all);
+    audit_events(node, out, ("coterie_audit_events_dropped_total", "Events beyond the rate limit of the audit log."), |it| it.dropped);
+}
+
+fn audit_events(
+    node: &Node,
+    out: &mut Exposition,
+    (name, help): (&'static str, &str),
+    read: fn(Counts) -> u64,
+) {
+    let mut family = out.family(Kind::Counter, name, help);
+    for kind in audit::Kind::ALL {
+        family.sample(&[("kind", kind.name())], read(node.audit.counts(kind)));
+    }
 }
 
 fn identity(node: &Node, out: &mut Exposition) {

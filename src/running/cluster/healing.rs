@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::aside::aside;
+use coterie_base::audit::{Event, Kind};
 use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
 use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
@@ -165,7 +166,9 @@ impl ClusterNode {
             }
             Remedy::Propose(change) => {
                 let agreed = self.topology.propose(change.clone()).await;
-                agreed.inspect(|_| log(&change)).is_ok()
+                agreed
+                    .inspect(|_| self.node().audit.record(event_of(&change)))
+                    .is_ok()
             }
         }
     }
@@ -193,18 +196,22 @@ impl ClusterNode {
     }
 }
 
-fn log(change: &Change) {
-    match change {
-        Change::Replace { old, new } => {
-            tracing::warn!(%old, %new, "a node has come back empty or with another volume, and is refilled")
-        }
-        Change::Drain { node } => {
-            tracing::warn!(%node, "a node has stayed down, so its partitions move to others")
-        }
-        Change::Resume { node } => tracing::info!(%node, "a node has returned, and is used again"),
-        Change::RemoveMember { node } => {
-            tracing::info!(%node, "removed a member that has been replaced")
-        }
-        other => debug_assert!(false, "{other:?} is no remedy"),
-    }
+fn event_of(change: &Change) -> Event {
+    let (action, reason) = match change {
+        Change::Replace { old, new } => (
+            format!("refills node {new}, which replaces {old}"),
+            "a node has come back empty or with another volume",
+        ),
+        Change::Drain { node } => (
+            format!("moves the partitions of node {node} to others"),
+            "it has stayed down",
+        ),
+        Change::Resume { node } => (format!("uses node {node} again"), "it has returned"),
+        Change::RemoveMember { node } => (format!("removed node {node}"), "it has been replaced"),
+        other => (
+            format!("made the change {other:?}"),
+            "the cluster needed it",
+        ),
+    };
+    Event::new(Kind::Cluster, format!("healing {action}")).because(reason)
 }

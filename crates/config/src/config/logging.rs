@@ -188,7 +188,8 @@ fn subscriber(
 
 /// Returns the filter of a level: libraries log one level less than Coterie's own code. `openraft` logs an error for
 /// every message that an unreachable node does not answer, so it is turned off at the normal levels, except for errors
-/// of its storage; that a node is down is logged elsewhere.
+/// of its storage; that a node is down is logged elsewhere. No level hides audit events, or a client could
+/// cover its tracks.
 fn directives(level: LogLevel) -> &'static str {
     match level {
         LogLevel::Debug => "debug,coterie=trace,coterie_protocol=trace",
@@ -197,7 +198,7 @@ fn directives(level: LogLevel) -> &'static str {
             "warn,openraft=off,openraft::storage=error,coterie=info,coterie_protocol=info"
         }
         LogLevel::Warning => {
-            "error,openraft=off,openraft::storage=error,coterie=warn,coterie_protocol=warn"
+            "error,openraft=off,openraft::storage=error,coterie=warn,coterie_protocol=warn,coterie::audit=info"
         }
     }
 }

@@ -283,12 +283,19 @@ impl<'c> Context<'c> {
         is_unlogged: bool,
     ) {
         let ((command, request), reply) = (call, start..self.out.len());
-        let (session, batch, bytes) = (&mut *self.session, &mut *self.batch, reply.end - start);
+        let (session, batch) = (&mut *self.session, &mut *self.batch);
         match here {
             Some((id, _)) if is_unlogged => hold_write(&mut session.outstanding, *id, reply),
             _ => hold_reply(session, batch, here, (command.spec, request), reply),
         }
-        statistics::finish(self.node, session, command, request, batch, bytes);
+        statistics::finish(
+            self.node,
+            session,
+            command,
+            request,
+            batch,
+            &self.out[start..],
+        );
     }
 
     #[inline]

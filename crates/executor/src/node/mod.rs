@@ -62,6 +62,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::lock::Mutex;
 use arc_swap::ArcSwap;
+use coterie_base::audit::AuditLog;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::sync::watch;
 
@@ -181,6 +182,8 @@ pub struct Node {
     pub slot_loads: load::SlotLoads,
     /// `LATENCY`.
     pub latency: LatencyMonitor,
+    #[doc(hidden)]
+    pub audit: Arc<AuditLog>,
     /// Clock that measures the durations of commands.
     pub ticks: quanta::Clock,
     /// `INFO`'s `run_id`: 40 hexadecimal digits, new at each start.
@@ -289,6 +292,7 @@ impl Node {
             hot_keys: load::HotKeys::default(),
             slot_loads: load::SlotLoads::default(),
             latency: LatencyMonitor::default(),
+            audit: Arc::new(AuditLog::new(clock.clone())),
             ticks: quanta::Clock::new(),
             run_id,
             started_ms: clock.now_ms(),
@@ -333,6 +337,9 @@ impl Node {
     /// Makes the node part of a cluster: from then on it replicates what it executes. Called once, before clients are
     /// accepted. `replication` is `None` if the node was removed from its cluster.
     pub fn enter_cluster(&self, cluster: Arc<dyn Cluster>, replication: Option<Arc<Replication>>) {
+        if let Some(replication) = &replication {
+            replication.audit_in(self.audit.clone());
+        }
         let place = ClusterPlace {
             cluster,
             replication,

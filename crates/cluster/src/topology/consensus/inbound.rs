@@ -65,7 +65,8 @@ async fn admit(core: &Core, request: JoinRequest) -> Result<Joined, JoinError> {
     let before = core.published.current();
     let change = admission(core, &before, &request)?;
     propose(core, change).await?;
-    let node = request.node;
+    let (node, address) = (request.node, request.description.address);
+    tracing::info!(%node, %address, "admitted a node to the cluster");
     if let Some(member) = before.members.get(&node) {
         // It is not known which versions the node assigned in its previous run. With a new actor,
         // none of them can be assigned again.

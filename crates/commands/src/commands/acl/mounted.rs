@@ -13,6 +13,8 @@ use coterie_config::acl::file::Users;
 use coterie_config::config::Config;
 use coterie_executor::node::Node;
 
+use coterie_base::audit::{Event, Kind};
+
 use super::configured_users;
 use crate::commands::config::edits;
 
@@ -109,7 +111,8 @@ fn reload(node: &Node) -> Result<(), String> {
     }
     if next.users != base.users {
         edits::note_files(node, next, None);
-        tracing::info!("the users were reloaded");
+        let event = Event::new(Kind::Users, "the users were reloaded");
+        node.audit.record(event.because("their files have changed"));
     }
     Ok(())
 }

@@ -18,6 +18,8 @@ use coterie_feeds::regions::control;
 use coterie_protocol::internal::Capability;
 use xxhash_rust::xxh3::xxh3_64;
 
+use coterie_base::audit::{Event, Kind, printable};
+
 use super::agreed::entry_name;
 use super::history::{Digest, History};
 use super::item::{Item, Part, all_items, all_stated, by_user, merged};
@@ -176,10 +178,12 @@ pub async fn report(node: &Node) -> CommandResult {
     let effective = agree_for_node(node, |node| check_peers(node).map(|()| draft(node))).await?;
     if !effective.is_empty() {
         let names = Vec::from_iter(effective.iter().map(Item::to_string)).join(", ");
-        tracing::info!(
-            names,
-            "edits of this node's configuration have taken effect"
+        let event = Event::new(
+            Kind::Settings,
+            "edits of this node's configuration have taken effect",
         );
+        node.audit
+            .record(event.because(printable(names.split(' ').map(str::as_bytes))));
     }
     Ok(())
 }

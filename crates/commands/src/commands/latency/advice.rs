@@ -4,7 +4,9 @@ use std::fmt::Write;
 
 use crate::config::{Config, Durability};
 use crate::node::Node;
-use crate::node::latency::{COMMAND, DISK_WAIT, EXPIRE_CYCLE, Event, FAST_COMMAND, FORWARDING_WAIT, QUORUM_WAIT};
+use crate::node::latency::{
+    COMMAND, DISK_WAIT, EXPIRE_CYCLE, Event, FAST_COMMAND, FORWARDING_WAIT, QUORUM_WAIT,
+};
 
 /// Returns the report as readable text.
 pub fn advice(node: &Node) -> String {

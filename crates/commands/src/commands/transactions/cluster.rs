@@ -432,7 +432,7 @@ fn execute_here(
             write_error(node, session.origin.resp, &error, &mut out);
         }
     }
-    finish(node, session, command, request, batch, out.len());
+    finish(node, session, command, request, batch, &out);
     Part::Here(replies.admit(out))
 }
 

@@ -182,6 +182,7 @@ pub fn log_in(
         ..entry(node, session, request, context(session))
     };
     keep(node, entry);
+    crate::executor::statistics::audit::failed_login(node, session, name);
     Err(WRONG_PASSWORD)
 }
 

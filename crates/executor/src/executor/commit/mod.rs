@@ -86,7 +86,12 @@ pub(super) fn try_settle(node: &Node, outstanding: &mut Outstanding) -> bool {
 }
 
 /// Waits until the conditions of all replies in `out` are met, and corrects the replies.
-pub async fn wait(mut outstanding: Outstanding, node: &Arc<Node>, origin: &Origin, out: &mut Vec<u8>) {
+pub async fn wait(
+    mut outstanding: Outstanding,
+    node: &Arc<Node>,
+    origin: &Origin,
+    out: &mut Vec<u8>,
+) {
     let edits = corrections(&mut outstanding, node, origin, out.len()).await;
     apply(edits, out);
 }

@@ -1,5 +1,6 @@
-//! Records executed commands: counters, latency histograms, slow log, latency monitor, `MONITOR`.
+//! Records executed commands: counters, latency histograms, slow log, latency monitor, `MONITOR`, audit log.
 
+pub mod audit;
 pub(crate) mod load;
 mod redaction;
 
@@ -23,6 +24,7 @@ use crate::node::clients::{Charge, Client};
 use crate::node::request_latency::Phase;
 use crate::node::slowlog::{PackedArguments, shorten};
 use crate::node::{Node, latency, monitor};
+use audit::{Audited, Caller};
 pub use redaction::redacted;
 
 /// Address that `MONITOR` shows for commands called by scripts.
@@ -36,9 +38,10 @@ pub fn finish(
     command: &Command,
     request: Request<'_>,
     batch: &mut Batch,
-    reply_bytes: usize,
+    reply: &[u8],
 ) {
     let (nanoseconds, call) = (lap(node, batch), (command.spec, request));
+    let reply_bytes = reply.len();
     if load::is_load_counted(node, &batch.config) {
         load::count_load((node, &batch.config), call, nanoseconds, reply_bytes);
     }
@@ -48,6 +51,9 @@ pub fn finish(
     keep(node, session, (command, request), batch, nanoseconds);
     let server = (node, &*batch.config);
     load::note_sizes(server, &session.origin, call, Some(reply_bytes));
+    if let Some(audited) = Audited::of(node, session, call, Caller::Client) {
+        audited.ends_with(reply);
+    }
     let address = &session.origin.client.address;
     show_to_monitors(node, session, address, command.spec, request);
 }
@@ -67,6 +73,7 @@ pub fn finish_forwarded(
     keep(node, session, (command, request), batch, nanoseconds);
     let call = (command.spec, request);
     load::note_sizes((node, &batch.config), &session.origin, call, None);
+    drop(Audited::of(node, session, call, Caller::Client));
     let address = &session.origin.client.address;
     show_to_monitors(node, session, address, command.spec, request);
 }
@@ -110,9 +117,13 @@ pub(crate) fn finish_in_script(
     command: &Command,
     request: Request<'_>,
     batch: &mut Batch,
+    reply: &[u8],
 ) {
     let nanoseconds = lap(node, batch);
     keep(node, session, (command, request), batch, nanoseconds);
+    if let Some(audited) = Audited::of(node, session, (command.spec, request), Caller::Script) {
+        audited.ends_with(reply);
+    }
     show_to_monitors(node, session, SCRIPT, command.spec, request);
     if is_monitored(command.spec) {
         node.monitors.remote.show(&session.origin, || {
@@ -269,6 +280,7 @@ pub struct Pending {
     is_logged: bool,
     /// The request, if the load of its keys is to be counted.
     counted: Option<Box<OwnedRequest>>,
+    audited: Option<Box<Audited>>,
     /// The copies of a large request and its keys, while it waits for data.
     _memory: Option<Box<Charge>>,
 }
@@ -307,6 +319,7 @@ impl Pending {
             phase: (!is_asked_for).then_some(Phase::Forwarding),
             is_logged: load::is_logged(&session.origin, command.spec),
             counted: None,
+            audited: Audited::of(node, session, (command.spec, request), Caller::Client),
             _memory: (kept > SMALL_BYTES)
                 .then(|| Box::new(Charge::for_state(&session.origin.client, kept))),
         }
@@ -358,6 +371,9 @@ impl Pending {
         }
         if !self.is_part {
             self.record(node, &config, &reply);
+        }
+        if let Some(audited) = self.audited {
+            audited.ends_with(&reply);
         }
         if self.withheld { Vec::new() } else { reply }
     }

@@ -319,20 +319,19 @@ impl Replication {
         );
         let group = self.group_choice(&claims);
         let mut won = Vec::new();
-        for (partition, term, _) in terms {
+        for (partition, term, released) in terms {
             let choice = group.unwrap_or_else(|| self.partition_choice(partition, &claims));
             let told = claims.entry(partition).or_default();
             // The start also brings what those replicas lack whose promises are still under way.
             told.extend(earlier.remove(&partition).unwrap_or_default());
             if let Choice::Best(OWN, _) = choice {
-                won.push((
-                    term,
-                    Takeover {
-                        partition,
-                        after: own_position(told),
-                        behind: behind(told),
-                    },
-                ));
+                let takeover = Takeover {
+                    partition,
+                    after: own_position(told),
+                    behind: behind(told),
+                };
+                let succession = self.succession(partition, (takeover.after.term, released));
+                won.push((term, (takeover, succession)));
             }
         }
         tracing::debug!(count = won.len(), "won the election for partitions");

@@ -71,6 +71,12 @@ pub(super) struct Symptoms {
     pub spared_below: AtomicU64,
 }
 
+impl Symptoms {
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
+    }
+}
+
 impl Replication {
     /// Finds out how this node is.
     pub(super) fn examine(&self) -> Health {
@@ -87,7 +93,7 @@ impl Replication {
             }
         }
         health.bytes_per_partition = symptoms.bytes_per_partition.load(Ordering::Relaxed);
-        let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
+        let is_leaving = round_trip.is_none() || symptoms.is_stopping();
         let is_slow = self.engine.log().is_slow();
         let is_full = self.lacks_room()
             || !self.engine.log().can_grow()

@@ -12,6 +12,7 @@
 //! | `elections` | finds a leader for partitions without one |
 //! | `prepare` | syncs logs and lets followers catch up ahead of an election |
 //! | `starts` | begins the terms that this node has won |
+//! | `changes` | tells the audit log of changes of leader |
 //! | `group` | one leader for all partitions |
 //! | `lacking` | in which partitions a peer does not count |
 //! | `apart` | tells leaders of copies that stay apart |
@@ -34,6 +35,7 @@
 mod apart;
 mod batches;
 pub mod catching_up;
+mod changes;
 mod committed;
 #[doc(hidden)]
 pub mod early_replies;
@@ -97,6 +99,7 @@ pub struct Ordered {
     /// The leader of each partition.
     pub leaders: Leaders,
     elections: Elections,
+    changes: changes::LeaderChanges,
     /// The last grouped term that this node has dissolved.
     dissolved: AtomicU64,
     leases: Leases,
@@ -120,6 +123,7 @@ impl Ordered {
         Ordered {
             leaders: Leaders::new(partitions),
             elections: Elections::default(),
+            changes: Default::default(),
             dissolved: AtomicU64::new(0),
             leases: Leases::new(lease_limit::recover(directory)),
             symptoms: Symptoms::default(),

@@ -272,6 +272,7 @@ impl Replication {
         if !next.is_empty() {
             let partitions = vacancies(&next);
             self.tell(to, &Ask::Lead { partitions });
+            self.report_handover(to, &next);
         }
     }
 

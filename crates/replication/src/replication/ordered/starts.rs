@@ -6,6 +6,7 @@ use std::time::Duration;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
+use super::changes::Succession;
 use super::wire::Ask;
 use crate::engine::Takeover;
 use crate::order::Term;
@@ -19,7 +20,12 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 impl Replication {
     /// Begins to lead one partition, or all of them in a grouped term.
-    pub(super) fn begin_term(self: &Arc<Self>, term: Term, won: Vec<Takeover>) {
+    pub(super) fn begin_term(
+        self: &Arc<Self>,
+        term: Term,
+        won: Vec<(Takeover, Option<Succession>)>,
+    ) {
+        let (won, successions): (Vec<_>, Vec<_>) = won.into_iter().unzip();
         let (leaders, peers) = (&self.ordered.leaders, self.peers.all());
         let partitions = || won.iter().map(|it| it.partition);
         // A later term may have begun while the promises came in. Its leader tells of it only once.
@@ -44,11 +50,19 @@ impl Replication {
         };
         partitions().for_each(|id| leaders.begun(id, end));
         peers.iter().skip(1).for_each(|peer| peer.notify());
-        tokio::spawn(self.clone().answer_when_started(term, won, end));
+        tokio::spawn(
+            self.clone()
+                .answer_when_started(term, (won, successions), end),
+        );
     }
 
     /// Begins to answer for partitions as soon as a majority has the start of their term (R4).
-    async fn answer_when_started(self: Arc<Self>, term: Term, won: Vec<Takeover>, end: LogOffset) {
+    async fn answer_when_started(
+        self: Arc<Self>,
+        term: Term,
+        (won, successions): (Vec<Takeover>, Vec<Option<Succession>>),
+        end: LogOffset,
+    ) {
         let mut barrier = Barrier::default();
         for it in &won {
             barrier.add_all(self.commit_of(it.partition, end).conditions());
@@ -82,6 +96,10 @@ impl Replication {
                 if !is_led() {
                     won.iter().for_each(|it| leaders.lost(it.partition));
                 }
+                successions
+                    .into_iter()
+                    .flatten()
+                    .for_each(|it| self.note_succession(it));
                 return self.tell_of_starts().await;
             }
             // Replicas that a move has left behind never acknowledge the start.
@@ -102,10 +120,10 @@ impl Replication {
         tokio::task::yield_now().await;
         let terms = std::mem::take(&mut *untold.lock());
         if !terms.is_empty() {
-            tracing::debug!(count = terms.len(), "began to serve partitions");
             self.ordered.leases.wanted.notify_one();
             self.tell_all(&Ask::Leading { terms });
         }
+        self.report_successions();
     }
 
     /// Returns what to tell of a partition that this node leads.

@@ -110,10 +110,11 @@ impl Unit<'_> {
             self.is_repeated(),
             self.handle(command.spec, request, limit, out),
         );
-        let finish = |node: &Node, session: &Session, batch: &mut Batch, bytes| match to_end {
+        let finish = |node: &Node, session: &Session, batch: &mut Batch, reply: &[u8]| match to_end
+        {
             _ if is_repeated => {}
-            Some(_) => finish_in_script(node, session, command, request, batch),
-            None => finish(node, session, command, request, batch, bytes),
+            Some(_) => finish_in_script(node, session, command, request, batch, reply),
+            None => finish(node, session, command, request, batch, reply),
         };
         let Unit {
             node,
@@ -134,7 +135,7 @@ impl Unit<'_> {
                 };
                 if let Some(reply) = now {
                     out.extend_from_slice(&reply);
-                    finish(node, session, batch, reply.len());
+                    finish(node, session, batch, &reply);
                     return Ok(());
                 }
                 let began = batch.ticks;
@@ -177,7 +178,7 @@ impl Unit<'_> {
         if command.spec.flags.contains(Flags::ADMIN) {
             batch.refresh_settings(node);
         }
-        finish(node, session, batch, out.len() - start);
+        finish(node, session, batch, &out[start..]);
         Ok(())
     }
 
@@ -231,11 +232,17 @@ impl Unit<'_> {
                 write_failure(self.node, command, self.session.origin.resp, &error, out);
             }
         }
-        let bytes = out.len() - start;
         // Its end has a number of its own, since an earlier attempt may have missed in the middle of it.
         self.commands = self.commands.saturating_add(1);
         if !self.is_repeated() {
-            finish(self.node, self.session, command, request, self.batch, bytes);
+            finish(
+                self.node,
+                self.session,
+                command,
+                request,
+                self.batch,
+                &out[start..],
+            );
         }
         Ok(())
     }
