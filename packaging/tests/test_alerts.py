@@ -28,6 +28,25 @@ HEALTHY: Samples = {
     "coterie_log_last_sync_duration_seconds": "0.01+0",
     "coterie_checkpoint_failures": "0+0",
     "coterie_backup_last_success_timestamp_seconds": "1+60",
+    "coterie_backup_log_bytes": "500+0",
+    "coterie_backup_log_max_bytes": "1000+0",
+    "coterie_disk_size_bytes": "1000000000000+0",
+    "coterie_disk_headroom_bytes": "50000000000+0",
+    "coterie_memory_anonymous_bytes": "500+0",
+    "coterie_cgroup_memory_limit_bytes": "0+0",
+    "redis_total_system_memory_bytes": "1000+0",
+    "coterie_working_memory_refusals_total": "3+0",
+    'coterie_tls_certificate_expires_in_seconds certificate="server"': "2000000+0",
+    'coterie_tls_certificate_expires_in_seconds certificate="ca"': "3000000+0",
+    "coterie_tls_certificate_problem": "0+0",
+    'coterie_audit_events_total kind="login"': "0+1",
+    'coterie_audit_events_total kind="flush"': "0+100",
+    'coterie_request_duration_seconds_bucket le="0.001"': "0+1000",
+    'coterie_request_duration_seconds_bucket le="2"': "0+1000",
+    'coterie_request_duration_seconds_bucket le="+Inf"': "0+1000",
+    "coterie_request_duration_seconds_count": "0+1000",
+    "coterie_disk_tier_disk_bytes": "950+0",
+    "coterie_disk_tier_max_bytes": "0+0",
     "redis_memory_used_bytes": "500+0",
     "redis_memory_max_bytes": "1000+0",
     'redis_instance_info maxmemory_policy="noeviction"': "1+0",
@@ -62,6 +81,16 @@ FAULTS: dict[str, Samples] = {
     "CoterieSlowSync": {"coterie_log_last_sync_duration_seconds": "1+0"},
     "CoterieCheckpointsFail": {"coterie_checkpoint_failures": "1+0"},
     "CoterieBackupTooOld": {"coterie_backup_last_success_timestamp_seconds": "1+0"},
+    "CoterieNoBackup": {"coterie_backup_last_success_timestamp_seconds": "0+0"},
+    "CoterieBackupLogNearLimit": {"coterie_backup_log_bytes": "950+0"},
+    "CoterieDiskFilling": {"coterie_disk_headroom_bytes": "50000000000-100000000"},
+    "CoterieMachineMemoryNearLimit": {"coterie_cgroup_memory_limit_bytes": "520+0"},
+    "CoterieWorkingMemoryFull": {"coterie_working_memory_refusals_total": "3+1"},
+    "CoterieCertificateExpires": {'coterie_tls_certificate_expires_in_seconds certificate="ca"': "2000000+0"},
+    "CoterieCertificateProblem": {"coterie_tls_certificate_problem": "1+0"},
+    "CoterieFailedLogins": {'coterie_audit_events_total kind="login"': "0+100"},
+    "CoterieSlowRequests": {'coterie_request_duration_seconds_bucket le="0.001"': "0+950"},
+    "CoterieDiskTierNearLimit": {"coterie_disk_tier_max_bytes": "1000+0"},
     "CoterieMemoryNearLimit": {"redis_memory_used_bytes": "950+0"},
     "CoterieClientsNearLimit": {"redis_connected_clients": "95+0"},
     "CoterieDamagedValues": {"coterie_disk_tier_damaged_keys": "1+0"},
@@ -99,7 +128,7 @@ def case(series: list[Object], *alerts: str, minutes: int = MINUTES) -> Object:
 def cases() -> list[Object]:
     found = [case(node("production", HEALTHY) + node("production", {"up": "0+0"}, job="another-program"))]
     for alert, fault in FAULTS.items():
-        minutes = 27 * 60 if alert == "CoterieBackupTooOld" else MINUTES
+        minutes = 27 * 60 if alert in ("CoterieBackupTooOld", "CoterieNoBackup") else MINUTES
         found.append(case(node("production", HEALTHY | fault, minutes), alert, minutes=minutes))
     until_failure = node("production", {name: values for name, values in HEALTHY.items() if name != "up"}, 10)
     found.append(case(until_failure + node("production", {"up": "0+0"}), "CoterieClusterDown", "CoterieNotScraped"))

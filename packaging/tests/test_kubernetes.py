@@ -243,6 +243,36 @@ class Mistakes(InNamespace):
             self.assertNotIn("repair", self.kubectl("get", "jobs,roles"))
 
 
+class Encryption(InNamespace):
+    def test_a_running_release_turns_tls_on(self) -> None:
+        certificates = cluster.folder / "later-certificates"
+        issue_certificate(certificates, "DNS:db.example")
+        self.create_secret("tls", {it: (certificates / it).read_text() for it in ("ca.crt", "tls.crt", "tls.key")})
+        tls = ssl.create_default_context(cafile=certificates / "ca.crt")
+        tls.check_hostname = False
+        tls.load_cert_chain(certificates / "tls.crt", certificates / "tls.key")
+        release: list[str | Path] = ["coterie", CHART, "--set=shutdownDelaySeconds=1,config.partitions=16", TIMEOUT]
+        encrypted = [*release, "--set=tls.existingSecret=tls"]
+        named = [*encrypted, "--set=tls.serverNames={db.example}"]
+
+        with self.step("install without TLS"):
+            self.helm("install", *release, "--wait")
+            self.start_writer(self.secret("coterie", "password"))
+
+        with self.step("refuse a certificate that names no Service"):
+            self.assertRaisesRegex(AssertionError, "coterie-check-settings", self.helm, "upgrade", *encrypted, "--set=tls.optional=true")
+
+        with self.step("accept clients with and without TLS"):
+            self.helm("upgrade", *named, "--set=tls.optional=true")
+            self.wait_for_nodes(3)
+
+        with self.step("require TLS"):
+            self.writer.tls = tls
+            self.helm("upgrade", *named)
+            self.wait_for_nodes(3)
+            self.assertRaises((OSError, Refused), Connection, self.node(0).host.address, self.writer.password)
+
+
 class Options(InNamespace):
     def test_a_release_with_all_options_grows_and_shrinks(self) -> None:
         certificates = cluster.folder / "certificates"

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{
+    WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
 };
 
 /// Returns the cryptography of all connections.
@@ -92,5 +95,70 @@ impl ServerCertVerifier for AnyName {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+/// Also requires one of some names, whichever address was dialled.
+#[derive(Debug)]
+struct ListedName {
+    issuer: AnyName,
+    names: Vec<ServerName<'static>>,
+}
+
+/// Returns a check of certificates that trusts these CAs, and requires one of the names if there are any.
+#[doc(hidden)]
+pub fn verifier(
+    authorities: Arc<RootCertStore>,
+    names: Vec<ServerName<'static>>,
+) -> Arc<dyn ServerCertVerifier> {
+    let issuer = AnyName::new(authorities);
+    match names.is_empty() {
+        true => Arc::new(issuer),
+        false => Arc::new(ListedName { issuer, names }),
+    }
+}
+
+impl ServerCertVerifier for ListedName {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let verified =
+            (self.issuer).verify_server_cert(certificate, intermediates, name, ocsp, now)?;
+        match self
+            .names
+            .iter()
+            .any(|it| verify_server_name(&parsed, it).is_ok())
+        {
+            true => Ok(verified),
+            false => Err(CertificateError::NotValidForName.into()),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        (self.issuer).verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        (self.issuer).verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.issuer.supported_verify_schemes()
     }
 }

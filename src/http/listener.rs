@@ -9,7 +9,7 @@ use axum::Router;
 use coterie_config::config::Config;
 use coterie_config::config::descriptors::HTTP_CONNECTIONS_MAX;
 use coterie_config::config::doors::{self, Door};
-use coterie_config::tls::Certificates;
+use coterie_config::tls::{Certificates, HANDSHAKE};
 use coterie_executor::node::Node;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -29,8 +29,6 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const HEAD_WITHIN: Duration = Duration::from_secs(30);
 /// Largest head of a request. Browsers send the cookies of all ports of a host.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// The first byte of a TLS handshake, with which no HTTP request begins.
-const HANDSHAKE: u8 = 22;
 
 /// The addresses of a connection, which each of its requests carries.
 #[derive(Clone, Copy)]
@@ -53,8 +51,12 @@ impl Tls {
     pub fn of(node: &Node) -> Tls {
         let config = node.config.load();
         match node.certificates.get().cloned() {
-            Some(certificates) if config.tls_http => Tls::Required(certificates),
-            Some(certificates) if config.is_tls_only() => Tls::Offered(certificates),
+            Some(certificates) if config.tls_http && !config.tls_optional => {
+                Tls::Required(certificates)
+            }
+            Some(certificates) if config.tls_http || config.has_only_tls_port() => {
+                Tls::Offered(certificates)
+            }
             _ => Tls::Off,
         }
     }

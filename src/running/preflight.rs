@@ -187,7 +187,8 @@ fn check_cluster(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacl
     if !others.any(|id| cluster::is_connected(transport, *id)) {
         return Ok(());
     }
-    if next.tls_cluster != now.tls_cluster {
+    let with_tls = if next.tls_cluster { next } else { now };
+    if next.tls_cluster != now.tls_cluster && !with_tls.tls_optional {
         return Err(Obstacle::CutOff("'tls-cluster'"));
     }
     let in_force = transport.secrets();

@@ -326,3 +326,21 @@ fn the_account_of_data_agrees_with_the_allocator() {
         "the account grew by {data} bytes, the allocator's figure by {all}"
     );
 }
+
+#[test]
+fn only_an_administrator_can_redirect_sentinel_clients() {
+    let server = Server::subject();
+    let mut client = server.connect();
+    let forged = "PUBLISH +switch-master forged";
+    assert_eq!(client.run(forged).integer(), Some(0));
+    client.expect_ok("ACL SETUSER app on nopass ~* &* +@all -@admin");
+    client.expect_ok("AUTH app any");
+    assert!(client.run(forged).is_error("NOPERM"));
+    let script = client.call(&[
+        "EVAL",
+        "return redis.call('publish', '+switch-master', 'forged')",
+        "0",
+    ]);
+    assert!(script.is_error("NOPERM"), "{script}");
+    assert_eq!(client.run("PUBLISH news hello").integer(), Some(0));
+}

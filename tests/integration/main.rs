@@ -1,6 +1,7 @@
 //! The default tier: real server processes on loopback, for an ordinary user without other tools.
 
 mod api;
+mod audit;
 mod backup;
 mod changes;
 mod cluster;

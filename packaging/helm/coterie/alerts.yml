@@ -58,7 +58,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Leaders keep changing."
-          description: "Look for a node that is overloaded, restarts or loses packets."
+          description: "Look for a node that is overloaded, restarts or loses packets. The audit log has the reason for each change."
 
       - alert: CoterieTopologyStuck
         expr: coterie_topology_quorum == 0
@@ -108,7 +108,32 @@ groups:
           summary: "Checkpoints fail on {{ $labels.instance }}."
           description: "The write-ahead log grows until one succeeds. The node's log messages say why."
 
-      # This suits daily backups. Without "> 0", it also fires for a cluster that was never backed up.
+      - alert: CoterieDiskFilling
+        expr: coterie_disk_headroom_bytes < coterie_disk_size_bytes / 10
+          and (coterie_disk_headroom_bytes < 1e9 or predict_linear(coterie_disk_headroom_bytes[6h], 4 * 86400) < 0)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse writes for lack of disk space."
+          description: "Enlarge the disk of its data directory, or free space on it."
+
+      - alert: CoterieNoBackup
+        expr: max by (namespace, job) (coterie_backup_last_success_timestamp_seconds) == 0
+        for: 26h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has never been backed up."
+          description: "Run coterie-ctl backup on a schedule, and read its output. For a cache, remove this rule."
+
+      - alert: CoterieBackupLogNearLimit
+        expr: coterie_backup_log_bytes / (coterie_backup_log_max_bytes > 0) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't retain all writes since the last backup for much longer."
+          description: "Back up now. Then back up more often, or raise backup-log-size."
+
+      # This suits daily backups.
       - alert: CoterieBackupTooOld
         expr: time() - max by (namespace, job) (coterie_backup_last_success_timestamp_seconds > 0) > 26 * 3600
         for: 10m
@@ -127,6 +152,56 @@ groups:
           summary: "{{ $labels.instance }} will soon refuse writes for lack of memory."
           description: "Raise maxmemory, add nodes or delete keys."
 
+      - alert: CoterieMachineMemoryNearLimit
+        expr: coterie_memory_anonymous_bytes / (coterie_cgroup_memory_limit_bytes > 0 or redis_total_system_memory_bytes) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} may be killed for the memory that it uses."
+          description: "Lower maxmemory, add nodes, or give its machine or container more memory."
+
+      - alert: CoterieWorkingMemoryFull
+        expr: rate(coterie_working_memory_refusals_total[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests wait or fail on {{ $labels.instance }} for lack of working memory."
+          description: "Raise max-working-memory, or use smaller requests and replies."
+
+      - alert: CoterieCertificateExpires
+        expr: coterie_tls_certificate_expires_in_seconds{certificate!="ca"} < 14 * 86400
+          or coterie_tls_certificate_expires_in_seconds{certificate="ca"} < 30 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Replace the files. The node reloads them without a restart."
+
+      - alert: CoterieCertificateProblem
+        expr: coterie_tls_certificate_problem == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't use its certificate files."
+          description: "coterie-ctl doctor says why. Do not restart the node until that is fixed."
+
+      - alert: CoterieFailedLogins
+        expr: sum by (namespace, job) (rate(coterie_audit_events_total{kind="login"}[10m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Clients keep failing to log in to {{ $labels.job }}."
+          description: "The audit log has their addresses. One may have an old password, or be guessing."
+
+      - alert: CoterieSlowRequests
+        expr: histogram_quantile(0.99, rate(coterie_request_duration_seconds_bucket[5m])) > 0.5
+          and rate(coterie_request_duration_seconds_count[5m]) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One in a hundred requests to {{ $labels.instance }} takes over {{ $value | humanizeDuration }}."
+          description: "The dashboard shows whether they wait for execution, forwarding, the quorum or the disk."
+
       - alert: CoterieClientsNearLimit
         expr: redis_connected_clients / redis_max_clients > 0.9
         for: 5m
@@ -142,6 +217,14 @@ groups:
         annotations:
           summary: "{{ $value }} keys have damaged values on {{ $labels.instance }}."
           description: "Check its disk. Without another replica, overwrite or delete the keys, or restore a backup."
+
+      - alert: CoterieDiskTierNearLimit
+        expr: coterie_disk_tier_disk_bytes / (coterie_disk_tier_max_bytes > 0) > 0.9
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The value files of {{ $labels.instance }} will soon reach disk-tier-max-size."
+          description: "Raise disk-tier-max-size, add nodes or delete keys."
 
       - alert: CoterieDiskTierFull
         expr: coterie_disk_tier_full == 1

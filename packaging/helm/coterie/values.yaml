@@ -41,6 +41,10 @@ tls:
   # So does the console. Its port, 9121, still answers probes and Prometheus without TLS.
   existingSecret: ""
   requireClientCertificates: true
+  # Nodes and jobs require one of these names in a node's certificate. The default is each name of the two Services.
+  serverNames: []
+  # Also accepts connections without TLS. Set it in the upgrade that turns TLS on, and remove it once all clients use TLS.
+  optional: false
 
 # Settings of the server, as in docs/reference/settings.md. maxmemory defaults to 1536mb, or to three quarters of a
 # memory limit that you set.

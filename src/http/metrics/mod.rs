@@ -1,5 +1,6 @@
 //! `/metrics`: figures for Prometheus, under the names of redis_exporter where it has them, else as `coterie_…`.
 
+mod certificates;
 mod cluster;
 mod commands;
 mod exposition;
@@ -35,6 +36,7 @@ pub async fn metrics(State(site): State<Arc<Site>>, visitor: Visitor) -> Result<
 
     let (node, mut out) = (&site.node, Exposition::default());
     server::write(node, &mut out);
+    certificates::write(node, &mut out);
     fields::write(node, &mut out);
     keys::write(node, counted.as_deref(), &mut out);
     commands::write(node, &mut out);

@@ -14,6 +14,7 @@ const OF_FILES: &[Row] = &[
     ("disk_tier_memory_full", Gauge, "coterie_disk_tier_memory_full", "Whether memory is full of data that can't move to disk."),
     ("disk_tier_files", Gauge, "coterie_disk_tier_files", "Value files."),
     ("disk_tier_disk_bytes", Gauge, "coterie_disk_tier_disk_bytes", "Size of the value files, including garbage."),
+    ("disk_tier_max_size", Gauge, "coterie_disk_tier_max_bytes", "The disk-tier-max-size limit; 0 for none."),
     ("disk_tier_cache_bytes", Gauge, "coterie_disk_tier_cache_bytes", "Memory of the cache of values read from disk."),
     ("disk_tier_read_bytes", Counter, "coterie_disk_tier_read_bytes_total", "Bytes read from value files."),
     ("disk_tier_read_errors", Counter, "coterie_disk_tier_read_errors_total", "Reads of values that the disk has failed."),

@@ -87,25 +87,39 @@ pub(super) fn usual(clients: SocketAddr, config: &Config) -> SocketAddr {
     SocketAddr::new(clients.ip(), port.unwrap_or(0))
 }
 
-/// Asks the server at an address. If it hangs up and this node has certificates, the port may be one for TLS.
+/// Asks the server at an address, with and without TLS. It probably has the kind of port that this node has.
 async fn ask(node: &Node, address: SocketAddr, question: &[&str]) -> Option<Reply> {
-    let source = node.config.load().bind_source_addr;
-    let asked = async {
-        let stream = connect(source, address).await.ok()?;
-        if let Some(answer) = exchange(stream, question).await {
-            return Some(answer);
+    let expects_tls = node.config.load().is_tls_only();
+    for is_tls in [expects_tls, !expects_tls] {
+        let asked = Box::pin(ask_with(node, (address, is_tls), question));
+        match timeout(ASK_WITHIN, asked).await {
+            Ok(Some(answer)) => return Some(answer),
+            // A plain port waits for the end of what it takes for a command, but a TLS port hangs up.
+            Err(_) if !is_tls => return None,
+            _ => {}
         }
-        let certificates = node.certificates.get()?;
-        let stream = connect(source, address).await.ok()?;
-        let stream = certificates.connect_node(address.ip(), stream).await;
-        let stream = stream.inspect_err(|error| {
-            if let Some(failure) = Failure::of(error) {
-                tracing::warn!(%address, "TLS handshake with a node in 'join' failed: {failure}");
-            }
-        });
-        exchange(stream.ok()?, question).await
-    };
-    timeout(ASK_WITHIN, Box::pin(asked)).await.ok()?
+    }
+    None
+}
+
+async fn ask_with(
+    node: &Node,
+    (address, is_tls): (SocketAddr, bool),
+    question: &[&str],
+) -> Option<Reply> {
+    let source = node.config.load().bind_source_addr;
+    if !is_tls {
+        return exchange(connect(source, address).await.ok()?, question).await;
+    }
+    let certificates = node.certificates.get()?;
+    let stream = connect(source, address).await.ok()?;
+    let stream = certificates.connect_node(address.ip(), stream).await;
+    let stream = stream.inspect_err(|error| {
+        if let Some(failure) = Failure::of(error) {
+            tracing::warn!(%address, "TLS handshake with a node in 'join' failed: {failure}");
+        }
+    });
+    exchange(stream.ok()?, question).await
 }
 
 /// Sends a request and returns its reply.

@@ -27,10 +27,16 @@ pub struct Identity {
 
 impl Authority {
     pub fn new(name: &str) -> Self {
+        Self::with(name, |_| {})
+    }
+
+    /// As [`new`](Self::new), after a change to its certificate's fields.
+    pub fn with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut fields = CertificateParams::default();
         fields.distinguished_name.push(DnType::CommonName, name);
         fields.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fields.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        change(&mut fields);
         let key = KeyPair::generate().expect("a key");
         let authority = Self {
             issuer: CertifiedIssuer::self_signed(fields, key).expect("a certificate"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use coterie_harness::{Cluster, Link, Server, Setup, wait_until};
+use coterie_harness::{Cluster, Link, Server, Setup, free_port, wait_until};
 use serde_json::Value;
 
 use super::reports::{column, report};
@@ -100,6 +100,45 @@ fn a_move_that_waits_for_a_dead_node_is_stuck() {
     });
     cluster.restart(3);
     diagnosis(&cluster, 0, &["drained", "no-zones"]);
+}
+
+#[test]
+fn settings_that_do_less_or_more_than_they_seem_to_are_noted() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    let flags = [
+        ("layout", "sharded"),
+        ("api-port", &free_port().to_string()),
+    ];
+    let flags = flags.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    cluster.setup_mut().node_flags.insert(1, flags.into());
+    cluster.terminate(1);
+    cluster.restart(1);
+    diagnosis(
+        &cluster,
+        0,
+        &["layout", "no-zones", "node-settings", "path-commands"],
+    );
+    cluster.operate(0, &["cluster", "layout", "sharded"]);
+    (0..3).for_each(|node| set(&cluster, node, "api-path-commands no"));
+    diagnosis(&cluster, 0, &["no-zones", "node-settings"]);
+}
+
+#[test]
+fn a_node_says_when_it_retains_too_little_for_the_next_backup() {
+    let (server, backups) = (Server::subject(), tempfile::tempdir().unwrap());
+    let mut client = server.connect();
+    client.expect_ok("CONFIG SET backup-log-size 1mb");
+    let back_up = || {
+        let mut command = Cluster::ctl_command();
+        command.arg("backup").arg(backups.path());
+        command.args(["--address", &format!("127.0.0.1:{}", server.port())]);
+        assert!(command.output().unwrap().status.success());
+    };
+    back_up();
+    assert!(client.call(&["SET", "key", &"v".repeat(1_000_000)]).is_ok());
+    wait_for_words(&server, 3, "raise backup-log-size");
+    back_up();
+    wait_for_words(&server, 0, "Nothing is wrong");
 }
 
 #[test]

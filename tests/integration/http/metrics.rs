@@ -27,9 +27,11 @@ fn every_metric_has_help_a_type_and_samples_that_are_numbers() {
                 .next()
                 .is_some_and(|line| line.starts_with(&format!("# TYPE {name} ")))
         );
-        let is_of_peers = name.contains("_peer_") || name.contains("_replica_");
+        let is_unused = ["_peer_", "_replica_", "_tls_"]
+            .iter()
+            .any(|it| name.contains(it));
         assert!(
-            is_of_peers || lines.clone().count() > 0,
+            is_unused || lines.clone().count() > 0,
             "{name} has no sample"
         );
         for line in lines {

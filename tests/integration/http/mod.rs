@@ -5,5 +5,6 @@ mod cluster;
 mod console;
 mod health;
 mod keys;
+mod latency;
 mod metrics;
 mod monitoring;

@@ -57,6 +57,24 @@ const WRITES: &str = r#"
     for item in next_item do delete_item(item.range_key) end return {delete_item('a'), redis.call('EXISTS', KEYS[1])} => [false,0]"#;
 
 #[test]
+fn large_integers_are_copied_whole_or_not_stored() {
+    let server = Server::subject();
+    let mut client = server.connect();
+    play(
+        &mut client,
+        "ITEM.PUT k a '[9007199254740993,-123456789012345678,18446744073709551615,0]'
+         ITEM.PUT k b '[9007199254740992]'",
+    );
+    let calls = "
+        local all = get_item('a').data all[4] = 1 put_item('a', all) return all => [9007199254740993,-123456789012345678,18446744073709551615,1]
+        get_item('b') put_item('a', get_item('a').data) => -ERR
+        get_item('b') return get_item('a').data[1] => 9007199254740992
+        return get_item('a').data => [9007199254740993,-123456789012345678,18446744073709551615,1]
+        return 2^53 => 9007199254740992";
+    evaluate(&mut client, "k", calls);
+}
+
+#[test]
 fn results_and_writes() {
     let mut server = Server::subject();
     let mut client = server.connect();

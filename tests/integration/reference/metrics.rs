@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_harness::site::Site;
-use coterie_harness::{Cluster, Link, Setup, free_port, repository};
+use coterie_harness::{Authority, Cluster, Link, Setup, free_port, repository};
 
 use super::{assert_current, code_list, source};
 
@@ -20,11 +20,14 @@ fn row(family: &str) -> Option<(String, String)> {
     Some((name.to_owned(), row))
 }
 
-/// Returns the rows of all metrics by name. Some have samples only with another node, or after an error.
+/// Returns the rows of all metrics by name. Some have samples only with another node, with TLS, or after an error.
 fn scrape() -> BTreeMap<String, String> {
     let site = Site::at(free_port());
     let setup = Setup::new(2, Link::Loopback).node_flag(0, "http-port", &site.port.to_string());
-    let cluster = Cluster::start(setup);
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let flags = identity.flags().into_iter().chain([("tls-cluster", "yes")]);
+    let cluster = Cluster::start(flags.fold(setup, |it, (name, value)| it.flag(name, value)));
     assert!(cluster.client(0).run("NONSENSE").is_error("ERR"));
     let mut rows = BTreeMap::new();
     cluster.eventually(|| {

@@ -72,10 +72,12 @@ fn many_documents_that_are_gone_take_few_questions() {
     let gone = (2..19_990).step_by(2).filter(|it| *it != 9000);
     let keys = Vec::from_iter(gone.map(|it| format!("doc:{it}")));
     run(client, &[&format!("DEL {}", keys.join(" "))]);
-    let before = cluster.client(leader).info("total_commands_processed");
+    cluster.client(leader).expect_ok("CONFIG RESETSTAT");
     let rest = read_rest(client, next);
     assert_eq!(rest, [9000, 19_990, 19_992, 19_994, 19_996, 19_998]);
-    let questions = cluster.client(leader).info("total_commands_processed") - before;
+    let statistics = cluster.client(leader).run("INFO commandstats").text();
+    let calls = statistics.split(":calls=").skip(1);
+    let questions: u64 = (calls.filter_map(|it| it.split(',').next()?.parse::<u64>().ok())).sum();
     assert!((7..100).contains(&questions), "{questions}");
 }
 

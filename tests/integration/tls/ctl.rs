@@ -1,8 +1,11 @@
 //! `coterie-ctl` over TLS: to all nodes of a cluster, and with certificates that don't fit.
 
+use std::fs;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
-use coterie_harness::{Authority, Cluster, Identity, wait_until};
+use coterie_harness::site::Site;
+use coterie_harness::{Authority, Cluster, Identity, free_port, wait_until};
 use serde_json::Value;
 
 use super::nodes::only_tls;
@@ -133,4 +136,50 @@ fn a_backup_is_made_and_restored_over_tls() {
         assert!(output.status.success(), "{output:?}");
     }
     assert_eq!(copy.connect().run("GET key").text(), "value");
+}
+
+#[test]
+fn the_password_goes_only_to_a_server_with_the_name() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let (_server, port) = identity.serve(&[]);
+    let named = |names| [&flags(&identity)[..], &["--server-name", names]].concat();
+    expect_failure(
+        port,
+        &named("db.example"),
+        "does not have the name in --server-name",
+    );
+    expect_failure(port, &named("localhost:1"), "without ports");
+    let output = ctl(port, &["cluster", "status"])
+        .args(named("db.example,localhost"))
+        .output();
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+}
+
+#[test]
+fn a_ca_that_will_expire_has_a_metric_and_a_finding() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let authority = Authority::with("ours", |it| {
+        it.not_after = (SystemTime::now() + 3 * DAY).into()
+    });
+    let (identity, site) = (authority.issue("node"), Site::at(free_port()));
+    // Another CA in the same file has nothing to do with this certificate.
+    let expired = Authority::with("old", |it| it.not_after = (SystemTime::now() - DAY).into());
+    let both = [&expired, &authority].map(|it| fs::read_to_string(it.path("ca.crt")).unwrap());
+    authority.write("ca.crt", &both.concat());
+    let (_server, port) = identity.serve(&[("http-port", &site.port.to_string())]);
+    let days = |it| {
+        let series = format!(r#"coterie_tls_certificate_expires_in_seconds{{certificate="{it}"}}"#);
+        (site.metric(&series).unwrap() / DAY.as_secs_f64()).ceil()
+    };
+    assert!(days("ca") == 3.0 && days("server") > 1000.0);
+    let output = ctl(port, &["doctor"])
+        .args(flags(&identity))
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        !output.status.success() && said.contains("whose CA expires within 3 days"),
+        "{said}"
+    );
 }

@@ -7,6 +7,7 @@ mod connections;
 mod ctl;
 mod http;
 mod nodes;
+mod turning_on;
 
 use coterie_harness::{Server, wait_until};
 

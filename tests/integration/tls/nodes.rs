@@ -8,6 +8,7 @@ use coterie_harness::{
     Authority, Cluster, Detection, Identity, Link, Setup, free_port, wait_until,
 };
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::SanType;
 
 use super::client::Client;
 
@@ -84,6 +85,39 @@ fn nodes_with_a_foreign_certificate_or_without_tls_are_refused() {
     cluster.wait_for_log(0, &["refused a node", "does not speak tls"]);
     cluster.wait_until_settled(3);
     assert!(cluster.client(1).run("SET key value").is_ok());
+}
+
+#[test]
+fn nodes_trust_only_certificates_with_a_listed_name() {
+    let authority = Authority::new("ours");
+    let other = authority.issue_with("other", |it| {
+        it.subject_alt_names = vec![SanType::DnsName("web.example".try_into().unwrap())];
+    });
+    let setup = encrypted(2, &authority.issue("node"))
+        .flag("tls-cluster-server-names", "db.example localhost")
+        .node_flag(2, "tls-cert-file", &other.certificate)
+        .node_flag(2, "tls-key-file", &other.key)
+        // This one accepts its own certificate, but not those of the cluster.
+        .node_flag(3, "tls-cert-file", &other.certificate)
+        .node_flag(3, "tls-key-file", &other.key)
+        .node_flag(3, "tls-cluster-server-names", "web.example");
+    let mut cluster = Cluster::start(setup);
+    for whose in ["other nodes would refuse", "the peer's certificate"] {
+        let log = cluster.try_add().expect_err("it is refused");
+        assert!(
+            log.contains(whose) && log.contains("none of the names"),
+            "{log}"
+        );
+    }
+    for (names, problem) in [
+        ("web.example", "none of the names"),
+        ("a:1", "without ports"),
+    ] {
+        let refusal =
+            (cluster.client(0)).call(&["CONFIG", "SET", "tls-cluster-server-names", names]);
+        assert!(refusal.text().contains(problem), "{refusal}");
+    }
+    cluster.client(1).expect_ok("SET key value");
 }
 
 #[test]

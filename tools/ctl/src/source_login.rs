@@ -23,6 +23,9 @@ pub struct SourceLogin {
     /// Connect to the source with TLS, and trust the CA certificates in this PEM file
     #[arg(long, value_name = "FILE")]
     source_cacert: Option<PathBuf>,
+    /// Host name or IP address that the source's certificate must have
+    #[arg(long, value_name = "HOST", requires = "source_cacert")]
+    source_server_name: Option<String>,
     /// PEM file with the client certificate for the source
     #[arg(long, value_name = "FILE", requires_all = ["source_cacert", "source_key"])]
     source_cert: Option<PathBuf>,
@@ -38,9 +41,8 @@ impl SourceLogin {
             user: self.source_user.clone(),
             password: self.source_password.clone(),
             tls: Tls::with(
-                self.source_cacert.clone(),
-                self.source_cert.clone(),
-                self.source_key.clone(),
+                [&self.source_cacert, &self.source_cert, &self.source_key].map(Clone::clone),
+                Vec::from_iter(self.source_server_name.clone()),
             ),
         }
     }

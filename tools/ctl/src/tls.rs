@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use coterie_config::tls::{CertificateError, Failure, Flaw, tool_side};
+use coterie_config::tls::{CertificateError, Failure, Flaw, listed_side};
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 
@@ -37,6 +37,14 @@ pub struct Tls {
     #[arg(long, value_name = "FILE", env = "COTERIE_CTL_KEY", requires = "cert")]
     #[arg(help_heading = "Connection options")]
     key: Option<PathBuf>,
+    /// Host name or IP address that the certificate of each node must have; with several, any of them
+    #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SERVER_NAME")]
+    #[arg(
+        requires = "tls",
+        value_delimiter = ',',
+        help_heading = "Connection options"
+    )]
+    server_name: Vec<String>,
     /// Server name to send in the handshake
     #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SNI", requires = "tls")]
     #[arg(help_heading = "Connection options")]
@@ -51,7 +59,9 @@ pub struct Tls {
 pub enum OptionError {
     #[error("--tls needs --cacert, the CA that signs the nodes' certificates")]
     NoAuthority,
-    #[error("--cacert, --cert and --sni need --tls, but COTERIE_CTL_TLS turns it off")]
+    #[error(
+        "--cacert, --cert, --server-name and --sni need --tls, but COTERIE_CTL_TLS turns it off"
+    )]
     TurnedOff,
     #[error("--sni needs a host name")]
     Name,
@@ -70,6 +80,8 @@ pub enum Disagreement {
     NotTls,
     #[error("the node's certificate is not signed by a CA in --cacert")]
     Foreign,
+    #[error("the node's certificate does not have the name in --server-name")]
+    Name,
     #[error("the node's certificate has expired")]
     Expired,
     #[error("the node asks for a certificate: give --cert and --key")]
@@ -85,12 +97,13 @@ pub enum Disagreement {
 
 impl Tls {
     /// Returns the options for another server: TLS if it has an authority, with a certificate and its key if given.
-    pub fn with(cacert: Option<PathBuf>, cert: Option<PathBuf>, key: Option<PathBuf>) -> Tls {
+    pub fn with([cacert, cert, key]: [Option<PathBuf>; 3], server_name: Vec<String>) -> Tls {
         Tls {
             tls: cacert.is_some(),
             cacert,
             cert,
             key,
+            server_name,
             ..Tls::default()
         }
     }
@@ -99,7 +112,7 @@ impl Tls {
     pub fn begin(&self) -> Result<Option<ClientConnection>, OptionError> {
         if !self.tls {
             let is_meant = self.cacert.is_some() || self.cert.is_some() || self.sni.is_some();
-            return if is_meant {
+            return if is_meant || !self.server_name.is_empty() {
                 Err(OptionError::TurnedOff)
             } else {
                 Ok(None)
@@ -122,7 +135,11 @@ impl Tls {
         let authorities = self.cacert.as_deref().ok_or(OptionError::NoAuthority)?;
         let identity = self.cert.as_deref().zip(self.key.as_deref());
         let identity = identity.map(|(cert, key)| [("--cert", cert), ("--key", key)]);
-        let side = tool_side(("--cacert", authorities), identity)?;
+        let side = listed_side(
+            ("--cacert", authorities),
+            identity,
+            ("--server-name", &self.server_name),
+        )?;
         Ok(self.side.get_or_init(|| side.into()).clone())
     }
 }
@@ -150,6 +167,7 @@ impl Disagreement {
         Some(match Failure::of(error)? {
             Failure::NotTls => Disagreement::NotTls,
             Failure::Foreign => Disagreement::Foreign,
+            Failure::Unfit(rustls::CertificateError::NotValidForName) => Disagreement::Name,
             Failure::Expired => Disagreement::Expired,
             Failure::Refused(CertificateRequired) => Disagreement::NoCertificate,
             Failure::Refused(

@@ -30,7 +30,18 @@ pub const SHARED_SETTINGS: &[&str] = &[
 pub fn settings() -> Vec<&'static str> {
     [
         SHARED_SETTINGS,
-        &["leader-zone", "max-drift-ms", "protected-mode"],
+        &[
+            "api-path-commands",
+            "api-port",
+            "layout",
+            "leader-zone",
+            "max-drift-ms",
+            "protected-mode",
+            "tls-cluster",
+            "tls-cluster-server-names",
+            "tls-replication",
+            "tls-replication-server-name",
+        ],
     ]
     .concat()
 }

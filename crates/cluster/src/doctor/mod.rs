@@ -2,6 +2,8 @@
 //!
 //! The checks have no I/O. They read replies to ordinary commands, so that they also work on nodes of earlier versions.
 
+mod access;
+mod backups;
 mod cluster;
 mod facts;
 mod finding;
@@ -59,6 +61,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
         findings.extend(node::examine(topology, member, answer.as_ref()));
     }
     findings.extend(cluster::examine(topology, answers));
+    findings.extend(answers.iter().flatten().flatten().find_map(backups::age));
     if findings.iter().all(|it| it.severity != Severity::Failure) {
         findings.extend(not_ready(topology, answers));
     }

@@ -5,10 +5,7 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short, size};
 use super::topology::{Member, Topology};
-use super::{indexes, resources, tier};
-
-/// Days before the end of a certificate from which on that is reported.
-const RENEWAL_DAYS: u64 = 14;
+use super::{access, backups, indexes, resources, tier};
 
 /// A check of a node that has answered, given its name at the start of a sentence.
 type Check = fn(&str, &Facts) -> Option<Finding>;
@@ -21,6 +18,7 @@ const CHECKS: &[Check] = &[
     discarded,
     resources::memory,
     resources::machine_memory,
+    resources::working_memory,
     resources::disk,
     resources::connections,
     tier::damage,
@@ -33,8 +31,13 @@ const CHECKS: &[Check] = &[
     indexes::memory,
     replica_modules,
     pause,
-    certificate,
-    password,
+    backups::log,
+    access::certificate,
+    access::authority,
+    access::optional_tls,
+    access::server_names,
+    access::password,
+    access::path_commands,
     unchecked,
 ];
 
@@ -179,48 +182,6 @@ fn pause(name: &str, facts: &Facts) -> Option<Finding> {
                 left_ms.div_ceil(1000)
             ),
             "Run CLIENT UNPAUSE on it.",
-        )
-    })
-}
-
-fn certificate(name: &str, facts: &Facts) -> Option<Finding> {
-    let left_seconds: u64 = facts
-        .server
-        .get("tls_server_cert_expires_in_seconds")?
-        .parse()
-        .ok()?;
-    let days = left_seconds.div_ceil(86_400);
-    let (severity, problem) = match facts.server.get("tls_certificate_problem") {
-        _ if left_seconds == 0 => (
-            Failure,
-            "has an expired certificate, so new TLS connections fail".to_owned(),
-        ),
-        Some(problem) => (
-            Warning,
-            format!(
-                "has a problem with its certificates: {}",
-                escaped(problem.trim_end_matches('.').as_bytes())
-            ),
-        ),
-        None if days <= RENEWAL_DAYS => (
-            Warning,
-            format!("has a certificate that expires within {days} days"),
-        ),
-        None => return None,
-    };
-    Some(severity.of(
-        "certificate",
-        format!("{name} {problem}."),
-        "Replace the files. The node reloads them without a restart.",
-    ))
-}
-
-fn password(name: &str, facts: &Facts) -> Option<Finding> {
-    (facts.lets_anyone_in? && facts.setting("protected-mode")? == "no").then(|| {
-        Warning.of(
-            "no-password",
-            format!("{name} accepts anyone who can reach its port: it has no password, and protected-mode is off."),
-            "Set requirepass, or a password for the default user in the aclfile.",
         )
     })
 }

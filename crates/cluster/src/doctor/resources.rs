@@ -2,7 +2,7 @@
 
 use super::facts::Facts;
 use super::finding::Finding;
-use super::finding::Severity::{Failure, Warning};
+use super::finding::Severity::{Failure, Note, Warning};
 use super::text::size;
 
 /// Share of a limit, in percent, from which on it is near.
@@ -74,6 +74,18 @@ pub fn machine_memory(name: &str, facts: &Facts) -> Option<Finding> {
             shown(all / 4 * 3)
         ),
     ))
+}
+
+pub fn working_memory(name: &str, facts: &Facts) -> Option<Finding> {
+    let refusals = facts.server.number("working_memory_refusals");
+    (refusals > 0).then(|| {
+        let limit = size(facts.server.number("working_memory_limit") as u64);
+        Note.of(
+            "working-memory",
+            format!("{name} has run out of its {limit} of working memory {refusals} times, so requests waited or failed."),
+            "Raise max-working-memory, or use smaller requests and replies.",
+        )
+    })
 }
 
 pub fn disk(name: &str, facts: &Facts) -> Option<Finding> {

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use coterie_protocol::internal::handshake::Side;
 use coterie_protocol::internal::{Reason, Refusal};
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 
 use super::error::Ended;
-use crate::tls::{Certificates, Failure};
+use crate::tls::{Certificates, Failure, HANDSHAKE};
 
 /// The receiving half of a connection, with or without TLS.
 pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Sync + Unpin>;
@@ -18,8 +18,9 @@ pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Sync + Unpin>;
 /// Bytes read from the socket at once. The library by itself asks for a few kilobytes at a time.
 const READ_BYTES: usize = 64 << 10;
 /// First bytes of TLS records with an alert, and with a step of the handshake.
-const RECORD_KINDS: [u8; 2] = [21, 22];
-const ADVICE: &str = "'tls-cluster' must be the same on all nodes";
+const RECORD_KINDS: [u8; 2] = [21, HANDSHAKE];
+const ADVICE: &str =
+    "'tls-cluster' must be the same on all nodes, unless those with TLS have 'tls-optional'";
 
 /// Performs this node's side of the TLS handshake if there are certificates. Returns the halves to use from then on.
 pub(super) async fn wrap(
@@ -31,7 +32,15 @@ pub(super) async fn wrap(
     let Some(certificates) = certificates else {
         return Ok((read, write));
     };
-    let stream = tokio::io::join(BufReader::with_capacity(READ_BYTES, read), write);
+    let mut read = BufReader::with_capacity(READ_BYTES, read);
+    // With or without TLS, the dialler speaks first.
+    if matches!(side, Side::Acceptor)
+        && certificates.is_optional()
+        && read.fill_buf().await?.first() != Some(&HANDSHAKE)
+    {
+        return Ok((Box::new(read), write));
+    }
+    let stream = tokio::io::join(read, write);
     let stream = match side {
         Side::Dialler => Box::pin(certificates.connect_node(peer, stream)).await?,
         Side::Acceptor => Box::pin(certificates.accept_node(stream)).await?,
@@ -52,6 +61,11 @@ pub(super) fn explain(error: io::Error) -> Ended {
         Failure::Refused(_) => Ended::Refused(unproven),
         _ => Ended::Refusing(unproven),
     }
+}
+
+/// Returns whether a TLS handshake has ended because the peer does not speak TLS.
+pub(super) fn is_not_tls(ended: &Ended) -> bool {
+    matches!(ended, Ended::Refusing(refusal) if refusal.reason == Reason::Garbage)
 }
 
 /// Returns the refusal of a peer whose first bytes are TLS where none is expected.

@@ -19,6 +19,7 @@ use super::traffic::Traffic;
 use super::{Shared, account};
 use crate::config::doors;
 use crate::seams::TcpStream;
+use crate::tls::Certificates;
 
 /// A peer whose handshake succeeded.
 #[derive(Clone, Debug)]
@@ -51,11 +52,17 @@ pub(super) async fn dial(
         return Err(Ended::Refusing(loopback_only()));
     }
     let limit = shared.options.handshake_timeout;
-    let stream = timeout(limit, connect(shared, address))
-        .await
-        .map_err(|_| Ended::Handshake)??;
-    let ends = stream.local_addr().ok().zip(Some(address));
-    let halves = encrypt(shared, stream, address, Side::Dialler).await?;
+    let mut certificates = shared.options.certificates.as_deref();
+    let (halves, ends) = loop {
+        let stream = timeout(limit, connect(shared, address))
+            .await
+            .map_err(|_| Ended::Handshake)??;
+        let ends = stream.local_addr().ok().zip(Some(address));
+        match encrypt(shared, certificates, (stream, address), Side::Dialler).await {
+            Err(ended) if may_do_without_tls(certificates, &ended) => certificates = None,
+            halves => break (halves?, ends),
+        }
+    };
     shake(shared, halves, address, traffic, async |line| {
         let peer = line.dial(shared, expected, purpose).await?;
         check_account(shared, ends).await?;
@@ -92,7 +99,8 @@ pub(super) async fn accept(
         }
         admit(peer).await
     };
-    let halves = encrypt(shared, stream, address, Side::Acceptor).await?;
+    let certificates = shared.options.certificates.as_deref();
+    let halves = encrypt(shared, certificates, (stream, address), Side::Acceptor).await?;
     shake(shared, halves, address, traffic, async |line| {
         if !shared.options.permits(address) {
             return Err(Ended::Refusing(loopback_only()));
@@ -107,7 +115,9 @@ async fn check_account(
     shared: &Shared,
     ends: Option<(SocketAddr, SocketAddr)>,
 ) -> Result<(), Ended> {
-    let has_proof = shared.options.secret.is_some() || shared.options.certificates.is_some();
+    let certificates = shared.options.certificates.as_ref();
+    let has_proof =
+        shared.options.secret.is_some() || certificates.is_some_and(|it| !it.is_optional());
     if has_proof || !shared.handler().has_password() {
         return Ok(());
     }
@@ -135,21 +145,26 @@ fn loopback_only() -> Refusal {
 /// Performs the handshake of TLS, if the nodes use it, within a time limit of its own.
 async fn encrypt(
     shared: &Shared,
-    stream: TcpStream,
-    address: SocketAddr,
+    certificates: Option<&Certificates>,
+    (stream, address): (TcpStream, SocketAddr),
     side: Side,
 ) -> Result<(ReadHalf, WriteHalf), Ended> {
     stream.set_nodelay(true)?;
-    let certificates = shared.options.certificates.as_deref();
     let wrapped = encryption::wrap(certificates, split(stream), side, address.ip());
     let wrapped = timeout(shared.handshake_timeout(), wrapped).await;
     let halves = wrapped
         .map_err(|_| Ended::Handshake)?
         .map_err(encryption::explain);
-    if let Err(Ended::Refusing(refusal)) = &halves {
+    if let Err(ended @ Ended::Refusing(refusal)) = &halves
+        && !may_do_without_tls(certificates, ended)
+    {
         shared.refusing(address, refusal);
     }
     halves
+}
+
+fn may_do_without_tls(certificates: Option<&Certificates>, ended: &Ended) -> bool {
+    certificates.is_some_and(Certificates::is_optional) && encryption::is_not_tls(ended)
 }
 
 fn split(stream: TcpStream) -> (ReadHalf, WriteHalf) {

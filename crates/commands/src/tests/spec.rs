@@ -7,6 +7,7 @@ use crate::commands::table::register;
 use crate::executor::spec::{
     Argument, Channels, CommandSpec, Flags, Handler, KeyFlags, Keys, Parts, Plain, Secrets,
 };
+use crate::executor::statistics::audit::{is_dangerous, kind_of};
 use crate::executor::table;
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
@@ -146,4 +147,27 @@ fn only_the_steps_of_distributed_transactions_are_staging() {
         Vec::from_iter(staging.map(|spec| spec.name)),
         ["coterie.stage"]
     );
+}
+
+#[test]
+fn each_dangerous_command_is_audited_or_known_to_change_nothing_of_the_kind() {
+    /// Whole families, and single commands, that only read, or concern only connections, statistics, files or single keys.
+    const NOT_AUDITED: &str = "acl|dryrun acl|getuser acl|list acl|log acl|users bgrewriteaof bgsave client commandlog \
+        config|get config|resetstat coterie.backup coterie.config|sources coterie.feed coterie.regionlink \
+        coterie.regionmetadata coterie.upgrade|status coterie.waitreplicas debug ft.config|get hotkeys info keys lastsave \
+        latency migrate monitor pfdebug pfselftest psync replconf restore role save slowlog sort sort_ro sync";
+    /// These refuse whatever would change something.
+    const REFUSED: &str = "cluster module sentinel";
+    for spec in all() {
+        let family = spec.name.split('|').next().unwrap();
+        let mut exempt = NOT_AUDITED.split(' ').chain(REFUSED.split(' '));
+        let is_exempt = exempt.any(|it| it == spec.name || it == family)
+            || spec.flags.contains(Flags::INTERNAL);
+        assert_eq!(
+            kind_of(spec).is_some(),
+            is_dangerous(spec) && !is_exempt,
+            "{}",
+            spec.name
+        );
+    }
 }

@@ -343,11 +343,18 @@ impl Config {
         self.tls_port != 0 || self.tls_cluster || self.tls_http || self.tls_api
     }
 
+    /// Returns whether `tls-port` is the only port for Redis clients.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_only_tls_port(&self) -> bool {
+        self.port == 0 && self.tls_port != 0
+    }
+
     /// Returns whether Redis clients must use TLS. No other port may then be a way around it.
     #[must_use]
     #[doc(hidden)]
     pub fn is_tls_only(&self) -> bool {
-        self.port == 0 && self.tls_port != 0
+        self.has_only_tls_port() && !self.tls_optional
     }
 
     /// Returns whether they must present a certificate, too.

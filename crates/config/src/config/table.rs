@@ -190,8 +190,14 @@ parameters! {
         tls_auth_clients_user: CertificateUser = "off", Kind::Keyword(CertificateUser::WORDS), Live;
         /// Versions of TLS that clients may use: "TLSv1.2", "TLSv1.3", or both if it is empty.
         tls_protocols: String = "", Kind::Text, Live;
-        /// Use mutual TLS between nodes. All nodes must have the same value.
+        /// Use mutual TLS between nodes. All nodes must have the same value, unless those with TLS have tls-optional.
         tls_cluster: bool = "no", Kind::Bool, Settled;
+        /// Host names or IP addresses, one of which the certificate of each node must have. They need not resolve to
+        /// the node. Empty accepts any certificate of the CAs.
+        tls_cluster_server_names: Vec<String> = "", Kind::List, Live;
+        /// Also accept connections without TLS at all ports that have TLS, and connect without it to nodes that lack it.
+        /// Set this only while you turn TLS on or off in a running cluster.
+        tls_optional: bool = "no", Kind::Bool, Settled;
         /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients. A node with a tls-port and
         /// port 0 always does for the console, but needs this setting to require TLS for health checks and metrics.
         tls_http: bool = "no", Kind::Bool, Settled;

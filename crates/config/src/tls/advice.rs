@@ -20,6 +20,9 @@ fn advice(reason: &Reason) -> Option<&'static str> {
         Reason::NotValidYet | Reason::NotValidYetContext { .. } => {
             "is not valid yet: check the clocks of this machine and of the CA"
         }
+        Reason::NotValidForName => {
+            "has none of the names in 'tls-cluster-server-names': issue it with one of them in its subjectAltName"
+        }
         Reason::InvalidPurposeContext {
             required: ClientAuth,
             ..

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::CertificateError::{BadSignature, UnknownIssuer};
+use rustls::CertificateError::{BadSignature, NotValidForName, UnknownIssuer};
 
 use super::advice::explain;
 
@@ -57,6 +57,10 @@ pub(super) struct Rejection {
 }
 
 impl Rejection {
+    pub(super) fn is_about_names(&self) -> bool {
+        self.reason == NotValidForName
+    }
+
     /// Returns whether it holds whichever CAs the other nodes trust.
     pub(super) fn is_certain(&self) -> bool {
         !matches!(self.reason, UnknownIssuer | BadSignature)
@@ -66,6 +70,17 @@ impl Rejection {
 impl From<Rejection> for CertificateError {
     fn from(rejection: Rejection) -> Self {
         Self::Library(rustls::OtherError(Arc::new(rejection)).into())
+    }
+}
+
+/// A setting or option has something else than host names.
+#[derive(Debug, thiserror::Error)]
+#[error("'{0}' takes host names or IP addresses, without ports or wildcards")]
+pub(super) struct InvalidName(pub(super) &'static str);
+
+impl From<InvalidName> for CertificateError {
+    fn from(error: InvalidName) -> Self {
+        Self::Library(rustls::OtherError(Arc::new(error)).into())
     }
 }
 

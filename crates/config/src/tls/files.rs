@@ -6,13 +6,13 @@ use std::time::Duration;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{Error, RootCertStore, SupportedProtocolVersion};
 
-use super::error::{CertificateError, Flaw};
+use super::error::{CertificateError, Flaw, InvalidName};
 use super::pem;
 use crate::config::{ClientCertificates, Config};
 
@@ -24,6 +24,8 @@ pub(super) struct Settings {
     server: Identity<Named>,
     client: Option<Identity<Named>>,
     pub(super) links_nodes: bool,
+    pub(super) node_names: Vec<ServerName<'static>>,
+    pub(super) is_optional: bool,
     authorities: Option<Named>,
     pub(super) client_certificates: ClientCertificates,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
@@ -82,6 +84,8 @@ impl Settings {
             server: Identity { certificate, key },
             client,
             links_nodes: config.tls_cluster,
+            node_names: server_names("tls-cluster-server-names", &config.tls_cluster_server_names)?,
+            is_optional: config.tls_optional,
             authorities,
             client_certificates: config.tls_auth_clients,
             versions: versions(&config.tls_protocols)?,
@@ -95,6 +99,16 @@ impl Settings {
             authorities: self.authorities.as_ref().map(Named::read).transpose()?,
         })
     }
+}
+
+/// Reads the host names and addresses of a setting or option.
+pub(super) fn server_names(
+    setting: &'static str,
+    names: &[String],
+) -> Result<Vec<ServerName<'static>>, CertificateError> {
+    let parse =
+        |name: &String| ServerName::try_from(name.clone()).map_err(|_| InvalidName(setting));
+    Ok(names.iter().map(parse).collect::<Result<_, _>>()?)
 }
 
 /// Reads `tls-protocols`.
@@ -241,6 +255,29 @@ impl Contents {
             .as_ref()
             .map(Content::authorities)
             .transpose()
+    }
+
+    /// Returns when the first of the CAs expires that a chain depends on. Of several roots with its issuer's name, the
+    /// one that lasts longest counts.
+    pub(super) fn authority_expiry(&self, chain: &[CertificateDer<'_>]) -> Option<UnixTime> {
+        let last = webpki::EndEntityCert::try_from(chain.last()?).ok();
+        let is_issuer = |root: &&CertificateDer<'_>| {
+            let both = webpki::EndEntityCert::try_from(*root)
+                .ok()
+                .zip(last.as_ref());
+            both.is_some_and(|(root, last)| root.subject() == last.issuer())
+        };
+        let roots = self
+            .authorities
+            .as_ref()
+            .and_then(|it| it.certificates().ok());
+        let root = roots
+            .iter()
+            .flatten()
+            .filter(is_issuer)
+            .filter_map(expiry)
+            .max();
+        chain[1..].iter().filter_map(expiry).chain(root).min()
     }
 }
 

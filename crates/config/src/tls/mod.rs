@@ -27,7 +27,13 @@ use files::{Contents, Settings};
 use sides::{Mutual, Sides};
 #[doc(hidden)]
 pub use subject::common_name;
+#[doc(hidden)]
+pub use tool::listed_side;
 pub use tool::{named_side, tool_side};
+
+/// The first byte of a TLS handshake. No other protocol of a node begins with it.
+#[doc(hidden)]
+pub const HANDSHAKE: u8 = 22;
 
 /// The certificates in force. A connection keeps those that it was opened with.
 pub struct Certificates {
@@ -51,6 +57,9 @@ impl Certificates {
     /// A file is missing or unfit.
     pub fn open(config: &Config) -> Result<Certificates, CertificateError> {
         let (sides, origin) = load(config)?;
+        if let Some(rejection) = sides.rejection().filter(Rejection::is_about_names) {
+            return Err(rejection.into());
+        }
         let certificates = Certificates {
             sides: ArcSwap::from_pointee(sides),
             origin: Mutex::new(origin),
@@ -124,10 +133,20 @@ impl Certificates {
     /// Returns the seconds until the server and the client certificate in force expire, as far as they are known.
     pub fn seconds_left(&self) -> [Option<u64>; 2] {
         let sides = self.sides.load();
-        [Some(&sides.server), sides.client.as_ref()].map(|key| {
-            let expiry = files::expiry(key?.cert.first()?)?;
-            Some(expiry.as_secs().saturating_sub(UnixTime::now().as_secs()))
-        })
+        let own = [Some(&sides.server), sides.client.as_ref()];
+        own.map(|key| files::expiry(key?.cert.first()?).map(seconds_until))
+    }
+
+    /// The same for the CAs that have signed them. OpenSSL, which most clients use, then refuses the certificates.
+    #[doc(hidden)]
+    pub fn authority_seconds_left(&self) -> Option<u64> {
+        self.sides.load().authority_expiry.map(seconds_until)
+    }
+
+    /// Returns whether connections without TLS are allowed as well (`tls-optional`).
+    #[doc(hidden)]
+    pub fn is_optional(&self) -> bool {
+        self.sides.load().is_optional
     }
 
     /// Returns the acceptor for one connection of a client. It asks for a certificate as `tls-auth-clients` says.
@@ -176,6 +195,10 @@ impl std::fmt::Debug for Certificates {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("Certificates")
     }
+}
+
+fn seconds_until(time: UnixTime) -> u64 {
+    time.as_secs().saturating_sub(UnixTime::now().as_secs())
 }
 
 fn load(config: &Config) -> Result<(Sides, Origin), CertificateError> {

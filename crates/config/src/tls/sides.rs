@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use coterie_protocol::tls::{AnyName, provider};
+use coterie_protocol::tls::{self, provider};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -27,7 +27,10 @@ pub(super) struct Sides {
     pub(super) server: Arc<CertifiedKey>,
     /// `None` if `server` is shown on both sides.
     pub(super) client: Option<Arc<CertifiedKey>>,
+    /// When a CA expires that either certificate depends on, as far as that is known.
+    pub(super) authority_expiry: Option<UnixTime>,
     links_nodes: bool,
+    pub(super) is_optional: bool,
 }
 
 /// Both sides of a link between nodes.
@@ -36,7 +39,7 @@ pub(super) struct Mutual {
     pub(super) acceptor: TlsAcceptor,
     pub(super) connector: TlsConnector,
     client_verifier: Arc<dyn ClientCertVerifier>,
-    server_verifier: Arc<AnyName>,
+    server_verifier: Arc<dyn ServerCertVerifier>,
 }
 
 impl Sides {
@@ -57,13 +60,18 @@ impl Sides {
         // A resumed session would not notice that its certificate has expired.
         clients.session_storage = Arc::new(NoServerSessionStorage {});
         clients.send_tls13_tickets = 0;
-        let nodes = authorities.map(|authorities| Mutual::new(provider, own, authorities));
+        let nodes = authorities
+            .map(|authorities| Mutual::new(provider, own, authorities, &settings.node_names));
+        let chains = [&server].into_iter().chain(&client);
+        let expiries = chains.filter_map(|key| contents.authority_expiry(&key.cert));
         Ok(Sides {
             clients: Arc::new(clients).into(),
             nodes: nodes.transpose()?,
+            authority_expiry: expiries.min(),
             server,
             client,
             links_nodes: settings.links_nodes,
+            is_optional: settings.is_optional,
         })
     }
 
@@ -98,6 +106,7 @@ impl Mutual {
         provider: Arc<CryptoProvider>,
         [as_server, as_client]: [Arc<SingleCertAndKey>; 2],
         authorities: Arc<RootCertStore>,
+        names: &[ServerName<'static>],
     ) -> Result<Mutual, CertificateError> {
         let diallers = verifier(
             &provider,
@@ -108,7 +117,7 @@ impl Mutual {
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(diallers.clone())
             .with_cert_resolver(as_server);
-        let acceptors = Arc::new(AnyName::new(authorities));
+        let acceptors = tls::verifier(authorities, names.to_vec());
         let mut dialling = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .dangerous()

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coterie_protocol::tls::{client_builder, provider};
+use coterie_protocol::tls::{provider, verifier};
 use rustls::client::WantsClientCert;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ConfigBuilder};
 
 use super::error::CertificateError;
-use super::files::{read_authorities, read_identity};
+use super::files::{read_authorities, read_identity, server_names};
 
 /// Returns the settings of a client that trusts `authorities` and shows `identity`, a certificate and its key. Each file
 /// comes with the option that names it. Names in certificates are not compared: nodes are reached by their addresses.
@@ -20,10 +20,33 @@ pub fn tool_side(
     authorities: (&'static str, &Path),
     identity: Option<[(&'static str, &Path); 2]>,
 ) -> Result<ClientConfig, CertificateError> {
-    with_identity(client_builder(read_authorities(authorities)?)?, identity)
+    listed_side(authorities, identity, ("", &[]))
 }
 
-/// The same for a client that also checks the name to which it connects.
+/// The same for a client that requires one of the names of an option, if it has any.
+///
+/// # Errors
+/// A file is unfit, or a name is invalid.
+pub fn listed_side(
+    authorities: (&'static str, &Path),
+    identity: Option<[(&'static str, &Path); 2]>,
+    (option, names): (&'static str, &[String]),
+) -> Result<ClientConfig, CertificateError> {
+    let verifier = verifier(
+        read_authorities(authorities)?.into(),
+        server_names(option, names)?,
+    );
+    let builder =
+        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+    with_identity(
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier),
+        identity,
+    )
+}
+
+/// The same for a client that checks the name to which it connects.
 ///
 /// # Errors
 /// A file is unfit.

@@ -375,7 +375,8 @@ impl Flusher {
         let ended = Instant::now();
         // The records that were left out may have waited for the sync before this one already.
         self.last_sync = if batch.is_partial { started } else { ended };
-        self.shared.note_sync(batch.taken.target, started.into_std(), ended.into_std());
+        self.shared
+            .note_sync(batch.taken.target, started.into_std(), ended.into_std());
         Ok(())
     }
 

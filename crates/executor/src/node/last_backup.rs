@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Node;
 use super::agreed_value::{AgreedValue, Importance};
+use crate::wal::LogOffset;
 
 /// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
 pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;
@@ -13,6 +14,8 @@ pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;
 struct Times {
     good_ms: AtomicU64,
     running_ms: AtomicU64,
+    /// The end of the WAL when this process learned of the last good one.
+    log_end: AtomicU64,
 }
 
 fn times(node: &Node) -> &Times {
@@ -45,6 +48,24 @@ pub fn time_ms(node: &Node) -> u64 {
     times(node).good_ms.load(Relaxed)
 }
 
+/// Returns how much WAL the next backup needs, counted at most from this node's start; 0 if none is retained for it.
+pub fn needed_log_bytes(node: &Node) -> u64 {
+    let since = LogOffset::from_u64(times(node).log_end.load(Relaxed));
+    let is_retained =
+        time_ms(node) > 0 && is_next_expected(node) && node.config.load().backup_log_size > 0;
+    match is_retained {
+        true => node.engine.log_bytes_since(since),
+        false => 0,
+    }
+}
+
+fn note_good(node: &Node, time_ms: u64) {
+    if times(node).good_ms.swap(time_ms, Relaxed) != time_ms {
+        let end = node.engine.log().appended();
+        times(node).log_end.store(end.to_u64(), Relaxed);
+    }
+}
+
 pub const LAST_BACKUP: AgreedValue<u64> = AgreedValue {
     name: "last-backup",
     importance: Importance::Expendable,
@@ -54,5 +75,5 @@ pub const LAST_BACKUP: AgreedValue<u64> = AgreedValue {
     encode: |time_ms| time_ms.to_string().into(),
     decode: |text| str::from_utf8(text).ok()?.parse().ok(),
     current: time_ms,
-    apply: |node, time_ms| times(node).good_ms.store(time_ms, Relaxed),
+    apply: note_good,
 };

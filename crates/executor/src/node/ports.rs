@@ -35,7 +35,7 @@ impl PortKind {
 
     /// Returns the kind of `api-port`, which must not be a way around TLS either.
     pub fn api(config: &Config) -> PortKind {
-        match config.tls_api || config.is_tls_only() {
+        match config.tls_api || config.has_only_tls_port() {
             true => PortKind::TLS,
             false => PortKind::PLAIN,
         }

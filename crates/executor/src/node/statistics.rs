@@ -195,6 +195,9 @@ pub struct Statistics {
     pub errors: Mutex<std::collections::BTreeMap<String, u64>>,
     /// Growth rates of some of these counters.
     pub rates: Rates,
+    /// Number of open connections that `tls-optional` has let in.
+    #[doc(hidden)]
+    pub clients_without_tls: AtomicU64,
     #[doc(hidden)]
     pub request_latency: RequestLatency,
 }
@@ -236,6 +239,7 @@ impl Statistics {
             slow_commands: SlowCommands::default(),
             errors: Mutex::default(),
             rates: Rates::default(),
+            clients_without_tls: zero(),
             request_latency: RequestLatency::default(),
         }
     }

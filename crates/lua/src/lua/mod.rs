@@ -11,6 +11,7 @@ mod generated;
 mod guards;
 mod heap;
 mod interpreter;
+mod large_integers;
 mod launcher;
 mod libraries;
 mod library;

@@ -89,12 +89,13 @@ impl ApiPort {
     ) -> io::Result<()> {
         let stream = TcpStream::from_std(stream)?;
         self.node.statistics.connections.fetch_add(1, Relaxed);
-        let Some(registered) = Registered::new(self.node.clone(), arrival) else {
+        let Some(mut registered) = Registered::new(self.node.clone(), arrival) else {
             return self.refuse(stream).await;
         };
         // Erasing the type spares a second copy of hyper's code.
         let stream: Box<dyn Stream> = match &self.encryption {
             None => Box::new(stream),
+            Some(it) if it.is_skipped(&stream, &mut registered).await => Box::new(stream),
             Some(encryption) => {
                 match Box::pin(encryption.shake(stream, &registered.client)).await {
                     Some(stream) => stream,

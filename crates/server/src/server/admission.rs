@@ -74,6 +74,8 @@ pub fn is_denied(node: &Node, is_local: bool) -> bool {
 pub struct Registered {
     node: Arc<Node>,
     pub client: Arc<Client>,
+    /// Whether it does without TLS only because of `tls-optional`.
+    skips_tls: bool,
 }
 
 impl Registered {
@@ -86,7 +88,20 @@ impl Registered {
             node.statistics.rejected_connections.fetch_add(1, Relaxed);
             return None;
         }
-        Some(Registered { node, client })
+        Some(Registered {
+            node,
+            client,
+            skips_tls: false,
+        })
+    }
+
+    /// Counts the client among those without TLS at a port that has it.
+    pub fn skip_tls(&mut self) {
+        self.skips_tls = true;
+        self.node
+            .statistics
+            .clients_without_tls
+            .fetch_add(1, Relaxed);
     }
 
     /// Returns the client's connection, logged in as `user` if there is one.
@@ -112,6 +127,12 @@ impl Drop for Registered {
             let statistics = &self.node.statistics;
             statistics.output_limit_closings.fetch_add(1, Relaxed);
         }
+        if self.skips_tls {
+            self.node
+                .statistics
+                .clients_without_tls
+                .fetch_sub(1, Relaxed);
+        }
         self.node.clients.remove(self.client.id);
     }
 }
@@ -129,6 +150,11 @@ pub async fn admit(mut stream: Socket, node: Arc<Node>, arrival: Arrival) {
             .await;
         return;
     };
+    serve(stream, registered).await;
+}
+
+/// The same for a client that is let in.
+pub async fn serve(stream: Socket, registered: Registered) {
     // A client stays logged in if the default user needs no password now.
     registered.node.await_users().await;
     let mut dormant = Dormant::new(stream, registered.session());

@@ -12,14 +12,15 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::admission::{Arrival, PROTECTED, Registered, is_denied};
+use super::admission::{self, Arrival, PROTECTED, Registered, is_denied};
 use super::connection::Stream;
+use super::socket::Socket;
 use crate::acl::Account;
 use crate::config::CertificateUser;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::clients::Client;
-use crate::tls::{Certificates, Failure, common_name};
+use crate::tls::{Certificates, Failure, HANDSHAKE, common_name};
 
 /// Time limit of a handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
@@ -47,6 +48,17 @@ fn certified_user(node: &Node, stream: &TlsStream<TcpStream>) -> Option<Arc<Acco
     node.acl.get(&name).filter(|it| it.user().is_on)
 }
 
+async fn serve_plain(mut stream: TcpStream, registered: Registered, is_denied: bool) {
+    if is_denied {
+        let _ = timeout(FAREWELL_WITHIN, stream.write_all(PROTECTED.as_bytes())).await;
+        return;
+    }
+    match stream.into_std().and_then(Socket::new) {
+        Ok(socket) => admission::serve(socket, registered).await,
+        Err(error) => tracing::debug!(%error, "connection lost before it was served"),
+    }
+}
+
 impl Encryption {
     /// Serves clients with these certificates.
     pub fn new(certificates: Arc<Certificates>) -> Self {
@@ -70,9 +82,12 @@ impl Encryption {
         node.statistics.connections.fetch_add(1, Relaxed);
         let is_denied = is_denied(&node, arrival.is_local);
         // One client too many is not told why: that would cost the handshake that the limit is to spare.
-        let Some(registered) = Registered::new(node.clone(), arrival) else {
+        let Some(mut registered) = Registered::new(node.clone(), arrival) else {
             return;
         };
+        if self.is_skipped(&stream, &mut registered).await {
+            return Box::pin(serve_plain(stream, registered, is_denied)).await;
+        }
         let Some(mut stream) = Box::pin(self.shake(stream, &registered.client)).await else {
             return;
         };
@@ -88,6 +103,22 @@ impl Encryption {
         drop(registered);
         // Without TLS' own farewell, clients take the end for a cut connection.
         let _ = timeout(FAREWELL_WITHIN, stream.shutdown()).await;
+    }
+
+    /// Returns whether a client may do without TLS, and does. It may be silent for long, as those in a pool are.
+    pub async fn is_skipped(&self, stream: &TcpStream, registered: &mut Registered) -> bool {
+        if !self.certificates.is_optional() {
+            return false;
+        }
+        let mut first = [0];
+        let is_skipped = tokio::select! {
+            peeked = stream.peek(&mut first) => matches!(peeked, Ok(1)),
+            () = registered.client.killed() => false,
+        } && first != [HANDSHAKE];
+        if is_skipped {
+            registered.skip_tls();
+        }
+        is_skipped
     }
 
     /// Performs the handshake. The stream is large, and boxed so that the task has it once.

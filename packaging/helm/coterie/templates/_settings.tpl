@@ -73,12 +73,16 @@
 {{- end -}}
 {{- if .Values.tls.existingSecret -}}
 {{- range $name, $value := dict "port" 0 "tls-port" 6379 "tls-cluster" true "tls-auth-clients" .Values.tls.requireClientCertificates
-    "tls-cert-file" "/run/tls/tls.crt" "tls-key-file" "/run/tls/tls.key" "tls-ca-cert-file" "/run/tls/ca.crt" -}}
+    "tls-cert-file" "/run/tls/tls.crt" "tls-key-file" "/run/tls/tls.key" "tls-ca-cert-file" "/run/tls/ca.crt"
+    "tls-cluster-server-names" (include "coterie.serverNames" .) -}}
 {{- $_ = set $flags $name $value -}}
+{{- end -}}
+{{- if .Values.tls.optional -}}
+{{- $_ = set $flags "tls-optional" true -}}
 {{- end -}}
 {{- end -}}
 
-{{- $reserved := concat (keys $flags) (list "port" "tls-port" "tls-http" "api-port" "requirepass" "aclfile" "cluster-secret"
+{{- $reserved := concat (keys $flags) (list "port" "tls-port" "tls-http" "tls-optional" "api-port" "requirepass" "aclfile" "cluster-secret"
     "cluster-size" "cluster-announce-ip" "cluster-announce-hostname") -}}
 {{- if or .Values.serviceMonitor.enabled .Values.auth.users -}}
 {{- $reserved = append $reserved "user" -}}

@@ -2,10 +2,14 @@
 
 mod table;
 
+use coterie_protocol::OwnedRequest;
+
 use super::help::wrong_subcommand;
+use super::sentinel::SWITCH_MASTER;
+use crate::executor::admission::permissions;
 use crate::executor::routing::router::Router;
-use crate::executor::session::{Message, ReplyMode};
-use crate::executor::{CommandResult, Control};
+use crate::executor::session::{Message, ReplyMode, Session};
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::pubsub::{Subscriptions, Topic};
 
 pub use table::COMMANDS;
@@ -95,8 +99,23 @@ fn sunsubscribe(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn publish(call: &mut Control<'_, '_>) -> CommandResult {
+    if call.request.arg(1) == SWITCH_MASTER.as_bytes() {
+        check_administrator(call.session)?;
+    }
     send(call, false);
     Ok(())
+}
+
+/// Sentinel clients would take their passwords to the address in such a message.
+fn check_administrator(session: &Session) -> CommandResult {
+    let request = OwnedRequest::new(&["CONFIG", "SET", "sentinel-master-name", "any"]);
+    let command = crate::executor::table::find(request.request())?;
+    match permissions::is_allowed(session, command, request.request()) {
+        true => Ok(()),
+        false => Err(CommandError::line(
+            "NOPERM Only a user who may run CONFIG SET can publish to +switch-master, which redirects Sentinel clients",
+        )),
+    }
 }
 
 fn spublish(call: &mut Control<'_, '_>) -> CommandResult {

@@ -1,5 +1,7 @@
 //! The state of the node's TLS certificates.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::value::{Field, Value};
 use crate::node::Node;
 
@@ -10,9 +12,16 @@ pub(super) fn fields(node: &Node) -> Vec<Field> {
     };
     let [server, client] = certificates.seconds_left().map(|it| it.map(Value::count));
     let problem = certificates.problem().map(|it| sentence(&it));
+    let authority = certificates.authority_seconds_left().map(Value::count);
+    let without_tls = node.statistics.clients_without_tls.load(Relaxed);
+    let without_tls = certificates
+        .is_optional()
+        .then(|| Value::count(without_tls));
     let fields = [
         ("tls_server_cert_expires_in_seconds", server),
         ("tls_client_cert_expires_in_seconds", client),
+        ("tls_ca_cert_expires_in_seconds", authority),
+        ("tls_optional_plain_clients", without_tls),
         ("tls_certificate_problem", problem),
     ];
     let known = |(name, value): (_, Option<Value>)| Some(Field::new(name, value?));

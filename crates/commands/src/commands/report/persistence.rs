@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::totals::Totals;
 use super::value::{Field, Value};
 use crate::engine::CheckpointStatus;
-use crate::node::Node;
+use crate::node::{Node, last_backup};
 use crate::store::View;
 use crate::wal::LogStatus;
 
@@ -120,6 +120,18 @@ fn log(node: &Node, status: &CheckpointStatus, log: &LogStatus) -> Vec<Field> {
         Field::new(
             "change_log_bytes",
             Value::count(node.engine.change_log_bytes()),
+        ),
+        Field::new(
+            "backup_last_success_time",
+            Value::count(last_backup::time_ms(node) / 1000),
+        ),
+        Field::new(
+            "backup_log_bytes",
+            Value::count(last_backup::needed_log_bytes(node)),
+        ),
+        Field::new(
+            "backup_log_limit",
+            Value::count(node.config.load().backup_log_size),
         ),
         Field::new("disk_total_bytes", Value::count(resources.disk_total)),
         Field::new("disk_free_bytes", Value::count(resources.disk_free)),

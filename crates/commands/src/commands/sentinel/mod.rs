@@ -16,6 +16,9 @@ use roles::{Instance, Roles};
 pub use switch::announce_masters;
 pub use table::COMMANDS;
 
+/// The channel on which nodes announce a new master.
+pub(super) const SWITCH_MASTER: &str = "+switch-master";
+
 const HELP: &[&str] = &[
     "CKQUORUM <master-name>",
     "    Tell whether this node reaches a majority of the members.",

@@ -62,7 +62,7 @@ fn announce(node: &Node, kind: PortKind, old: &Roles, new: &Roles) {
             );
         };
         if from != to {
-            publish(("+switch-master", format!("{name} {from} {to}")));
+            publish((super::SWITCH_MASTER, format!("{name} {from} {to}")));
         }
         // Applications that subscribe to `*` at a port for data are spared the other events.
         if kind.is_sentinel {

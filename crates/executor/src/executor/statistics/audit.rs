@@ -36,8 +36,6 @@ pub fn kind_of(spec: &CommandSpec) -> Option<Kind> {
         | "coterie.region|unlink"
         | "coterie.upgrade|finalize"
         | "coterie.upgrade|hold"
-        | "cluster|failover"
-        | "sentinel|failover"
         | "replicaof"
         | "slaveof"
         | "shutdown" => Kind::Cluster,
@@ -116,7 +114,7 @@ impl Audited {
     }
 
     /// Records it with the outcome that its reply tells.
-    pub(super) fn ends_with(mut self: Box<Self>, reply: &[u8]) {
+    pub(super) fn ends_with(mut self, reply: &[u8]) {
         let Some(line) = error_line(reply) else {
             return;
         };

@@ -8,8 +8,9 @@ use hashbrown::HashMap;
 use mlua::{Function, MultiValue, Table, Value};
 
 use super::interpreter::{COMPILED_MAX, Ended, Host, Interpreter};
+use super::large_integers::LargeIntegers;
 use super::launcher::Callee;
-use super::libraries::{define, one, to_json};
+use super::libraries::{Purpose, define, one, to_json};
 use super::sandbox::Sandbox;
 use super::watch::MayGoOn;
 
@@ -50,6 +51,7 @@ impl Interpreter {
             .map_err(|text| Ended { text, is_stopped })?;
         self.watched(may_go_on, reply, |interpreter, reply| {
             let lua = &interpreter.sandbox.lua;
+            lua.set_app_data(LargeIntegers::default());
             let options = lua.create_table()?;
             for word in call.options {
                 options.raw_push(lua.create_string(word)?)?;
@@ -68,6 +70,7 @@ impl Interpreter {
             let callee = Callee::Script(&main, &keys, call.arguments);
             let outcome = interpreter.run_function(callee, &name, host, reply);
             // The cached script must not keep this call's data alive.
+            lua.remove_app_data::<LargeIntegers>();
             script.set_environment(lua.globals())?;
             outcome
         })
@@ -97,9 +100,11 @@ fn load_prelude(sandbox: &Sandbox) -> mlua::Result<Function> {
     let read =
         lua.create_function(move |lua, words: MultiValue| items::read(lua, &door, &words))?;
     host.raw_set("read", read)?;
-    define(lua, &host, "to_json", |lua, arguments| {
-        one(Value::String(to_json(lua, &arguments.get(0))?))
-    })?;
+    for (name, purpose) in [("to_item", Purpose::Item), ("to_result", Purpose::Result)] {
+        define(lua, &host, name, move |lua, arguments| {
+            one(Value::String(to_json(lua, &arguments.get(0), purpose)?))
+        })?;
+    }
     lua.load(include_str!("prelude.lua"))
         .set_name("=items")
         .call(host)

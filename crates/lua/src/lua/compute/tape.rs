@@ -10,6 +10,7 @@ use mlua::ffi::{self, lua_State};
 use mlua::{Lua, Table};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+use crate::lua::large_integers::LargeIntegers;
 use crate::lua::libraries::ARRAY_MARK;
 use crate::lua::watch::Budget;
 
@@ -34,6 +35,7 @@ pub(super) struct Tape {
     bytes: Vec<u8>,
     /// Number of tables that [`Tape::table`] has left on the stack.
     open: usize,
+    large_integers: Vec<i128>,
     budget: Budget,
     /// The error with which the budget has stopped the parser.
     exceeded: Option<mlua::Error>,
@@ -45,6 +47,7 @@ impl Tape {
             steps: Vec::new(),
             bytes: Vec::new(),
             open: 0,
+            large_integers: Vec::new(),
             budget: Budget::of_string(lua),
             exceeded: None,
         }
@@ -92,6 +95,9 @@ impl Tape {
 
     /// Returns the outermost table.
     pub fn build(&self, lua: &Lua) -> mlua::Result<Table> {
+        if let Some(mut known) = lua.app_data_mut::<LargeIntegers>() {
+            self.large_integers.iter().for_each(|it| known.note(*it));
+        }
         // SAFETY: the call is protected, and the closure owns nothing.
         unsafe { lua.exec_raw((), |state| self.replay(state)) }
     }
@@ -133,6 +139,13 @@ impl Json<'_> {
         self.0.steps.push(step);
         Ok(())
     }
+
+    fn integer<E>(self, integer: i128) -> Result<(), E> {
+        if LargeIntegers::is_large(integer) {
+            self.0.large_integers.push(integer);
+        }
+        self.push(Step::Number(integer as f64))
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for Json<'_> {
@@ -164,11 +177,11 @@ impl<'de> Visitor<'de> for Json<'_> {
     }
 
     fn visit_i64<E>(self, number: i64) -> Result<(), E> {
-        self.push(Step::Number(number as f64))
+        self.integer(number.into())
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<(), E> {
-        self.push(Step::Number(number as f64))
+        self.integer(number.into())
     }
 
     fn visit_f64<E>(self, number: f64) -> Result<(), E> {

@@ -11,6 +11,7 @@ use mlua::{Lua, LuaString, MultiValue, Table, Value};
 use super::super::watch::Budget;
 use super::numbers::format_general;
 use super::{Arguments, Failure, Returned, as_number, define, one, type_name};
+use crate::lua::large_integers::{LargeIntegers, Source};
 use crate::lua::stack::descend;
 
 #[derive(Clone, Copy)]
@@ -73,6 +74,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
         let mut encoder = Encoder {
             settings: shared.get(),
             budget: Budget::of_string(lua),
+            integers: None,
             out: Vec::new(),
         };
         encoder.value(&arguments.get(0), 0)?;
@@ -93,8 +95,21 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
+/// What a compute function has a value encoded for.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::lua) enum Purpose {
+    /// It is stored, so no integer may be rounded.
+    Item,
+    Result,
+}
+
 /// Encodes a value for a compute function, whatever settings scripts have given `cjson`.
-pub(in crate::lua) fn to_json(lua: &Lua, value: &Value) -> Result<LuaString, Failure> {
+pub(in crate::lua) fn to_json(
+    lua: &Lua,
+    value: &Value,
+    purpose: Purpose,
+) -> Result<LuaString, Failure> {
+    let integers = lua.app_data_ref::<LargeIntegers>();
     let mut encoder = Encoder {
         settings: Settings {
             is_cjson: false,
@@ -104,6 +119,7 @@ pub(in crate::lua) fn to_json(lua: &Lua, value: &Value) -> Result<LuaString, Fai
             ..DEFAULTS
         },
         budget: Budget::of_string(lua),
+        integers: integers.as_deref().map(|it| (it, purpose)),
         out: Vec::new(),
     };
     encoder.value(value, 0)?;
@@ -200,13 +216,15 @@ fn bounded(
     Ok(value)
 }
 
-struct Encoder {
+struct Encoder<'i> {
     settings: Settings,
     budget: Budget,
+    /// Only for a compute function.
+    integers: Option<(&'i LargeIntegers, Purpose)>,
     out: Vec<u8>,
 }
 
-impl Encoder {
+impl Encoder<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<(), Failure> {
         self.budget.step(self.out.len())?;
         match value {
@@ -226,9 +244,18 @@ impl Encoder {
 
     fn number(&mut self, number: f64) -> Result<(), Failure> {
         if number.is_finite() {
-            match self.settings.is_cjson {
-                true => format_general(number, self.settings.precision, &mut self.out),
-                false => DoubleFormat::Shortest.write(number, &mut self.out),
+            let source =
+                (self.integers).and_then(|(all, purpose)| Some((all.source_of(number)?, purpose)));
+            match source {
+                Some((Source::Integer(integer), _)) => self.out.extend(integer.to_string().bytes()),
+                Some((Source::Unknown, Purpose::Item)) => {
+                    let why = "it stands for one of several integers above 2^53 that were read. Use a smaller range";
+                    return Err(refused("number", why));
+                }
+                _ if self.settings.is_cjson => {
+                    format_general(number, self.settings.precision, &mut self.out)
+                }
+                _ => DoubleFormat::Shortest.write(number, &mut self.out),
             }
             return Ok(());
         }
