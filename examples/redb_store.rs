@@ -5,6 +5,7 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 
 use coterie::config::DebugCommand;
 use coterie::tier::conformance;
@@ -19,7 +20,11 @@ const LENGTHS: TableDefinition<u32, u64> = TableDefinition::new("lengths");
 /// With its key, a chunk fits into one of redb's pages.
 const CHUNK_BYTES: usize = 4000;
 
-struct RedbStore(Database);
+struct RedbStore {
+    path: PathBuf,
+    /// `None` after an I/O error, since redb then fails until it is opened again.
+    database: RwLock<Option<Database>>,
+}
 
 /// Keeps the kind of an I/O error, which tells the node a lost value from a transient failure.
 fn to_io(error: impl Into<redb::Error>) -> io::Error {
@@ -31,9 +36,10 @@ fn to_io(error: impl Into<redb::Error>) -> io::Error {
 
 impl RedbStore {
     fn open(path: &Path) -> io::Result<RedbStore> {
-        // The cache counts towards `maxmemory`, and the node keeps hot values itself.
-        let database = Database::builder().set_cache_size(1 << 20).create(path);
-        let store = RedbStore(database.map_err(to_io)?);
+        let store = RedbStore {
+            path: path.to_owned(),
+            database: RwLock::default(),
+        };
         store.update(|transaction| {
             transaction.open_table(CHUNKS)?;
             transaction.open_table(LENGTHS)?;
@@ -42,20 +48,50 @@ impl RedbStore {
         Ok(store)
     }
 
+    /// Works with the database, which it first opens if that is new or has failed.
+    fn with<T>(&self, work: impl FnOnce(&Database) -> Result<T, redb::Error>) -> io::Result<T> {
+        let exclusive = || {
+            self.database
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let mut shared = self.database.read().unwrap_or_else(PoisonError::into_inner);
+        if shared.is_none() {
+            drop(shared);
+            let mut database = exclusive();
+            if database.is_none() {
+                // The cache counts towards `maxmemory`, and the node keeps hot values itself.
+                let opened = Database::builder()
+                    .set_cache_size(1 << 20)
+                    .create(&self.path);
+                *database = Some(opened.map_err(to_io)?);
+            }
+            shared = RwLockWriteGuard::downgrade(database);
+        }
+        let outcome = work(shared.as_ref().expect("it is open"));
+        drop(shared);
+        if matches!(outcome, Err(redb::Error::PreviousIo)) {
+            *exclusive() = None;
+        }
+        outcome.map_err(to_io)
+    }
+
     fn update(
         &self,
         work: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> io::Result<()> {
-        let transaction = self.0.begin_write().map_err(to_io)?;
-        work(&transaction).map_err(to_io)?;
-        transaction.commit().map_err(to_io)
+        self.with(|database| {
+            let transaction = database.begin_write()?;
+            work(&transaction)?;
+            Ok(transaction.commit()?)
+        })
     }
 
     fn view<T>(
         &self,
         work: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> io::Result<T> {
-        work(&self.0.begin_read().map_err(to_io)?).map_err(to_io)
+        self.with(|database| work(&database.begin_read()?))
     }
 }
 
