@@ -178,7 +178,7 @@ fn back_up_and_restore(shell: &Shell, line: &str) {
 /// Runs the scheduled script twice, with a local copy in place of `rsync`, and verifies that copy.
 fn back_up_off_site(shell: &Shell) {
     let rsync = r#"rsync() { mkdir -p vault; cp -a "$2" vault; }"#;
-    let script = block("Schedule off-site backups");
+    let script = &format!("(\n{}\n)", block("Schedule off-site backups"));
     let verify = r#"for week in vault/*; do coterie-ctl backup "$week" --verify; done"#;
     let output = shell.run(&[rsync, script, script, verify].join("\n"));
     assert!(output.status.success(), "{output:?}");

@@ -64,6 +64,36 @@ fn backup_with_users(backup: &Backup) -> Vec<String> {
 }
 
 #[test]
+fn protected_data_goes_into_an_open_target_only_on_request() {
+    let (backup, target) = (
+        Backup::new(),
+        Server::start(small().flag("protected-mode", "no")),
+    );
+    backup_with_users(&backup);
+    assert_fails(&ctl(&backup, "restore .", target.port()), "--users all");
+    assert_eq!(target.connect().run("DBSIZE").integer(), Some(0));
+    assert!(
+        ctl(&backup, "restore . --users missing", target.port())
+            .status
+            .success()
+    );
+    assert_eq!(target.connect().run("DBSIZE").integer(), Some(2));
+}
+
+#[test]
+fn an_export_fails_if_it_drops_the_expiry_of_fields_unasked() {
+    let (server, folder) = (Server::start(small()), Backup::new());
+    run(
+        &mut server.connect(),
+        &["HSET h a 1", "HEXPIRE h 9000 FIELDS 1 a"],
+    );
+    for (flags, code) in [("", 3), (" --for 7", 0), (" --for 8", 0)] {
+        let output = ctl(&folder, &format!("export e.rdb{flags}"), server.port());
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}
+
+#[test]
 fn the_documented_permissions_suffice() {
     let backup = Backup::new();
     let aclfile = backup.path("aclfile");

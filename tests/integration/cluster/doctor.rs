@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use coterie_harness::{Cluster, Link, Server, Setup, free_port, wait_until};
+use coterie_harness::{Cluster, Link, Options, Program, Server, Setup, free_port, wait_until};
 use serde_json::Value;
 
 use super::reports::{column, report};
@@ -103,24 +103,14 @@ fn a_move_that_waits_for_a_dead_node_is_stuck() {
 }
 
 #[test]
-fn settings_that_do_less_or_more_than_they_seem_to_are_noted() {
-    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
-    let flags = [
-        ("layout", "sharded"),
-        ("api-port", &free_port().to_string()),
-    ];
-    let flags = flags.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    cluster.setup_mut().node_flags.insert(1, flags.into());
-    cluster.terminate(1);
-    cluster.restart(1);
-    diagnosis(
-        &cluster,
-        0,
-        &["layout", "no-zones", "node-settings", "path-commands"],
-    );
-    cluster.operate(0, &["cluster", "layout", "sharded"]);
-    (0..3).for_each(|node| set(&cluster, node, "api-path-commands no"));
-    diagnosis(&cluster, 0, &["no-zones", "node-settings"]);
+fn commands_in_paths_are_noted() {
+    let api = free_port().to_string();
+    let server = Server::start(Options::new(Program::Subject).flag("api-port", &api));
+    wait_for_words(&server, 0, "Set api-path-commands no");
+    server
+        .connect()
+        .expect_ok("CONFIG SET api-path-commands no");
+    assert!(!examine(&server).1.contains("api-path-commands"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The latency of requests: each counts once, at the node of its client, and its waits are put down to their causes.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coterie_harness::site::{Site, cluster, server};
 use coterie_harness::{Connection, free_port, split_line, wait_until};
@@ -64,7 +64,6 @@ fn syncs_show_as_the_wait_for_the_disk() {
     ] {
         client.expect_ok("CONFIG SET durability always");
         client.expect_ok("CONFIG RESETSTAT");
-        client.run("GET missing");
         assert_eq!(phase(site, "count", "disk"), 0.0);
         // A sync may be over before the reply would wait for it.
         wait_until("a write waits for its sync", || {
@@ -77,17 +76,19 @@ fn syncs_show_as_the_wait_for_the_disk() {
 #[test]
 fn a_wait_that_the_client_has_asked_for_is_left_out() {
     let (server, site) = server(&[]);
-    let mut client = server.connect();
+    let (mut client, began) = (server.connect(), Instant::now());
     client.expect_ok("CONFIG RESETSTAT");
     client.run("BLPOP queue 0.3");
     client.run("WAIT 1 300");
     assert_eq!(site.metric(REQUESTS), Some(3.0));
     let sum = || site.metric("coterie_request_duration_seconds_sum").unwrap();
     let before = sum();
+    assert!(
+        before + HELD.as_secs_f64() * 1.9 < began.elapsed().as_secs_f64(),
+        "{before}"
+    );
     client.expect_ok("DEBUG SLEEP 0.3");
     assert!(sum() - before >= HELD.as_secs_f64());
-    // Were the two waits included, they alone would make up twice the sleep.
-    assert!(before < 2.0 * HELD.as_secs_f64(), "{before}");
 }
 
 #[test]

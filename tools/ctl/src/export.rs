@@ -173,7 +173,8 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
             tally.unheard
         );
     }
-    Ok(exit_code(tally.unheard == 0))
+    let drops_unasked = tally.dropped_expiries > 0 && arguments.reader.is_none();
+    Ok(exit_code(tally.unheard == 0 && !drops_unasked))
 }
 
 /// Writes the commands that create the indexes to a second file, if there are any and the user may ask for them.

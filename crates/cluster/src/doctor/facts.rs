@@ -33,7 +33,6 @@ pub fn settings() -> Vec<&'static str> {
         &[
             "api-path-commands",
             "api-port",
-            "layout",
             "leader-zone",
             "max-drift-ms",
             "protected-mode",

@@ -19,7 +19,6 @@ pub fn examine(topology: &Topology, heard: &Heard<'_>) -> impl Iterator<Item = F
         spares,
         redirects_to_one(topology, heard),
         restricted_library(heard),
-        ignored_setting(topology, heard),
     ];
     findings.into_iter().flatten()
 }
@@ -82,25 +81,6 @@ fn spare_nodes(topology: &Topology) -> Option<Finding> {
 }
 
 /// `auto` follows only the cluster-wide value of `redirect`, not that in a node's files or flags.
-/// Only a new cluster takes its layout from the setting.
-fn ignored_setting(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
-    let (wanted, chosen) = heard.iter().find_map(|(_, facts)| {
-        let wanted = facts
-            .setting("layout")
-            .filter(|it| matches!(*it, "single" | "sharded"))?;
-        let chosen = facts.cluster.get("cluster_layout_configured")?;
-        (wanted != chosen && topology.members.len() > 1).then_some((wanted, chosen))
-    })?;
-    Some(Note.of(
-        "layout",
-        format!(
-            "Nodes have the setting layout {wanted}, but the cluster's layout is {}. The setting only counts for a new cluster.",
-            escaped(chosen.as_bytes())
-        ),
-        format!("Remove the setting, or run: coterie-ctl cluster layout {wanted}"),
-    ))
-}
-
 fn redirects_to_one(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
     let is_unheeded = heard.iter().any(|(_, facts)| {
         facts.setting("redirect") == Some("moved")

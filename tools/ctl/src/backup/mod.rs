@@ -91,9 +91,9 @@ pub struct Restore {
     /// Restore this generation instead of the last one
     #[arg(long, value_name = "NUMBER", conflicts_with = "until")]
     generation: Option<u32>,
-    /// Which users of the backup to restore
-    #[arg(long, value_name = "WHICH", default_value = "missing")]
-    users: users::Selection,
+    /// Which users of the backup to restore; missing by default, but required if the target lets anyone in
+    #[arg(long, value_name = "WHICH")]
+    users: Option<users::Selection>,
     /// Don't restore the policies of databases
     #[arg(long)]
     no_policies: bool,

@@ -19,7 +19,8 @@ use crate::cluster::progress::Progress;
 /// Which parts of a generation are restored.
 pub struct Scope {
     pub until_ms: Option<u64>,
-    pub users: Selection,
+    /// `None` if the operator has not chosen.
+    pub users: Option<Selection>,
     pub has_policies: bool,
     pub has_settings: bool,
     pub replaces_settings: bool,
@@ -42,7 +43,7 @@ impl Scope {
 
     /// Returns whether the backup lacks something that is to be restored, and says so.
     fn warn_of_missing(&self, metadata: &Metadata) -> bool {
-        let lacks_users = self.users != Selection::None && metadata.users.is_empty();
+        let lacks_users = self.users != Some(Selection::None) && metadata.users.is_empty();
         let lacks_settings = self.has_settings && metadata.settings.is_none();
         for (lacks, kind, command) in [
             (lacks_users, "users", "ACL LIST"),

@@ -11,6 +11,7 @@ use super::error::BackupError;
 use super::nodes::call;
 use super::outcome::Outcome;
 use crate::client::{Client, ClientError};
+use crate::cluster::info::Info;
 use crate::cluster::topology::list;
 use crate::output::escaped;
 
@@ -65,6 +66,16 @@ fn is_open(rules: &[&[u8]]) -> bool {
     rules.contains(&&b"on"[..]) && rules.contains(&&b"nopass"[..])
 }
 
+fn lets_anyone_in(users: &Users<'_>) -> bool {
+    users.get(DEFAULT_USER).is_some_and(|it| is_open(it))
+}
+
+/// Returns whether the target accepts clients of other machines although it has no password.
+fn is_unprotected(destination: &mut Destination) -> Result<bool, BackupError> {
+    let settings = destination.attempt(|it| Info::ask_settings(it, &["protected-mode"]))?;
+    Ok(settings.is_ok_and(|it| it.get("protected-mode") == Some("no")))
+}
+
 /// Returns why a user is restored only on request.
 fn objection(name: &[u8], rules: &[&[u8]], present: &Users<'_>) -> Option<&'static str> {
     match present.get(name) {
@@ -91,15 +102,22 @@ impl<'a> Plan<'a> {
     pub fn make(
         destination: &mut Destination,
         saved: &'a [u8],
-        selection: Selection,
+        chosen: Option<Selection>,
     ) -> Result<Self, BackupError> {
-        let mut plan = Plan::default();
+        let (mut plan, selection) = (Plan::default(), chosen.unwrap_or(Selection::Missing));
         if selection == Selection::None || saved.is_empty() {
             return Ok(plan);
         }
         let listed = destination.attempt(ask)?;
         let present = listed.as_deref().map(parse);
         let saved = parse(saved);
+        if chosen.is_none()
+            && present.as_ref().is_ok_and(lets_anyone_in)
+            && !lets_anyone_in(&saved)
+            && is_unprotected(destination)?
+        {
+            return Err(BackupError::OpenTarget);
+        }
         let names = present.iter().flat_map(|it| it.keys());
         for name in names.filter(|it| !saved.contains_key(**it)) {
             plan.outcome

@@ -17,6 +17,10 @@ pub enum Obstacle {
     Client(#[from] ClientError),
     #[error("node {0} is down")]
     Down(String),
+    #[error(
+        "node {0} is down and drained; if it will not return, run: coterie-ctl node remove {0}"
+    )]
+    Drained(String),
     #[error("node {0} can't be queried: {1}")]
     Silent(String, String),
     #[error("node {0} can't reach node {1}")]
@@ -49,6 +53,9 @@ fn judge(topology: &Topology, answers: &Answers<Info>) -> Result<(), Obstacle> {
     let mut heard = Vec::new();
     for (member, answer) in topology.members.iter().zip(answers) {
         match answer {
+            None if member.state != "normal" && topology.held_by(&member.id) == 0 => {
+                return Err(Obstacle::Drained(name(member)));
+            }
             None => return Err(Obstacle::Down(name(member))),
             Some(Err(error)) => return Err(Obstacle::Silent(name(member), error.clone())),
             Some(Ok(info)) => heard.push((member, info)),
