@@ -61,12 +61,16 @@ fn the_data_survives_the_leader() {
     let (ports, site) = (consecutive_ports(), Site::at(consecutive_ports()[0]));
     let page = text(&repository().join("docs/guides/tutorial.md"))
         .replace("9121", "{http}")
+        .replace("8080", "{api}")
         .replace(
             "--nodes 3",
-            "--nodes 3 --port 7001 --api-port 0 --http-port {http}",
+            "--nodes 3 --port 7001 --api-port {api} --http-port {http}",
         )
         .replace("$ redis-cli", "$ redis-cli --no-raw");
-    let page = with_ports(&page, ports).replace("{http}", &site.port.to_string());
+    let api = Site::at(consecutive_ports()[0]);
+    let page = with_ports(&page, ports)
+        .replace("{http}", &site.port.to_string())
+        .replace("{api}", &api.port.to_string());
     let lines = blocks(&page, "console");
     assert!(lines.len() > 20, "{lines:?}");
 
@@ -84,7 +88,7 @@ fn the_data_survives_the_leader() {
             wait_until(line, || fits(&read("output"), &shown));
             // A reader types more slowly than the nodes agree on this.
             wait_until("the cluster outlasts its first node", || {
-                let logs = ports.map(|port| read(&format!("local-cluster/{port}.log")));
+                let logs = ports.map(|port| read(&format!("tutorial-cluster/{port}.log")));
                 logs.iter().all(|log| log.contains("3 nodes vote on"))
             });
         } else if line.starts_with("coterie-ctl") || line.starts_with("curl") {
@@ -94,4 +98,6 @@ fn the_data_survives_the_leader() {
         }
     }
     assert!(site.text("/").contains("<title>Coterie</title>"));
+    assert_eq!(site.json("/api/session")["mayWrite"], true);
+    assert!(api.text("/api/v1/kv/greeting").contains("hello"));
 }
