@@ -66,7 +66,7 @@ struct Site {
     /// The same thread with places of its own, so that blocked commands hold up no metrics.
     console: DataThread,
     watches: Watches,
-    history: Mutex<History>,
+    history: Arc<Mutex<History>>,
 }
 
 impl Http {
@@ -82,7 +82,7 @@ impl Http {
             data: DataThread::new(reading.handle().clone()),
             console: DataThread::new(reading.handle().clone()),
             watches: Watches::default(),
-            history: Mutex::default(),
+            history: History::of(node).clone(),
         });
         for listener in &listeners {
             tracing::info!(address = %listener.local_addr()?, "serving HTTP");

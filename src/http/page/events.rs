@@ -1,30 +1,56 @@
-//! `/api/events`: what has changed in the cluster between samples, since this node started.
+//! `/api/events`: what has changed in the cluster between samples.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use coterie_cluster::topology::MemberState;
-use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_executor::node::leads::leads;
 use coterie_executor::node::region::Role;
+use coterie_executor::node::{Node, last_backup};
 use coterie_protocol::NodeId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::nodes::Statuses;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 
+/// Two members notice the same change within this time.
+const NOTICED_WITHIN_MS: u64 = 5000;
+
 /// A change, and when it was noticed.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Event {
     pub at_ms: u64,
     pub text: String,
     /// Whether partitions got a new leader, or the region another role.
     pub is_failover: bool,
+}
+
+impl Event {
+    /// Names the node that has noticed it, where the text speaks of that.
+    pub fn for_others(&self, address: &str) -> Event {
+        let mut event = self.clone();
+        if let Some(rest) = self.text.strip_prefix("This node ") {
+            event.text = format!("Node {address} {rest}");
+        }
+        event
+    }
+}
+
+/// Adds the events of another member, except those that both have noticed, and keeps the latest.
+pub fn merge(own: &mut VecDeque<Event>, mut others: Vec<Event>, limit: usize) {
+    others.retain(|other| {
+        let is_near = |it: &Event| it.at_ms.abs_diff(other.at_ms) <= NOTICED_WITHIN_MS;
+        !own.iter().any(|it| it.text == other.text && is_near(it))
+    });
+    own.extend(others);
+    own.make_contiguous().sort_by_key(|it| it.at_ms);
+    own.drain(..own.len().saturating_sub(limit));
 }
 
 /// Remembers the last known state, to tell what differs from it.
@@ -37,6 +63,7 @@ pub struct Observer {
     statuses: Statuses,
     /// `None` until the cluster is linked to another region.
     role: Option<Role>,
+    backup_ms: Option<u64>,
 }
 
 impl Observer {
@@ -68,6 +95,16 @@ impl Observer {
         let is_settled = matches!(role, Role::Primary | Role::Standby | Role::Fenced);
         (is_settled && self.role.replace(role)? != role)
             .then(|| format!("This region's role is now {}.", role.name()))
+    }
+
+    /// Tells of a new backup.
+    pub fn of_backups(&mut self, node: &Node) -> Option<String> {
+        let time_ms = last_backup::time_ms(node);
+        // A starting node may learn of an old backup after its first sample.
+        let known_ms = self.backup_ms.get_or_insert(node.now_ms());
+        let is_new = time_ms > *known_ms;
+        *known_ms = time_ms.max(*known_ms);
+        is_new.then(|| "A backup was completed.".to_owned())
     }
 
     /// Returns the changes that the members report.

@@ -1,6 +1,6 @@
 //! `/api/graphs`: the figures of the cluster and of each node over the last day, in a fixed amount of memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use axum::Json;
@@ -70,6 +70,9 @@ struct Point {
 #[derive(Default)]
 pub struct Graphs([VecDeque<Point>; SPANS.len()]);
 
+/// For each of the [`SPANS`], the times of its points and a column for each metric. These have names, since versions differ.
+pub type Export = [(Vec<u64>, BTreeMap<String, Vec<Option<f32>>>); SPANS.len()];
+
 impl Graphs {
     pub fn add(&mut self, at_ms: u64, values: Values) {
         for (points, (_, span_ms)) in self.0.iter_mut().zip(SPANS) {
@@ -87,16 +90,45 @@ impl Graphs {
         }
     }
 
+    fn export_span(&self, span: usize) -> (Vec<u64>, BTreeMap<String, Vec<Option<f32>>>) {
+        let points = || self.0[span].iter();
+        let columns = METRICS.iter().enumerate().map(|(index, (name, _))| {
+            let cells = points().map(|it| it.cells[index]);
+            let values = cells.map(|it| (it.samples > 0).then_some(it.value));
+            ((*name).to_owned(), values.collect())
+        });
+        (points().map(|it| it.start_ms).collect(), columns.collect())
+    }
+
+    pub fn export(&self) -> Export {
+        std::array::from_fn(|span| self.export_span(span))
+    }
+
+    /// Adds another member's points from before the first of its own.
+    pub fn prepend(&mut self, earlier: &Export) {
+        for (points, (times, columns)) in self.0.iter_mut().zip(earlier) {
+            for (index, &start_ms) in times.iter().enumerate().rev() {
+                let cells = METRICS.map(|(name, _)| {
+                    let value = columns.get(name).and_then(|it| *it.get(index)?);
+                    value.map_or_else(Cell::default, |value| Cell { value, samples: 1 })
+                });
+                let has_room = points.len() < POINTS as usize;
+                match points.front_mut() {
+                    // The other has sampled all of this step.
+                    Some(first) if first.start_ms == start_ms => first.cells = cells,
+                    Some(first) if first.start_ms < start_ms => {}
+                    _ if has_room => points.push_front(Point { start_ms, cells }),
+                    _ => break,
+                }
+            }
+        }
+    }
+
     /// Returns a column for the times, and one for each metric.
     fn columns(&self, span: usize) -> Value {
-        let points = || self.0[span].iter();
-        let mut columns = json!({ "atMs": Value::from_iter(points().map(|it| it.start_ms)) });
-        for (index, (name, _)) in METRICS.into_iter().enumerate() {
-            let cells = points().map(|it| it.cells[index]);
-            columns[name] = cells
-                .map(|it| (it.samples > 0).then_some(it.value))
-                .collect();
-        }
+        let (times, columns) = self.export_span(span);
+        let mut columns = json!(columns);
+        columns["atMs"] = times.into();
         columns
     }
 }
@@ -151,6 +183,23 @@ mod tests {
         assert_eq!(day["atMs"][0], 2 * 86_400_000);
         assert_eq!(day["commandsPerSecond"][0], 2.0);
         assert_eq!(day["p99Ns"][0], 7.0);
+    }
+
+    #[test]
+    fn the_points_of_another_version_come_before_its_own() {
+        let (mut own, mut other) = (Graphs::default(), Graphs::default());
+        for at_ms in [0, 10_000, 20_000] {
+            other.add(at_ms, [Some(1.0); METRICS.len()]);
+        }
+        own.add(15_000, [Some(2.0); METRICS.len()]);
+        let mut export = other.export();
+        let unknown = export[0].1.remove("p99Ns").unwrap();
+        export[0].1.insert("unknown".to_owned(), unknown);
+        own.prepend(&export);
+        own.prepend(&export);
+        assert_eq!(own.columns(0)["atMs"], json!([0, 10_000, 15_000]));
+        assert_eq!(own.columns(0)["memoryBytes"], json!([1.0, 1.0, 2.0]));
+        assert_eq!(own.columns(0)["p99Ns"], json!([null, null, 2.0]));
     }
 
     #[test]

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::NodeId;
 
+use super::backfill::backfill;
 use super::events::{Event, Observer};
 use super::graphs::{Graphs, Values};
 use super::load::{Reading, Sample, rate};
@@ -17,11 +20,13 @@ use crate::http::Site;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A quarter of an hour.
 const SAMPLES_MAX: usize = 450;
-const EVENTS_MAX: usize = 200;
+pub const EVENTS_MAX: usize = 200;
 
 /// The latest samples and events, oldest first.
 #[derive(Default)]
 pub struct History {
+    /// The time of the first sample, here or on the member whose history was copied.
+    pub(super) since_ms: Option<u64>,
     pub(super) statuses: Statuses,
     pub(super) own_load: VecDeque<Sample>,
     pub(super) cluster_load: VecDeque<Sample>,
@@ -31,6 +36,11 @@ pub struct History {
 }
 
 impl History {
+    /// Returns that of a node, which stays empty without an HTTP port.
+    pub fn of(node: &Node) -> &Arc<Mutex<History>> {
+        node.extensions.get()
+    }
+
     fn add_load(&mut self, view: &ClusterView, statuses: Statuses, at_ms: u64) {
         let readings = |id| {
             let (earlier, later) = (self.statuses.get(id)?, statuses.get(id)?);
@@ -99,8 +109,12 @@ fn push<T>(latest: &mut VecDeque<T>, item: T, limit: usize) {
     latest.push_back(item);
 }
 
-/// Takes samples for ever.
+/// Takes samples for ever, and gets the earlier ones from another member.
 pub async fn sample(site: Arc<Site>) {
+    tokio::join!(take_samples(&site), backfill(&site.node));
+}
+
+async fn take_samples(site: &Site) {
     let (node, mut observer) = (&site.node, Observer::default());
     loop {
         let (view, at_ms) = (ClusterView::of(node), node.now_ms());
@@ -112,9 +126,11 @@ pub async fn sample(site: Arc<Site>) {
             .filter_map(|(id, it)| Some((*id, it?.ok()?)))
             .collect();
         events.extend(observer.of_nodes(&view, &statuses));
+        events.extend(observer.of_backups(node));
         let failovers = failover.into_iter().chain(observer.of_region(node));
         {
             let mut history = site.history.lock();
+            history.since_ms.get_or_insert(at_ms);
             history.add_load(&view, statuses, at_ms);
             let others = events.into_iter().map(|it| (it, false));
             for (text, is_failover) in others.chain(failovers.map(|it| (it, true))) {

@@ -1,5 +1,6 @@
 //! The console: its files, and the routes that its scripts use.
 
+mod backfill;
 mod cluster;
 mod commands;
 mod events;

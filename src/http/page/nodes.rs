@@ -6,10 +6,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use coterie_cluster::transport::endpoint::released::{self, Route};
-use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, log_failure};
 use coterie_executor::node::key_count::{count_cold, count_keys};
 use coterie_executor::node::memory::total_system_bytes;
+use coterie_executor::node::{Node, last_backup};
 use coterie_feeds::regions::summary::Summary;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
@@ -67,6 +67,10 @@ pub struct Figures {
     disk_tier: Option<DiskTier>,
     change_log_bytes: u64,
     change_log_limit_bytes: u64,
+    /// The time up to which the last good backup has all data; 0 without one.
+    last_backup_ms: u64,
+    /// By the node's clock, since that of a browser may be wrong.
+    last_backup_age_ms: u64,
     /// `None` without a link to another region.
     region: Option<Region>,
 }
@@ -138,7 +142,7 @@ impl Report for Status {
         let limits = [node.config.load().maxmemory, resources.memory_limit];
         let limits = limits.into_iter().filter(|limit| *limit > 0);
         let view = ClusterView::of(node);
-        let peers = view.peers.iter();
+        let (peers, last_backup_ms) = (view.peers.iter(), last_backup::time_ms(node));
         Status {
             unacknowledged: peers
                 .filter_map(|(id, it)| Some((id.to_string(), it.behind_bytes?)))
@@ -159,6 +163,8 @@ impl Report for Status {
                 disk_tier: DiskTier::of(node),
                 change_log_bytes: node.engine.change_log_bytes(),
                 change_log_limit_bytes: node.config.load().change_log_size,
+                last_backup_ms,
+                last_backup_age_ms: node.now_ms().saturating_sub(last_backup_ms),
                 region: Region::of(node),
             },
             load: Reading::take(node),

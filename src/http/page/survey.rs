@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::node_commands;
 use super::nodes::Status;
+use super::{backfill, node_commands};
 
 /// Time for the answers of all members.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -39,15 +39,22 @@ where
     Q: Serialize + DeserializeOwned,
     R: Serialize + DeserializeOwned,
 {
+    json_reply(Endpoint::at(route, None))
+}
+
+pub const fn json_reply<Q, R: Serialize + DeserializeOwned>(
+    plain: Endpoint<Q, R>,
+) -> Endpoint<Q, R> {
     Endpoint {
         encode_reply: |reply, _| serde_json::to_vec(reply).unwrap_or_default(),
         decode_reply: |bytes| serde_json::from_slice(bytes).ok(),
-        ..Endpoint::at(route, None)
+        ..plain
     }
 }
 
 /// Serves the calls of the consoles of other nodes.
 pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    backfill::register(endpoints, node);
     endpoints.serve(&Status::ENDPOINT, node, |node, _, ()| gather(node));
     endpoints.serve(&Facts::ENDPOINT, node, |node, _, ()| gather(node));
     endpoints.serve(&node_commands::ORDER, node, |node, _, order| async move {

@@ -177,6 +177,40 @@ fn one_node_reports_the_clients_and_graphs_of_all() {
 }
 
 #[test]
+fn a_restarted_node_has_the_earlier_graphs_and_events() {
+    let (mut cluster, sites) = cluster("auto", 4);
+    let graphs = |node: usize, member: &str| {
+        let answer = sites[node].get(&format!("/api/graphs?span=minutes{member}"));
+        let graphs = serde_json::from_str::<Value>(&answer.body).unwrap_or_default();
+        graphs["columns"]["atMs"][0].as_u64()
+    };
+    let members = [String::new(), format!("&node={}", cluster.node_id(2))];
+    cluster.client(0).run("COTERIE.BACKUP DONE 9999999999999");
+    let has_backup = |node: usize| sites[node].get("/api/events").body.contains("A backup was");
+    wait_until("all have points, and have noticed the backup", || {
+        (0..3).all(|node| has_backup(node) && members.iter().all(|it| graphs(node, it).is_some()))
+    });
+    // Points begin at multiples of their step, so the latest could still be the restarted node's own.
+    let mut killed_ms = 0;
+    wait_until("the first points are complete", || {
+        killed_ms = sites[2].json("/api/graphs?span=minutes")["nowMs"]
+            .as_u64()
+            .unwrap()
+            - 2500;
+        (0..2).all(|node| members.iter().all(|it| graphs(node, it) < Some(killed_ms)))
+    });
+    cluster.kill(2);
+    cluster.restart(2);
+    wait_until("the history is back", || {
+        let is_back = |it: &String| graphs(2, it).is_some_and(|first| first < killed_ms);
+        has_backup(2) && members.iter().all(is_back)
+    });
+    let events = sites[2].text("/api/events");
+    assert_eq!(events.matches("A backup was").count(), 1, "{events}");
+    assert_eq!(events.matches("This node started").count(), 1, "{events}");
+}
+
+#[test]
 fn two_regions_show_each_other_and_mark_their_switchover() {
     let sites = [(); 2].map(|()| Site::at(free_port()));
     let start = |site: &Site| Cluster::start(setup(1).flag("http-port", &site.port.to_string()));
