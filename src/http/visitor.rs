@@ -19,11 +19,20 @@ use super::Site;
 use super::listener::Ends;
 use super::refusal::Refusal;
 
+/// The name that a browser sends after a logout, which counts as no login. No user's name has a space.
+pub const NOBODY: &[u8] = b"logged out";
+
+/// Returns the name that a request logs in with.
+pub fn user_name(headers: &HeaderMap) -> Option<Vec<u8>> {
+    Some(basic(headers.get(header::AUTHORIZATION)?.as_bytes())?.0)
+}
+
 /// A client for the time of one request.
 pub struct Visitor {
     node: Arc<Node>,
     session: Session,
     ends: Ends,
+    has_logged_in: bool,
 }
 
 impl FromRequestParts<Arc<Site>> for Visitor {
@@ -33,8 +42,11 @@ impl FromRequestParts<Arc<Site>> for Visitor {
         let ends = parts.extensions.get::<Ends>().ok_or(Refusal::Protected)?;
         site.node.await_users().await;
         let mut visitor = Visitor::arrive(site.node.clone(), *ends)?;
-        if let Some(header) = parts.headers.get(header::AUTHORIZATION) {
+        if let Some(header) = parts.headers.get(header::AUTHORIZATION)
+            && user_name(&parts.headers).is_none_or(|it| it != NOBODY)
+        {
             visitor.log_in(header).ok_or(Refusal::Login)?;
+            visitor.has_logged_in = true;
         }
         if visitor.session.needs_password() {
             return Err(Refusal::Login);
@@ -67,6 +79,7 @@ impl Visitor {
             node,
             session,
             ends,
+            has_logged_in: false,
         })
     }
 
@@ -75,6 +88,10 @@ impl Visitor {
         let (name, password) = basic(header.as_bytes())?;
         let (session, auth) = (&mut self.session, OwnedRequest::new(&["AUTH"]));
         log_in(&self.node, session, auth.request(), &name, &password).ok()
+    }
+
+    pub fn has_logged_in(&self) -> bool {
+        self.has_logged_in
     }
 
     pub fn account(&self) -> &Arc<Account> {

@@ -8,7 +8,7 @@ use std::sync::{Mutex, OnceLock};
 
 use coterie_harness::install::{install_once, run};
 use coterie_harness::site::cluster;
-use coterie_harness::{Cluster, Connection};
+use coterie_harness::{Cluster, Connection, built};
 
 use crate::clients::packages::{node_packages, run_script};
 
@@ -87,6 +87,14 @@ fn plan_moves(cluster: &mut Cluster, client: &mut Connection) {
     cluster.add();
 }
 
+fn back_up(cluster: &Cluster, node: usize) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut backup = Command::new(built("coterie-ctl"));
+    backup.arg("backup").arg(folder.path());
+    backup.args(["--address", &cluster.address(node).to_string()]);
+    run(backup.env("COTERIE_CTL_PASSWORD", PASSWORD), "a backup");
+}
+
 /// Runs a script of `browser/` against the console of a follower among three nodes.
 fn visit(script: &str, layout: &str) {
     // A browser and three nodes fill two cores.
@@ -113,6 +121,8 @@ fn visit(script: &str, layout: &str) {
             "kill this one" => cluster.kill(own),
             "plan moves" => plan_moves(&mut cluster, &mut client),
             "allow writes" => client.expect_ok("CONFIG SET console-writes yes"),
+            "record a backup of 2020" => drop(client.run("COTERIE.BACKUP DONE 1600000000000")),
+            "back up" => back_up(&cluster, own),
             _ => return false,
         }
         true
@@ -142,6 +152,11 @@ fn commands_queries_and_requests_are_tried() {
 #[test]
 fn the_diagnosis_covers_all_nodes() {
     visit("diagnosis.js", "sharded");
+}
+
+#[test]
+fn the_database_the_permissions_and_the_login_are_followed() {
+    visit("session.js", "auto");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `/api/session` and `/api/commands`: who uses the console, and the commands that it runs for them.
+//! `/api/commands`: the commands that the console runs for its user.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -10,16 +10,12 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_base::lock::Mutex;
 use coterie_executor::executor::reply_limit::TOO_LARGE;
 use coterie_executor::node::clients::Client;
-use coterie_executor::node::ports::PortKind;
-use coterie_executor::node::region::Role;
 use coterie_protocol::{OwnedRequest, frame};
 use coterie_server::api::console::REPLY_BYTES_MAX;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::ANSWERED_WITHIN;
-use super::replies::{SHOWN_BYTES, text};
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
@@ -45,20 +41,6 @@ impl Watches {
         let watcher = earlier.and_then(|it| it.1.watcher.lock().take());
         *client.watcher.lock() = watcher;
     }
-}
-
-pub async fn session(State(site): State<Arc<Site>>, visitor: Visitor) -> Json<Value> {
-    let config = site.node.config.load();
-    Json(json!({
-        "user": text(visitor.account().name(), SHOWN_BYTES),
-        "mayWrite": config.console_writes,
-        "isStandby": site.node.region.is_standby(),
-        "isFenced": site.node.region.state().is_some_and(|it| it.role == Role::Fenced),
-        "databases": site.node.engine.store().databases(),
-        "partitions": site.node.engine.store().layout().count(),
-        "apiHasTls": PortKind::api(&config).is_tls,
-        "apiPort": (config.api_port != 0).then_some(config.api_port),
-    }))
 }
 
 #[derive(Deserialize)]

@@ -7,16 +7,15 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = files! {
-    "api-form.js" "api-reference.js" "api-requests.js" "api.js" "bytes.js" "chart.css" "chart.js" "cluster.js"
-    "command-history.js" "command-input.js" "command-line.js" "command-risks.js" "command-runner.js" "command-table.js"
-    "command-words.js" "data-changes.js" "data-collections.js" "data-editor.js" "data-json-writes.js" "data-json.js"
-    "data-pages.js" "data-rows.js" "data-series.js" "data-sketches.js" "data-streams.js" "data-strings.js" "data-types.js"
-    "data-suggestions.js" "data-value.js" "data-vectors.js" "data-writes.js" "data.css" "data.js"
-    "diagnosis.js" "elements.js" "failover.js"
-    "icon.svg" "index.html" "key-search.js" "keys.js" "load.js" "main.js" "memory-sample.js" "node-reports.js" "overview.css"
-    "overview.js" "page.css" "partitions.js" "reply-text.js" "report.js" "requests.js" "resp.js" "sample-data.js"
-    "search-index.js" "search-query.js" "search-results.js" "search-snippets.js" "search-vectors.js" "search.js"
-    "tools.css" "tour.js" "units.js" "verdict.js"
+    "address.js" "api-form.js" "api-reference.js" "api-requests.js" "api.js" "backups.js" "bytes.js" "chart.css" "chart.js"
+    "cluster.js" "command-history.js" "command-input.js" "command-line.js" "command-risks.js" "command-runner.js"
+    "command-table.js" "command-words.js" "data-changes.js" "data-collections.js" "data-editor.js" "data-json-writes.js"
+    "data-json.js" "data-pages.js" "data-rows.js" "data-series.js" "data-sketches.js" "data-streams.js" "data-strings.js"
+    "data-suggestions.js" "data-types.js" "data-value.js" "data-vectors.js" "data-writes.js" "data.css" "data.js"
+    "diagnosis.js" "elements.js" "failover.js" "icon.svg" "index.html" "key-search.js" "keys.js" "load.js" "logout.js"
+    "main.js" "memory-sample.js" "node-reports.js" "overview.css" "overview.js" "page.css" "partitions.js" "permissions.js"
+    "reply-text.js" "report.js" "requests.js" "resp.js" "sample-data.js" "search-index.js" "search-query.js"
+    "search-results.js" "search-snippets.js" "search-vectors.js" "search.js" "tools.css" "tour.js" "units.js" "verdict.js"
 };
 
 /// Returns the path, the media type and the content of each.

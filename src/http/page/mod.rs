@@ -10,9 +10,11 @@ mod graphs;
 mod history;
 mod keys;
 mod load;
+mod logout;
 mod node_commands;
 mod nodes;
 mod replies;
+mod session;
 mod slow_log;
 mod survey;
 mod trial;
@@ -61,7 +63,7 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
         .route("/api/keys", get(keys::keys))
         .route("/api/value", get(keys::value))
         .route("/api/graphs", get(graphs::graphs))
-        .route("/api/session", get(commands::session))
+        .route("/api/session", get(session::session))
         .route("/api/commands", post(commands::commands))
         .route("/api/node-command", post(node_commands::node_command))
         .route("/api/try", post(trial::trial))
@@ -72,6 +74,7 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
     }
     routes
         .route_layer(map_request_with_state(site.clone(), admit))
+        .route("/api/logout", get(logout::check).post(logout::replace))
         .route_layer(map_request_with_state(site.clone(), require_tls))
 }
 

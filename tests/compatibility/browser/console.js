@@ -40,6 +40,9 @@ export async function whileRunning(commands, steps) {
   await Promise.all([load(), steps().finally(() => (hasEnded = true))]);
 }
 
+/** Asks a route as the page does. */
+export const answer = (page, route) => page.evaluate(async (it) => (await fetch(`/api/${it}`)).json(), route);
+
 export const sees = (page, selector, text) => page.locator(selector, { hasText: text }).first().waitFor();
 
 export const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
@@ -94,8 +97,9 @@ function launch() {
 /** Runs a visit, which gets a function that opens a view as a user. Errors of scripts and foreign requests fail it. */
 export async function visit(steps) {
   const [browser, complaints] = [await launch(), []];
+  const viewport = { width: 1200, height: 860 };
   async function open(view, username = "default") {
-    const page = await browser.newPage({ httpCredentials: { username, password }, viewport: { width: 1200, height: 860 }, locale: "en-US" });
+    const page = await (await browser.newContext({ httpCredentials: { username, password }, viewport, locale: "en-US" })).newPage();
     page.setDefaultTimeout(process.env.PAGE_ASSETS ? 20_000 : 90_000);
     page.on("pageerror", (error) => complaints.push(error.stack));
     page.on("console", (message) => /Content.Security|Trusted/.test(message.text()) && complaints.push(message.text()));

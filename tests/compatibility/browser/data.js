@@ -100,6 +100,31 @@ async function keysAndStrings(page) {
   assert.match(await server("GETRANGE long 8187 8190", "STRLEN long"), /€x\r\n:2000003/);
 }
 
+async function jsonInStrings(page) {
+  const stored = String.raw`{"id":${BIG_INTEGER}, "id":1.0e3,"a":["\u00e9, {",${JSON.stringify(MARKUP)}]}`;
+  const lines = ["{", `  "id": ${BIG_INTEGER},`, `  "id": 1.0e3,`, `  "a": [`, String.raw`    "\u00e9, {",`, `    ${JSON.stringify(MARKUP)}`, "  ]", "}"];
+  const [long, text] = [JSON.stringify(Array(3000).fill("word")), () => page.textContent("#value pre")];
+  await server(["MSET", "json:short", stored, "json:long", long, "json:cut", long.slice(0, -1), "json:padded", `[1]${" ".repeat(200_000)}x`]);
+  await show(page, "json:short", "indented for reading");
+  assert.equal(await text(), lines.join("\n"));
+  await checkLook(page, "data-json-string");
+  await press(page, "Edit");
+  assert.equal(await input(page.locator("dialog"), "Value").inputValue(), stored);
+  await click(page.locator("dialog"), "Save");
+  await settled(page);
+  assert.equal(await server("GET json:short"), `$${stored.length}\r\n${stored}\r\n`);
+  await page.getByLabel("Show as").selectOption("text");
+  await settled(page);
+  assert.equal(await text(), stored);
+  await show(page, "json:long", "indented for reading");
+  assert.deepEqual(JSON.parse(await text()), JSON.parse(long));
+  // Only the whole value decides, and not its first page.
+  for (const key of ["json:cut", "json:padded"]) {
+    await show(page, key, "Page 1");
+    assert.doesNotMatch(await text(), /\n/);
+  }
+}
+
 async function hashesAndLists(page) {
   await save(page, "New key", { Key: "user:ada", Type: "hash", Field: "name", Value: "Ada" });
   await save(page, "New key", { Key: "user:ada", Type: "hash", Field: "name" }, { refusal: EXISTS });
@@ -140,6 +165,11 @@ async function setsAndArrays(page) {
   await save(page, "Edit a", { Score: "7" });
   await save(page, "Edit b", { Score: "5" });
   await sees(page, "#value tbody", /0b5.*1a7/);
+  await server("ZADD scores 9 0");
+  await enter(page, "From member", "0");
+  await sees(page, "#value tbody tr:only-child", /^209/);
+  await enter(page, "From rank", "1");
+  await sees(page, "#value tbody", /^1a7.*209/);
   await show(page, "array", BIG_INTEGER);
   await save(page, "Add element", { Index: BIG_INTEGER }, { refusal: EXISTS });
   await save(page, "Add element", { Value: "near" });
@@ -250,16 +280,16 @@ async function suggestions(page) {
 }
 
 async function restrictions(page, open) {
-  await server(`ACL SETUSER reader on >${password} ~user:* +@read -memory -coterie.watch`);
+  await server(`ACL SETUSER reader on >${password} ~user:* +@read +append -memory -coterie.watch`);
   const reader = await open(keyView("user:ada"), "reader");
   await sees(reader, "#value", "Ada Lovelace");
   await save(reader, "Add field", { Field: "new" }, { refusal: "NOPERM" });
   await save(reader, "Edit name", {}, { refusal: "NOPERM" });
   await sees(reader, "[role=treeitem]", "cartno access");
   await show(reader, "cart", "NOPERM");
-  await press(reader, "Watch");
-  await sees(reader, "#changes", "NOPERM");
+  await sees(reader, "#hidden-parts", "Live changes+coterie.watch");
   await server("ACL SETUSER reader ~list +eval +lset");
+  await reader.reload();
   await show(reader, "list", "first");
   await confirm(reader, "Delete 0");
   await sees(reader, "#value [role=alert]", "lrem");
@@ -368,6 +398,6 @@ async function failover(page) {
 
 await visit(async (open) => {
   const page = await open("data");
-  const types = [keysAndStrings, hashesAndLists, setsAndArrays, streams, documents, largeElements, seriesAndVectors, sketches];
-  for (const step of [...types, suggestions, restrictions, largeData, liveChanges, failover]) await step(page, open);
+  const types = [keysAndStrings, jsonInStrings, hashesAndLists, setsAndArrays, streams, documents, largeElements, seriesAndVectors];
+  for (const step of [...types, sketches, suggestions, restrictions, largeData, liveChanges, failover]) await step(page, open);
 });

@@ -59,7 +59,7 @@ async function memory(page) {
   await press(page, "Analyze");
   await sees(page, MEMORY, "The whole database: 1,201 keys.");
   await sees(page, `${MEMORY} tr`, "user:1,200");
-  await sees(page, `${MEMORY} tbody tr:first-child`, `${MARKUP}string`);
+  await sees(page, `${MEMORY} tbody tr:first-child`, `${MARKUP}count-min`);
   await page.getByLabel("Length of prefixes").selectOption("2");
   await sees(page, `${MEMORY} tr`, "user:{0}:200");
 }
@@ -69,16 +69,14 @@ async function readOnly(page) {
   await page.reload();
   await reports(page, CLIENTS, "Refresh", "console-writes yes");
   assert.equal(await page.getByRole("button", { name: "Close" }).count(), 0);
-  await whileRunning([["STRLEN", MARKUP], "GET user:{0}:0"], () => reports(page, HOT, "Measure for 5 seconds", MARKUP));
+  await whileRunning([["CMS.INFO", MARKUP], "GET user:{0}:0"], () => reports(page, HOT, "Measure for 5 seconds", MARKUP));
   await memory(page);
   await sees(page, "#routing", /[1-9][\d.]*% forwarded.*% span partitions/);
 }
 
 async function restricted(page) {
-  await sees(page, `${SLOW} .bad`, "SLOWLOG");
-  await sees(page, `${CLIENTS} .bad`, "CLIENT");
-  await sees(page, "#routing .bad", "INFO");
-  await reports(page, HOT, "Measure for 5 seconds", "HOTKEYS");
+  await sees(page, "#hidden-parts", /Forwarded requests\+info.*Slow commands\+slowlog\|get.*Hot keys.*Clients/);
+  assert.deepEqual(await page.locator("main h2").allTextContents(), ["Memory"]);
   await page.getByLabel("Sample size").selectOption("10000");
   await reports(page, MEMORY, "Analyze", /1 key could not be measured: NOPERM.*user:1,200/);
   await page.close();
@@ -86,7 +84,7 @@ async function restricted(page) {
 
 await visit(async (open) => {
   const users = (tag) => ["MSET", ...Array.from({ length: 200 }, (_, number) => [`user:{${tag}}:${number}`, "value"]).flat()];
-  await server(...[0, 1, 2, 3, 4, 5].map(users), ["SET", MARKUP, "x".repeat(5000)]);
+  await server(...[0, 1, 2, 3, 4, 5].map(users), ["CMS.INITBYDIM", MARKUP, "1000", "5"]);
   await server(`ACL SETUSER reader on >${password} ~user:* +@read`);
   const page = await open("diagnosis");
   await slowCommandsAndClients(page);

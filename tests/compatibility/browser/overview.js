@@ -1,7 +1,7 @@
 // Watches a cluster of three in the overview, while it is healthy and while nodes fail. The option is its layout.
 
 import assert from "node:assert/strict";
-import { MARKUP, checkLook, have, options, password, picture, sees, server, tabTo, visit, whileRunning } from "./console.js";
+import { MARKUP, answer, checkLook, have, options, picture, sees, server, tabTo, visit, whileRunning } from "./console.js";
 
 const isSharded = options[0] === "sharded";
 const name = isSharded ? "overview-sharded" : "overview";
@@ -13,6 +13,7 @@ async function healthy(page) {
     await sees(page, `#nodes li:has-text('zone ${zone}')`, /version \d.*Memory\d.*Keys30Disk\d.*Clients\d/);
   }
   await sees(page, "#viewpoint", isSharded ? "sharded layout" : "single layout");
+  assert.doesNotMatch(await page.innerText("#viewpoint"), /epoch/);
   const roles = isSharded ? [/leads \d+, holds 256.*Lag\d/] : [/leader/, /follower.*Lag\d/];
   for (const role of roles) await sees(page, "#nodes li", role);
   assert.equal(await page.locator("#map .square").count(), isSharded ? 256 : 0);
@@ -61,12 +62,11 @@ async function survival(page) {
 
 /** Adds a standby and markup to the node's answers. `http::console` checks that those of a real pair have this shape. */
 async function standby(page) {
-  const answer = (route) => page.evaluate(async (it) => (await fetch(`/api/${it}`)).json(), route);
   async function mock(answers) {
     for (const [route, json] of Object.entries(answers)) await page.route(`**/api/${route}*`, (it) => it.fulfill({ json }));
     await page.reload();
   }
-  const [cluster, nodes, graphs] = await Promise.all(["cluster", "nodes", "graphs?span=minutes"].map(answer));
+  const [cluster, nodes, graphs] = await Promise.all(["cluster", "nodes", "graphs?span=minutes"].map((it) => answer(page, it)));
   cluster.nodes[0].zone = MARKUP;
   for (const it of Object.values(nodes)) it.region = { role: "primary", peer: "west:6379", isUp: true, lagMs: 120 };
   graphs.columns.standbyLagMs.fill(120);
@@ -77,21 +77,26 @@ async function standby(page) {
   await checkLook(page, "overview-standby");
 
   for (const it of Object.values(nodes)) Object.assign(it.region, { role: "standby", isUp: false });
-  const session = { ...(await answer("session")), mayWrite: true, isStandby: true };
+  const session = { ...(await answer(page, "session")), mayWrite: true, isStandby: true };
   await mock({ session, findings: [] });
   await sees(page, "#verdict", /Degraded.*The link to the other region is down/);
   await sees(page, "#nodes li", "Primary regionlink down");
   await page.getByRole("link", { name: "Data", exact: true }).click();
   await sees(page, "main", "open the console of its primary");
   assert.equal(await page.getByRole("button", { name: "New key" }).count(), 0);
+  // A promotion needs no reload.
+  session.isStandby = false;
+  await sees(page, "button", "New key");
   await page.close();
 }
 
-async function restricted(page) {
-  await sees(page, "#verdict .bad", "COTERIE.TOPOLOGY");
-  await sees(page, "figcaption", /Memory.*\d/);
-  assert.equal(await page.locator("#nodes li").count(), 0);
-  await page.close();
+async function backups(page) {
+  await sees(page, "#backup", "No backup is recorded.");
+  await have("record a backup of 2020");
+  await sees(page, "#backup .warn", /The last good backup is \d+ years old/);
+  await have("back up");
+  await sees(page, "#backup b:not(.warn)", /The last good backup is \d+ (second|minute)s? old/);
+  await sees(page, "#events td", "A backup was completed.");
 }
 
 async function oneDown(page) {
@@ -116,7 +121,7 @@ async function blockedMoves(page) {
 
 await visit(async (open) => {
   const keys = Array.from({ length: 30 }, (_, number) => `user:${number}`);
-  await server(...keys.map((key) => `SET ${key} value`), `ACL SETUSER watcher on >${password} +info`);
+  await server(...keys.map((key) => `SET ${key} value`));
   await server("CONFIG SET console-writes no");
   const page = await open("overview");
   await whileRunning(keys.map((key) => `GET ${key}`), () => healthy(page));
@@ -124,7 +129,7 @@ await visit(async (open) => {
     await graphsByKeyboard(page);
     await survival(page);
     await standby(await open("overview"));
-    await restricted(await open("overview", "watcher"));
+    await backups(page);
   }
   await oneDown(page);
   if (isSharded) await blockedMoves(page);

@@ -131,6 +131,31 @@ async function questions(page) {
   ]);
 }
 
+async function overwriting(page) {
+  await server("HSET person name Ada", `JSON.SET order $ {"count":1,"lines":[1]}`);
+  await commandInput(page).fill("SET person 1");
+  await page.keyboard.press("Enter");
+  await sees(page, "dialog", "It replaces a whole value of the type hash.");
+  await press(page, "Cancel");
+  const lines = ["setex person 9 1", "MSET a 1 person 1", "MSETEX 2 a 1 person 1", "JSON.SET order $ 1", "JSON.SET order .lines 1"];
+  await replies(page, [...lines, "JSON.MSET order $.count 5 order $.lines 1"].map((it) => [it, "Not run.", "Cancel"]));
+  await replies(page, [
+    ["SET person 1 NX", "(nil)"],
+    ["MSET name person", "OK"],
+    ["SET name other", "OK"],
+    ["JSON.SET order $.count 2", "OK"],
+    ["JSON.SET order .new {}", "OK"],
+    ["JSON.SET fresh $ {}", "OK"],
+    ["JSON.SET person $ 1", /^\(error\) .*wrong/i],
+    ["MULTI", "OK"],
+    ["SET person 1", "QUEUED"],
+    ["EXEC", /still open/, "Cancel"],
+    ["DISCARD", "OK"],
+  ]);
+  assert.match(await server("HGET person name", "JSON.GET order"), /Ada.*\{"count":2,"lines":\[1\],"new":\{\}\}/s);
+  await replies(page, [["SET person 1", "OK", "Run"]]);
+}
+
 async function recall(page) {
   const secret = ["AUHT x", "HELLO 3 AUTH a x", "ACL SETUSER a >x", "CONFIG SET masterauth x", "CONFIG STE a x", `SET "x`];
   const judged = await callEach(page, "command-risks.js", "mayHoldPassword", secret.map((it) => [it]));
@@ -257,7 +282,7 @@ async function restricted(page) {
     ["EXISTS shoe:new", "(integer) 0"],
   ]);
   await go(page, "search");
-  await sees(page, "[role=alert]", "NOPERM");
+  await sees(page, "#hidden-parts", "+ft._list");
   await go(page, "api");
   await press(page, "GET /api/v1/kv/{key}");
   await send(page, "403");
@@ -320,6 +345,7 @@ async function readOnly(page) {
   await go(page, "commands");
   await replies(page, [["SET city Rome", /read-only/], ["GET city", `"Oslo"`], ["HELP GET", /^GET key/]]);
   await have("allow writes");
+  await page.locator("#session .badge").waitFor({ state: "detached" });
 }
 
 async function failover(page) {
@@ -351,7 +377,7 @@ await visit(async (open, browser) => {
   await picture(page, "search-empty");
   await addData();
   await go(page, "commands");
-  for (const step of [completion, commands, questions, recall, search, vectors, otherDocuments, api]) await step(page);
+  for (const step of [completion, commands, overwriting, questions, recall, search, vectors, otherDocuments, api]) await step(page);
   await restricted(await open("commands", "reader"));
   await otherOrigin(browser);
   await readOnly(page);

@@ -104,6 +104,28 @@ fn a_user_sees_what_its_rules_allow() {
 }
 
 #[test]
+fn a_logout_leaves_a_login_that_counts_as_none() {
+    let (server, site) = server(&[("requirepass", "word")]);
+    let (user, nobody) = (
+        site.as_user("default", "word"),
+        site.as_user("logged out", "word"),
+    );
+    assert_eq!(user.request("POST", "/api/logout").status, 401);
+    assert_eq!(user.json("/api/logout")["isLoggedOut"], false);
+    assert_eq!(nobody.request("POST", "/api/logout").status, 204);
+    assert_eq!(nobody.json("/api/logout")["isLoggedOut"], true);
+    for path in GUARDED {
+        assert_eq!(nobody.get(path).status, 401, "{path}");
+    }
+    assert_eq!(user.json("/api/session")["hasLoggedIn"], true);
+    let mut client = server.connect();
+    client.expect_ok("AUTH word");
+    assert!(client.run("ACL LOG").items().is_empty());
+    assert!(client.call(&["CONFIG", "SET", "requirepass", ""]).is_ok());
+    assert_eq!(nobody.json("/api/session")["hasLoggedIn"], false);
+}
+
+#[test]
 fn without_a_password_foreign_names_are_refused() {
     let (_server, site) = server(&[("cluster-announce-hostname", "own.test")]);
     for host in [

@@ -16,7 +16,8 @@ import { duration, percent, size } from "./units.js";
  * @typedef {{version: string, memoryBytes: number, memoryLimitBytes: number, diskFreeBytes: number,
  *   diskTotalBytes: number, keys: number | null, clients: number, diskTier: DiskTier | null,
  *   changeLogBytes: number, changeLogLimitBytes: number, region: Region | null, lagBytes: number | null,
- *   awaitsData: boolean, processId: number | null, httpPort: number | null}} Figures
+ *   awaitsData: boolean, processId: number | null, httpPort: number | null, lastBackupMs: number,
+ *   lastBackupAgeMs: number}} Figures
  * @typedef {Record<string, Figures | undefined>} FiguresById
  * @typedef {{role: string, peer: string, isUp: boolean, lagMs: number | null}} Region
  * @typedef {{keys: number, diskBytes: number, compressionRatio: number, hitRate: number,

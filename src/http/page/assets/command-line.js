@@ -1,5 +1,6 @@
 // The command line: a transcript above an input. Both outlast a change of view.
 
+import { addressOf, replaceAddress } from "./address.js";
 import { shown } from "./bytes.js";
 import { CommandInput } from "./command-input.js";
 import { promptText, runLine } from "./command-runner.js";
@@ -37,7 +38,7 @@ class Terminal {
   #enter(line) {
     this.editor.input.focus();
     // The line of a link must not come back when the view is opened anew.
-    if (location.hash.includes("?")) history.replaceState(null, "", "#commands");
+    replaceAddress(addressOf("commands"));
     if (line.trim().toUpperCase() === "CLEAR") fill(this.#log);
     else if (line.trim()) this.#run(line, session.database);
   }

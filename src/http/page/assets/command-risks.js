@@ -2,6 +2,8 @@
 
 import { specOf, specs } from "./command-table.js";
 import { split, upperCase } from "./command-words.js";
+import { typeName } from "./data-types.js";
+import { mayRun, pipeline } from "./requests.js";
 
 /** Spares a user who may not read the command table a question before each of the common reads. */
 const COMMON_READS = `DBSIZE ECHO EXISTS FT.INFO FT.SEARCH GET HGET HGETALL HLEN HMGET HSCAN INFO JSON.GET LLEN LRANGE MGET PING
@@ -40,9 +42,54 @@ export function riskOf(words) {
   if (/^(EVAL|EVALSHA|FCALL|ITEM\.CALL)$/.test(spec.name)) return "A script may change or delete data.";
   if (has("admin", "@admin") || / (SET|KILL|FLUSH)$/.test(spec.name)) return ADMINISTERS;
   if (!has("write", "@write")) return undefined;
-  // Whoever sets a string means to replace it.
+  // Whoever sets a string means to replace it, unless `overwrites` finds another type.
   const replaces = has("OW") && !has("@string");
   return replaces || has("RM", "delete", "@dangerous") || DELETING.test(spec.name) ? DELETES : undefined;
+}
+
+/** A request has room for as many. */
+const PROBES_MAX = 2000;
+const UNKNOWN_TARGET = "It may replace a value of another type.";
+
+/**
+ * Returns the commands that tell the types of the values which a command replaces.
+ * @param {Uint8Array[]} words
+ * @returns {import("./requests.js").Command[]}
+ */
+function probesOf(words) {
+  const [[name, ...names], rest] = [upperCase(words), words.slice(1)];
+  const types = (/** @type {Uint8Array[]} */ pairs) => pairs.filter((_, at) => at % 2 === 0).map((key) => ["TYPE", key]);
+  // With NX nothing is replaced, and with GET only a string.
+  if (name === "SET") return names.slice(2).some((it) => it === "NX" || it === "GET") ? [] : types(rest.slice(0, 1));
+  if (name === "SETEX" || name === "PSETEX") return types(rest.slice(0, 1));
+  if (name === "MSET") return types(rest);
+  if (name === "MSETEX") return types(rest.slice(1, 1 + 2 * Number(names[0])));
+  if (name === "JSON.SET") return rest.length < 3 || names.slice(3).includes("NX") ? [] : [["JSON.TYPE", rest[0], rest[1]]];
+  if (name === "JSON.MSET") return rest.flatMap((path, at) => (at % 3 === 1 ? [["JSON.TYPE", rest[at - 1], path]] : []));
+  return [];
+}
+
+/**
+ * @param {import("./resp.js").Reply} reply
+ * @returns {string[]}
+ */
+const leaves = (reply) => (reply.kind === "*" ? reply.items.flatMap(leaves) : [reply.text]);
+
+/**
+ * Returns why to ask before a command that replaces more than a string or a single JSON value, as the data is now.
+ * @param {Uint8Array[]} words
+ */
+export async function overwrites(words) {
+  const probes = probesOf(words);
+  if (probes.length === 0) return undefined;
+  const isJson = probes[0][0] === "JSON.TYPE";
+  if (probes.length > PROBES_MAX || !mayRun(isJson ? "json.type" : "type")) return UNKNOWN_TARGET;
+  const replies = await pipeline(probes);
+  if (replies.some((it) => it.isError && it.text.startsWith("NOPERM"))) return UNKNOWN_TARGET;
+  // The write itself finds a wrong type or path.
+  const types = replies.filter((it) => !it.isError || !/^(ERR|WRONGTYPE|Existing key)/.test(it.text)).flatMap((it) => leaves(it.checked()));
+  const lost = types.find((it) => (isJson ? ["object", "array"].includes(it) : !["none", "string"].includes(it)));
+  return lost && `It replaces a whole ${isJson ? `JSON ${lost}` : `value of the type ${typeName(lost)}`}.`;
 }
 
 /**

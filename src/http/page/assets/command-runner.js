@@ -1,14 +1,16 @@
 // Runs the lines of the command line. It has no connection, so transactions and `SELECT` are the page's own work.
 
 import { shown } from "./bytes.js";
-import { riskOf } from "./command-risks.js";
+import { overwrites, riskOf } from "./command-risks.js";
 import { help, loadSpecs, specOf } from "./command-table.js";
 import { lineOf, split, upperCase } from "./command-words.js";
 import { byId, confirmed } from "./elements.js";
 import { replyText } from "./reply-text.js";
-import { pipeline, Refusal, runOnNodes, session, transaction } from "./requests.js";
+import { mayEdit, pipeline, Refusal, runOnNodes, session, transaction } from "./requests.js";
 
 /** @typedef {{text: string, tone?: "bad" | "quiet", milliseconds?: number}} Outcome */
+
+const OTHER_DATABASE = "Not run, since another database was selected while this line waited.";
 
 /**
  * The open transaction.
@@ -23,7 +25,15 @@ export const promptText = () => `db${session.database}${queue ? "(TX)" : ""}>`;
  * @param {Uint8Array[][]} commands
  */
 async function isWanted(name, commands) {
-  const risks = commands.map((it) => riskOf(upperCase(it)));
+  const database = session.database;
+  /** @type {(string | undefined)[]} */
+  const risks = [];
+  try {
+    for (const words of commands) risks.push(riskOf(upperCase(words)) ?? (mayEdit() ? await overwrites(words) : undefined));
+  } catch (error) {
+    throw new Error(`Not run, since the value that it replaces can't be checked: ${/** @type {Error} */ (error).message}`);
+  }
+  if (database !== session.database) throw new Error(OTHER_DATABASE);
   const lines = commands.filter((_, index) => risks[index]).map((it) => shown(lineOf(it)));
   const reasons = [...new Set(risks.filter(Boolean))].join(" ");
   return lines.length === 0 || confirmed(`Run ${name}? ${reasons}`, "Run", lines.join("\n"));
@@ -102,7 +112,7 @@ export async function runLine(line, database) {
     queue.commands.push(words);
     return { text: "QUEUED" };
   }
-  if (database !== session.database) throw new Error("Not run, since another database was selected while this line waited.");
+  if (database !== session.database) throw new Error(OTHER_DATABASE);
   if (name === "SELECT") return selectDatabase(rest.join(" "));
   if (name === "CLIENT" && rest[0] === "LIST") return listClients(words);
   if (!(await isWanted(specOf(names)?.name ?? name, [words]))) return { text: "Not run.", tone: "quiet" };

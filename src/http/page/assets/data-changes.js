@@ -3,7 +3,7 @@
 import { shown } from "./bytes.js";
 import { isTooLarge, refill } from "./data-pages.js";
 import { button, card, confirmed, element, failure, field, fill, form, note, table, textInput, update } from "./elements.js";
-import { pause, poll, run, session } from "./requests.js";
+import { mayRun, pause, poll, run, session } from "./requests.js";
 import { timeOfDay } from "./units.js";
 
 /** @typedef {import("./resp.js").Reply} Reply */
@@ -100,7 +100,7 @@ function logIsOff(start) {
     start();
   }
   const text = note(`Live changes come from the change log, which is off. '${TURN_ON.join(" ")}' turns it on.`);
-  return element("div", "heading", text, session.mayWrite ? button("Turn on the change log", turnOn) : "");
+  return element("div", "heading", text, session.mayWrite && mayRun("config|set") ? button("Turn on the change log", turnOn) : "");
 }
 
 /**

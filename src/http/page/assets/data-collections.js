@@ -190,14 +190,16 @@ export const SORTED_SET = collection({
   noun: "member",
   length: ["ZCARD", "member"],
   columns: { Rank: "index", Member: "data", Score: "number" },
-  search: ["From rank or member", "0"],
+  search: ["From member", ""],
+  // A member may be a number too.
+  start: "From rank",
   inputs: () => [bytesInput("Member"), plainInput("Score", "0")],
   create: (key, member, score) => ["ZADD", key, score, member],
   add: { "Add member": (key, member, score) => write(["ZADD", key, "NX", score, member], EXISTS) },
   async read(key, page) {
-    const rank = page.at !== undefined || /^-?\d+$/.test(page.search) ? undefined : await run("ZRANK", key, page.search);
+    const rank = page.at !== undefined || page.search === "" ? undefined : await run("ZRANK", key, page.search);
     if (rank?.isNull) return { rows: [] };
-    const { first, items, next } = await range(["ZCARD", "ZRANGE", "WITHSCORES"], key, { ...page, at: rank?.text ?? page.at });
+    const { first, items, next } = await range(["ZCARD", "ZRANGE", "WITHSCORES"], key, { ...page, at: rank?.text ?? page.at ?? 0 });
     const rows = items.map(({ items: [{ bytes: name }, { text: score }] }, offset) => {
       const change = () =>
         edit(`Edit ${shown(name, 60)}`, [plainInput("Score", score)], (it) =>

@@ -19,6 +19,7 @@ import { element, field, form, note, table, textInput } from "./elements.js";
  * @property {string} noun
  * @property {Record<string, string>} columns the class for each title
  * @property {[label: string, byDefault: string]} search a pattern, or where the first page begins
+ * @property {string} [start] the label of a second form, for the position of the first page
  * @property {(key: Uint8Array, page: Page) => Promise<{rows: Row[], next?: Position}>} read
  * @property {() => import("./data-editor.js").Input[]} inputs
  * @property {Record<string, (key: Uint8Array, ...values: Uint8Array[]) => Promise<unknown>>} add by the text of their buttons
@@ -44,21 +45,25 @@ export function rowTable(subject, noun, columns, rows) {
  * @param {Rows} rows
  * @returns {import("./data-pages.js").Part[]}
  */
-export function rowParts(subject, { noun, columns, search: [label, byDefault], read, inputs, add }) {
-  const input = textInput("", byDefault);
-  let search = byDefault;
+export function rowParts(subject, { noun, columns, search: [label, byDefault], start, read, inputs, add }) {
+  const [input, position] = [textInput("", byDefault), textInput("", "0")];
+  /** @type {Omit<Page, "count">} */
+  let first = { search: byDefault };
   const pages = paged(async (at, count) => {
-    const { rows, next } = await read(subject.key, { search, at, count });
+    const { rows, next } = await read(subject.key, { search: first.search, at: at ?? first.at, count });
     const which = at === undefined ? noun : `further ${noun}`;
     const none = next === undefined ? `No ${which} found.` : "No match yet. The next page scans on.";
     return { content: rows.length > 0 ? rowTable(subject, noun, columns, rows) : note(none), next };
   });
-  function find() {
-    search = input.value || byDefault;
+  /** @param {HTMLInputElement} unused the input of the other form */
+  function find(unused) {
+    unused.value = "";
+    first = { search: input.value || byDefault, at: position.value || undefined };
     pages.restart();
   }
+  const forms = [form("Find", () => find(position), field(label, input)), start ? form("Go", () => find(input), field(start, position)) : ""];
   const buttons = Object.entries(add).map(([text, save]) =>
     changeButton(subject, text, () => edit(text, inputs(), (...values) => save(subject.key, ...values))),
   );
-  return [toolbar(form("Find", find, field(label, input)), ...buttons), pages];
+  return [toolbar(...forms, ...buttons), pages];
 }

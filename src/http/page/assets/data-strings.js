@@ -1,10 +1,11 @@
-// Strings, and the long or binary elements of other types, in pages of text or hex.
+// Strings, and the long or binary elements of other types, in pages of text or hex, or as indented JSON.
 
 import { hex, isText, shown, toBinary } from "./bytes.js";
 import { edit, EDITED_BYTES_MAX, showParts, valueInput } from "./data-editor.js";
 import { paged, toolbar } from "./data-pages.js";
 import { changeButton, write, writeIf } from "./data-writes.js";
 import { button, element, field, note, select } from "./elements.js";
+import { indentedJson, SHOWN_BYTES_MAX } from "./reply-text.js";
 import { run } from "./requests.js";
 import { size } from "./units.js";
 
@@ -30,6 +31,16 @@ function dump(bytes, offset) {
 }
 
 /**
+ * Returns the whole value indented, if it is a JSON object or array that is short enough for one page.
+ * @param {Uint8Array} head the bytes of the first page, and one more if there is one
+ * @param {(first: number, last: number) => Promise<Uint8Array>} read
+ */
+async function asJson(head, read) {
+  if (!/^\s*[[{]/.test(toBinary(head))) return undefined;
+  return indentedJson(head.length > PAGE_BYTES ? await read(0, SHOWN_BYTES_MAX) : head);
+}
+
+/**
  * @param {(first: number, last: number) => Promise<Uint8Array>} read
  * @param {(page: Uint8Array, offset: number) => import("./elements.js").Content} [action]
  */
@@ -39,6 +50,12 @@ function bytePages(read, action) {
   const pages = paged(async (position = Math.max(Math.floor(Number(start.value)), 0)) => {
     const offset = Number(position);
     const bytes = await read(offset, offset + PAGE_BYTES);
+    const json = !format.value && offset === 0 ? await asJson(bytes, read) : undefined;
+    if (json) {
+      const remark = note('This JSON is indented for reading. "Show as text" has the stored white space.');
+      const buttons = toolbar(action?.(bytes.subarray(0, PAGE_BYTES), 0) ?? "").element;
+      return { content: element("div", "stack", element("pre", "data scrolls", json), remark, buttons) };
+    }
     // A page of text ends between two characters.
     let end = PAGE_BYTES;
     while (end > PAGE_BYTES - 3 && (bytes[end] & 0xc0) === 0x80) end--;
@@ -49,7 +66,7 @@ function bytePages(read, action) {
     const content = element("div", "stack", page.length > 0 ? text : note("No bytes."), buttons);
     return { content, next: page.length < bytes.length ? offset + page.length : undefined };
   });
-  format.addEventListener("change", pages.load);
+  format.addEventListener("change", () => (format.value ? pages.load() : pages.restart()));
   start.addEventListener("change", pages.restart);
   return [toolbar(field("Show as", format), field("From byte", start)), pages];
 }

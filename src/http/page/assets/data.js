@@ -1,12 +1,14 @@
 // The view of the data: the tree of keys, the chosen value beside it, and the live changes.
 
+import { addressOf, replaceAddress } from "./address.js";
 import { fromBase64, toBase64 } from "./bytes.js";
 import { liveChanges } from "./data-changes.js";
 import { createKey } from "./data-types.js";
 import { valuePane } from "./data-value.js";
 import { button, card, element, failure, fill, note } from "./elements.js";
-import { keySearch } from "./key-search.js";
+import { keyByName, keySearch } from "./key-search.js";
 import { KeyTree } from "./keys.js";
+import { maySee } from "./permissions.js";
 import { mayEdit, whyReadOnly } from "./requests.js";
 
 /** @type {import("./elements.js").View} */
@@ -19,7 +21,7 @@ export function openData(root, signal, parameters) {
   function choose(key) {
     if (signal.aborted) return;
     parameters.set("key", toBase64(key));
-    history.replaceState(null, "", `${location.href.split("#")[0]}#data?${parameters}`);
+    replaceAddress(addressOf("data", parameters));
     tree.select(key);
     if (pane.contains(document.activeElement)) pane.focus();
     fill(pane, ...valuePane(key, tree, choose));
@@ -28,8 +30,8 @@ export function openData(root, signal, parameters) {
 
   const create = mayEdit() ? button("New key", () => createKey(choose)) : "";
   const keys = element("section", "card", element("div", "heading", element("h2", "", "Keys"), create));
-  Object.assign(keys, { id: "keys", ariaLabel: "Keys" }).append(...keySearch(tree, prefix, signal), tree.element);
-  const beside = element("div", "stack", pane, liveChanges(prefix, choose, signal));
+  Object.assign(keys, { id: "keys", ariaLabel: "Keys" }).append(...(maySee("keys") ? keySearch(tree, prefix, signal) : [keyByName(choose)]), tree.element);
+  const beside = element("div", "stack", pane, maySee("changes") ? liveChanges(prefix, choose, signal) : "");
   root.append(mayEdit() ? "" : note(whyReadOnly()), element("div", "panes", keys, beside));
   try {
     const linked = parameters.get("key");

@@ -3,6 +3,7 @@
 import { card, element, failure, note, update } from "./elements.js";
 import { memorySample } from "./memory-sample.js";
 import { clients, hotKeys, slowCommands } from "./node-reports.js";
+import { maySee } from "./permissions.js";
 import { ask, poll } from "./requests.js";
 import { percent } from "./units.js";
 
@@ -44,5 +45,9 @@ function routing(signal) {
 
 /** @type {import("./elements.js").View} */
 export function openDiagnosis(root, signal) {
-  root.append(routing(signal), slowCommands(), hotKeys(signal), memorySample(signal), clients());
+  if (maySee("routing")) root.append(routing(signal));
+  if (maySee("slowCommands")) root.append(slowCommands());
+  if (maySee("hotKeys")) root.append(hotKeys(signal));
+  if (maySee("memory")) root.append(memorySample(signal));
+  if (maySee("clients")) root.append(clients());
 }

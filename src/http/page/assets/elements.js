@@ -1,5 +1,7 @@
 // Makes and replaces elements. Strings only ever become text, never markup.
 
+import { addressOf } from "./address.js";
+
 /**
  * @typedef {Node | string} Content
  * @typedef {(root: HTMLElement, signal: AbortSignal, parameters: URLSearchParams) => void} View
@@ -29,13 +31,17 @@ export function byId(id) {
 
 let databaseHolds = 0;
 
+/** Returns whether a change is being prepared or made, so that the database and the view must stay. */
+export const isChanging = () => databaseHolds > 0 || document.querySelector("dialog") !== null;
+
 /**
  * Lets no other database be selected during a change that takes several requests.
  * @template Result
  * @param {() => Promise<Result>} change
  */
 export async function inOneDatabase(change) {
-  const hold = (/** @type {number} */ step) => byId("database").toggleAttribute("disabled", (databaseHolds += step) > 0);
+  const input = byId("database");
+  const hold = (/** @type {number} */ step) => input.toggleAttribute("disabled", (databaseHolds += step) > 0);
   hold(1);
   try {
     return await change();
@@ -81,8 +87,7 @@ export const failure = (error) =>
  * @param {string} view
  * @param {Record<string, string>} [parameters]
  */
-export const link = (text, view, parameters) =>
-  Object.assign(element("a", "", text), { href: parameters ? `#${view}?${new URLSearchParams(parameters)}` : `#${view}` });
+export const link = (text, view, parameters) => Object.assign(element("a", "", text), { href: addressOf(view, parameters) });
 
 /**
  * @param {string} label

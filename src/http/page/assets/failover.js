@@ -1,9 +1,9 @@
 // The tour's last step: restarts the leader of a local cluster while a counter is incremented, and tells what happened.
 
 import { button, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
-import { Refusal, ask, pause, run, runOnNodes, session } from "./requests.js";
+import { Refusal, ask, mayRun, pause, run, runOnNodes, session } from "./requests.js";
 import { PREFIX } from "./sample-data.js";
-import { counted, duration } from "./units.js";
+import { counted, duration, timeOfDay } from "./units.js";
 
 /** @typedef {import("./cluster.js").Member} Member */
 
@@ -12,10 +12,12 @@ export const CONTINUATION = "#overview?tour=failover";
 
 /** Each trial has a key of its own. The hash tag tells its leader in advance. */
 const COUNTER = `${PREFIX}{counter}:`;
+const NEEDS = ["coterie.topology", "info", "cluster|keyslot", "coterie.node|restart", "set", "incr", "get"];
 const SLOTS = 16_384;
 const [WRITE_EVERY_MS, LOOK_EVERY_MS, PATIENCE_MS] = [20, 250, 60_000];
-/** Number of increments before the restart, and after the failover. */
-const MARGIN = 25;
+/** How long it writes before the restart and after the failover, which gives the graphs two points on each side. */
+const MARGIN_MS = 6000;
+const MARKED_WITHIN_MS = 15_000;
 
 /** @param {Member} node */
 const isLocal = (node) => /^(127(\.\d+){3}|\[?::1\]?|localhost):\d+$/.test(node.address);
@@ -80,9 +82,10 @@ class Counter {
   }
 
   /** @param {AbortSignal} signal */
-  advance(signal) {
-    const goal = this.acknowledged + MARGIN;
-    return until(signal, "INCR to succeed", async () => this.acknowledged >= goal);
+  async advance(signal) {
+    await pause(MARGIN_MS);
+    const before = this.acknowledged;
+    await until(signal, "INCR to succeed", async () => this.acknowledged > before);
   }
 }
 
@@ -122,20 +125,37 @@ async function restart(leader, slot, signal) {
 }
 
 /**
+ * Waits until the graphs mark a failover. They don't if the same node leads at each of their samples.
+ * @param {number} sinceMs by the node's clock
+ * @param {AbortSignal} signal
+ */
+async function markSince(sinceMs, signal) {
+  for (const deadline = performance.now() + MARKED_WITHIN_MS; performance.now() < deadline; await pause(LOOK_EVERY_MS)) {
+    signal.throwIfAborted();
+    /** @type {import("./overview.js").ClusterEvent[]} */
+    const events = await ask("events").catch(() => []);
+    const mark = events.findLast((it) => it.isFailover && it.atMs >= sinceMs);
+    if (mark) return mark;
+  }
+  return undefined;
+}
+
+/**
  * @param {Member} leader
  * @param {number} slot
  * @param {AbortSignal} signal
  * @param {Element} progress
  */
 async function trial(leader, slot, signal, progress) {
-  const counter = new Counter();
+  const [counter, { nowMs }] = [new Counter(), await ask("graphs", { span: "minutes" })];
   // The expiry removes the counter of a trial that does not get to delete it.
   if ((await run("SET", counter.key, 0, "NX", "EX", 3600)).isNull) throw new Error(`${counter.key} exists already.`);
   const writing = counter.increment(signal, () => fill(progress, `INCR ${counter.key}: ${counter.acknowledged} acknowledged`));
-  let succession;
+  let succession, mark;
   try {
     await counter.advance(signal);
     succession = await restart(leader, slot, signal);
+    mark = await markSince(nowMs, signal);
     await counter.advance(signal);
   } finally {
     counter.isRunning = false;
@@ -146,7 +166,8 @@ async function trial(leader, slot, signal, progress) {
   await run("DEL", counter.key).catch(() => undefined);
   const cause = leader.isOwn ? ", since this console's own node restarted" : "";
   const wait = `The longest time between two writes was ${duration(1e6 * counter.longestPauseMs)}${cause}.`;
-  return [element("p", "", `${succession} ${wait}`), balance(counter, value.number)];
+  const graphs = mark ? `The graphs show these writes, and the failover as a dashed line at ${timeOfDay(mark.atMs)}.` : "";
+  return [element("p", "", `${succession} ${wait}`), balance(counter, value.number), element("p", "", graphs)];
 }
 
 /**
@@ -169,10 +190,14 @@ async function alternatives(slot, signal) {
   return { crash, elsewhere: Object.assign(element("a", "onward", "Watch from another node"), { href }) };
 }
 
+/** On a wide screen, the tour stays in view above them. */
+const revealGraphs = () => document.querySelector("#graphs .chart")?.scrollIntoView({ block: "nearest" });
+
 /** @param {AbortSignal} signal */
 export async function failoverTrial(signal) {
-  // A user who lacks a permission learns that now, and not after a wait.
-  const [{ nodes }] = await Promise.all([ask("cluster"), askFigures()]);
+  const lacking = NEEDS.filter((it) => !mayRun(it)).map((it) => `+${it}`);
+  if (lacking.length > 0) return [note(`To try that, log in as a user with ${lacking.join(" ")}.`)];
+  const { nodes } = await ask("cluster");
   if (nodes.length < 3 || !nodes.every(isLocal)) return [note("To try that, start three local nodes: coterie-ctl local")];
   if (!session.mayWrite) return [note("To try that here, set 'console-writes yes' on this node.")];
   const slot = (await run("CLUSTER", "KEYSLOT", COUNTER)).number;
@@ -184,9 +209,11 @@ export async function failoverTrial(signal) {
     const leader = await until(signal, "a leader", async () => (await leadOf(slot)).leader);
     if (!(await confirmed("Restart the leader, and close its clients' connections?", "Restart", leader.address))) return;
     for (const outdated of [outcome, detour, hint]) fill(outdated);
+    revealGraphs();
     // In another database, increments would seem to be missing.
     fill(outcome, ...(await inOneDatabase(() => trial(leader, slot, signal, progress)).catch((error) => [failure(error)])));
     fill(hint, (await alternatives(slot, signal)).crash);
+    revealGraphs();
   }
   const starter = button("Restart the leader while writing", start, elsewhere ? "" : "primary");
   return [detour, element("div", "row", starter, progress), outcome, hint];

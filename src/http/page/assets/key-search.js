@@ -98,3 +98,12 @@ export function keySearch(tree, prefix, signal) {
   search();
   return [form("Scan", search, field("Prefix or pattern", pattern), field("Type", type)), state.element];
 }
+
+/**
+ * Returns the form for a user who may not scan.
+ * @param {(key: Uint8Array) => void} choose
+ */
+export function keyByName(choose) {
+  const name = textInput();
+  return form("Open", () => choose(bytesOf(name.value)), field("Key", name));
+}

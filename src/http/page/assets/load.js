@@ -29,7 +29,7 @@ const GRAPHS = [
 
 /** @type {Record<string, {label: string, intervalMs: number}>} */
 const SPANS = {
-  minutes: { label: "Last 10 minutes", intervalMs: 5000 },
+  minutes: { label: "Last 10 minutes", intervalMs: 2500 },
   hour: { label: "Last hour", intervalMs: 15_000 },
   day: { label: "Last day", intervalMs: 360_000 },
 };

@@ -1,12 +1,15 @@
-// Shows the view that the address names, such as `#data?prefix=user:`, and ends the work of the one before.
+// Shows the view that the address names, and ends the work of the one before.
 
+import { addressOf, dropPassword, pushAddress, readAddress } from "./address.js";
 import { openApi } from "./api.js";
 import { openCommandLine } from "./command-line.js";
 import { openData } from "./data.js";
 import { openDiagnosis } from "./diagnosis.js";
-import { byId, element, failure, field, fill, link } from "./elements.js";
+import { button, byId, element, failure, field, fill, isChanging, link } from "./elements.js";
+import { logOut } from "./logout.js";
 import { openOverview } from "./overview.js";
-import { ask, mayEdit, session, whyReadOnly } from "./requests.js";
+import { allowedParts, hiddenParts, mayOpen } from "./permissions.js";
+import { ask, mayEdit, poll, session, whyReadOnly } from "./requests.js";
 import { openSearch } from "./search.js";
 import { startTour } from "./tour.js";
 
@@ -20,44 +23,102 @@ const VIEWS = [
   { name: "api", title: "HTTP API", open: openApi },
 ];
 
+/** A promotion, or a change of the user's rules, shows within this time. */
+const SESSION_INTERVAL_MS = 5000;
+
+const loggedIn = new AbortController();
 let current = new AbortController();
+const databaseInput = Object.assign(element("input", ""), { id: "database", type: "number", min: "0", required: true });
+const identity = element("span", "row");
+
+/**
+ * Returns nothing for a database that the server lacks.
+ * @param {URLSearchParams} parameters
+ */
+function databaseOf(parameters) {
+  const text = parameters.get("db") ?? "0";
+  return /^\d+$/.test(text) && Number(text) < session.databases ? Number(text) : undefined;
+}
+
+/** @param {typeof VIEWS[number]} view */
+function showTabs(view) {
+  const tabs = VIEWS.filter((it) => mayOpen(it.name));
+  const nav = byId("views");
+  // Tabs that stay keep the focus.
+  if (nav.textContent !== tabs.map((it) => it.title).join("")) fill(nav, ...tabs.map((it) => link(it.title, it.name)));
+  for (const [index, tab] of tabs.entries()) {
+    Object.assign(nav.children[index], { href: addressOf(tab.name), ariaCurrent: tab === view ? "page" : null });
+  }
+  byId("home").setAttribute("href", addressOf(VIEWS[0].name));
+}
 
 function showView() {
   current.abort();
   current = new AbortController();
-  const [name, query] = location.hash.slice(1).split(/\?(.*)/s);
-  const view = VIEWS.find((it) => it.name === name) ?? VIEWS[0];
-  for (const [index, tab] of [...byId("views").children].entries()) tab.ariaCurrent = VIEWS[index] === view ? "page" : null;
+  const { name, parameters } = readAddress();
+  const [view, database] = [VIEWS.find((it) => it.name === name) ?? VIEWS[0], databaseOf(parameters)];
+  session.database = database ?? session.database;
+  databaseInput.value = database === undefined ? "" : String(database);
+  showTabs(view);
   document.title = `${view.title} · Coterie`;
   const root = element("div", `stack view-${view.name}`, element("h1", "unseen", view.title));
   byId("view").replaceChildren(root);
-  view.open(root, current.signal, new URLSearchParams(query));
+  if (database === undefined) root.append(failure(`The database in this address is not one of 0 to ${session.databases - 1}.`));
+  else if (mayOpen(view.name)) view.open(root, AbortSignal.any([current.signal, loggedIn.signal]), parameters);
+  else root.append(allowedParts(VIEWS));
+  root.append(hiddenParts(view.name));
 }
 
-function databaseField() {
-  const input = Object.assign(element("input", ""), { type: "number", min: 0, max: session.databases - 1, value: 0, required: true });
-  input.addEventListener("change", () => {
-    if (!input.validity.valid) {
-      input.valueAsNumber = session.database;
-      return;
-    }
-    session.database = input.valueAsNumber;
-    showView();
-  });
-  return field("Database", Object.assign(input, { id: "database" }));
+/**
+ * The browser's Back button works even behind a dialog, and must not move its write to another database.
+ * @param {HashChangeEvent} event
+ */
+function followAddress(event) {
+  if (isChanging() && databaseOf(readAddress().parameters) !== session.database) pushAddress(new URL(event.oldURL).hash);
+  else showView();
 }
 
-function readOnlyBadge() {
-  return Object.assign(element("span", "badge", session.isStandby ? "standby" : "read-only"), { title: whyReadOnly() });
+function selectDatabase() {
+  if (!databaseInput.validity.valid) {
+    databaseInput.valueAsNumber = session.database;
+    return;
+  }
+  const { name, parameters } = readAddress();
+  pushAddress(addressOf(name || VIEWS[0].name, parameters, databaseInput.valueAsNumber));
+  showView();
 }
 
+function leave() {
+  loggedIn.abort();
+  return logOut();
+}
+
+function showIdentity() {
+  const badge = Object.assign(element("span", "badge", session.isStandby ? "standby" : "read-only"), { title: whyReadOnly() });
+  const exit = session.hasLoggedIn ? button("Log out", leave, "plain") : "";
+  fill(identity, element("span", "", `User ${session.user}`), mayEdit() ? "" : badge, exit);
+  databaseInput.max = String(session.databases - 1);
+}
+
+async function refreshSession() {
+  const latest = { ...(await ask("session")), database: session.database };
+  if (JSON.stringify({ ...session, ...latest }) === JSON.stringify(session) || isChanging() || loggedIn.signal.aborted) return;
+  Object.assign(session, latest);
+  showIdentity();
+  showView();
+}
+
+dropPassword();
 try {
   Object.assign(session, await ask("session"));
-  fill(byId("views"), ...VIEWS.map((view) => link(view.title, view.name)));
-  fill(byId("session"), databaseField(), element("span", "", `User ${session.user}`), mayEdit() ? "" : readOnlyBadge());
-  addEventListener("hashchange", showView);
+  databaseInput.addEventListener("change", selectDatabase);
+  fill(byId("session"), field("Database", databaseInput), identity);
+  addEventListener("hashchange", followAddress, { signal: loggedIn.signal });
+  showIdentity();
   showView();
-  startTour(byId("tour"), showView);
+  startTour(byId("tour"), showView, loggedIn.signal);
+  // The views report a node that does not answer.
+  setTimeout(() => poll(loggedIn.signal, SESSION_INTERVAL_MS, refreshSession, () => undefined), SESSION_INTERVAL_MS);
 } catch (error) {
   fill(byId("view"), failure(error));
 }

@@ -1,6 +1,7 @@
 // Finds large keys and the memory of each prefix in a sample. `MEMORY USAGE` and `TYPE` read no value, not even from disk.
 
 import { decoded, fromBinary, shown, toBinary } from "./bytes.js";
+import { typeName } from "./data-types.js";
 import { button, element, failure, fill, link, note, select, table } from "./elements.js";
 import { bar, keyLink, report } from "./report.js";
 import { pipeline, run } from "./requests.js";
@@ -113,7 +114,7 @@ async function largest({ sizes }) {
   const types = await pipeline(top.map(([name]) => ["TYPE", fromBinary(name)]));
   const rows = top.map(([name, bytes], index) => [
     keyLink(fromBinary(name)),
-    types[index].isError ? "–" : types[index].text,
+    types[index].isError ? "–" : typeName(types[index].text),
     bar(size(bytes), bytes / top[0][1]),
   ]);
   return table(["Largest keys", "Type", "Memory"], rows, ["data", "quiet", "number"]);

@@ -3,7 +3,7 @@
 import { fromBinary, shown, toBinary } from "./bytes.js";
 import { button, confirmed, element, failure, fill, note, select, table, textInput } from "./elements.js";
 import { bar, keyLink, report } from "./report.js";
-import { pause, runOnNodes, session } from "./requests.js";
+import { mayRun, pause, runOnNodes, session } from "./requests.js";
 import { counted, duration, period, size } from "./units.js";
 
 /**
@@ -100,7 +100,7 @@ export function clients() {
       Number(fields["tot-cmds"]).toLocaleString(),
       size(Number(fields["tot-mem"])),
       period(1000 * Number(fields.idle)),
-      session.mayWrite ? button("Close", () => close({ node, fields }, refresh), "plain") : "",
+      session.mayWrite && mayRun("client|kill") ? button("Close", () => close({ node, fields }, refresh), "plain") : "",
     ]);
     const titles = ["Address", "Name", "User", "Last command", "Node", "Commands", "Memory", "Idle", ""];
     const hint = session.mayWrite ? "" : note("To close connections here, set 'console-writes yes' on this node.");

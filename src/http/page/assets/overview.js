@@ -1,9 +1,11 @@
 // The overview: keeps each part up to date by itself, so that one that is refused or held up leaves the others alone.
 
+import { lastBackup } from "./backups.js";
 import { inOrder, nodeCards } from "./cluster.js";
 import { card, element, failure, table, update } from "./elements.js";
 import { Graphs } from "./load.js";
 import { Partitions } from "./partitions.js";
+import { maySee } from "./permissions.js";
 import { ask, poll } from "./requests.js";
 import { findingsList, verdict, viewpoint } from "./verdict.js";
 
@@ -22,6 +24,7 @@ class Overview {
   #verdict = Object.assign(place("verdict"), { role: "status" });
   #viewpoint = place("viewpoint", "quiet");
   #advice = place("findings");
+  #backup = Object.assign(element("p", "quiet"), { id: "backup" });
   #nodes = Object.assign(element("ul", "grid"), { id: "nodes", ariaLabel: "Nodes" });
   #figuresFailure = place("figures-failure");
   #events = place("events", "scrolls");
@@ -30,35 +33,39 @@ class Overview {
   /** @param {AbortSignal} signal */
   constructor(signal) {
     this.signal = signal;
-    this.graphs = new Graphs(signal);
+    this.graphs = maySee("figures") ? new Graphs(signal) : undefined;
+    const health = element("section", "card health", this.#verdict, this.#viewpoint, this.#advice, this.#backup);
     this.elements = [
-      Object.assign(element("section", "card health", this.#verdict, this.#viewpoint, this.#advice), { ariaLabel: "Health" }),
+      Object.assign(health, { ariaLabel: "Health" }),
       this.#nodes,
       this.#figuresFailure,
-      this.graphs.element,
+      this.graphs?.element ?? "",
       this.#partitions.rebalancing,
-      element("div", "grid", this.#partitions.element, card("Recent events", this.#events)),
+      maySee("topology") ? element("div", "grid", this.#partitions.element, card("Recent events", this.#events)) : "",
     ];
-    this.#follow("cluster", 2000, this.#verdict, (cluster) => (this.#cluster = cluster && inOrder(cluster)));
-    this.#follow("nodes", 2000, this.#figuresFailure, (figures) => {
+    this.#follow("topology", "cluster", 2000, this.#verdict, (cluster) => (this.#cluster = cluster && inOrder(cluster)));
+    this.#follow("figures", "nodes", 2000, this.#figuresFailure, (figures) => {
       this.#figures = figures ?? {};
+      update(this.#backup, ...lastBackup(this.#figures));
       if (figures) update(this.#figuresFailure);
     });
     // Each request makes all nodes report.
-    this.#follow("findings", 10_000, this.#advice, (findings) => {
+    this.#follow("findings", "findings", 10_000, this.#advice, (findings) => {
       this.#findings = findings ?? [];
       if (findings) update(this.#advice, ...findingsList(findings));
     });
-    this.#follow("events", 4000, this.#events, (events) => events && this.#showEvents(events));
+    this.#follow("topology", "events", 2000, this.#events, (events) => events && this.#showEvents(events));
   }
 
   /**
+   * @param {import("./permissions.js").PartName} part
    * @param {string} route
    * @param {number} intervalMs
    * @param {Element} failures where they are shown
    * @param {(answer: any) => unknown} take gets `null` if there is no answer
    */
-  #follow(route, intervalMs, failures, take) {
+  #follow(part, route, intervalMs, failures, take) {
+    if (!maySee(part)) return;
     const show = (/** @type {unknown} */ answer) => {
       take(answer);
       this.#showCluster();
@@ -78,14 +85,14 @@ class Overview {
     update(this.#viewpoint, viewpoint(cluster));
     update(this.#nodes, ...nodeCards(cluster, this.#figures));
     this.#partitions.show(cluster);
-    this.graphs.offer(cluster.nodes);
+    this.graphs?.offer(cluster.nodes);
   }
 
   /** @param {ClusterEvent[]} events */
   #showEvents(events) {
     const rows = events.map((it) => [new Date(it.atMs).toLocaleString(), element("span", it.isFailover ? "warn" : "", it.text)]);
     update(this.#events, ...table(["Time", "Event"], rows, ["quiet"]).children);
-    this.graphs.mark(events.filter((event) => event.isFailover));
+    this.graphs?.mark(events.filter((event) => event.isFailover));
   }
 }
 

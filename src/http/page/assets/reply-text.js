@@ -33,7 +33,7 @@ export function indentedJson(bytes) {
     if (token === ",") return token + newLine(0);
     return token === ":" ? ": " : token.trim();
   });
-  return shown(indented, SHOWN_BYTES_MAX);
+  return shown(indented, Infinity);
 }
 
 /** @param {Uint8Array} bytes */

@@ -11,6 +11,9 @@ const ANSWERED_WITHIN_MS = 15_000;
 /** The answer of `/api/session`, and the selected database. */
 export const session = {
   user: "",
+  hasLoggedIn: false,
+  deniedCommands: /** @type {string[]} */ ([]),
+  hasWriteCommands: false,
   mayWrite: false,
   isStandby: false,
   isFenced: false,
@@ -21,11 +24,15 @@ export const session = {
   database: 0,
 };
 
-export const mayEdit = () => session.mayWrite && !session.isStandby && !session.isFenced;
+/** @param {string} command such as "config|get". The user's rules may still refuse its keys. */
+export const mayRun = (command) => !session.deniedCommands.includes(command);
+
+export const mayEdit = () => session.mayWrite && session.hasWriteCommands && !session.isStandby && !session.isFenced;
 
 export function whyReadOnly() {
   if (session.isStandby) return "This is a standby. To change data, open the console of its primary.";
   if (session.isFenced) return "This region's standby was promoted. To change data, open the console of the new primary.";
+  if (!session.hasWriteCommands) return `The user ${session.user} has no permission to change data.`;
   return "The console is read-only. To change data, set 'console-writes yes' on this node.";
 }
 
@@ -42,13 +49,17 @@ export class Refusal extends Error {
 }
 
 /**
+ * `fetch` refuses an address with a password in it, which that of the page may have.
+ * @param {string} path
+ */
+export const routeAddress = (path) => new URL(`api/${path}`, location.origin + location.pathname);
+
+/**
  * @param {string} path
  * @param {RequestInit} [options]
  */
 async function send(path, options) {
-  // `fetch` refuses an address with a password in it, which that of the page may have.
-  const address = new URL(`api/${path}`, location.origin + location.pathname);
-  const response = await fetch(address, { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
+  const response = await fetch(routeAddress(path), { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
     throw new Error("This node does not answer.");
   });
   if (!response.ok) throw new Refusal(response.status, (await response.text()).trim() || response.statusText);

@@ -1,5 +1,6 @@
 // The search view: the indexes of the database, and a query of the chosen one.
 
+import { addressOf, replaceAddress } from "./address.js";
 import { shown } from "./bytes.js";
 import { button, card, element, failure, fill, link, note, select } from "./elements.js";
 import { run, session } from "./requests.js";
@@ -47,8 +48,7 @@ function workspace(names, parameters) {
       const results = new SearchResults(index.source);
       const controls = queryForm(index, text, (query) => {
         // The way back from a document leads to the same query.
-        const place = new URLSearchParams({ index: names[picker.selectedIndex].text, query: String(query.command[2]) });
-        history.replaceState(null, "", `#search?${place}`);
+        replaceAddress(addressOf("search", { index: names[picker.selectedIndex].text, query: String(query.command[2]) }));
         results.show(query);
       });
       fill(details, ...describeIndex(index));

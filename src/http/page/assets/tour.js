@@ -1,9 +1,10 @@
 // Offers sample data and a tour of the views: by itself on an empty server, and later by a button.
 
+import { addressOf } from "./address.js";
 import { toBase64 } from "./bytes.js";
 import { button, byId, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
 import { CONTINUATION, failoverTrial } from "./failover.js";
-import { mayEdit, run, session, whyReadOnly } from "./requests.js";
+import { mayEdit, mayRun, run, session, whyReadOnly } from "./requests.js";
 import { INDEX, PREFIX, addSample, hasSample, removeSample } from "./sample-data.js";
 
 /** @type {{view: string, title: string, text: string, example?: {text: string, parameters: Record<string, string>}}[]} */
@@ -71,8 +72,10 @@ class Tour {
   /**
    * @param {HTMLElement} aside
    * @param {() => void} reloadView
+   * @param {AbortSignal} loggedIn
    */
-  constructor(aside, reloadView) {
+  constructor(aside, reloadView, loggedIn) {
+    loggedIn.addEventListener("abort", () => this.#shown.abort());
     this.aside = Object.assign(aside, { className: "card", tabIndex: -1 });
     this.reloadView = reloadView;
   }
@@ -124,7 +127,7 @@ class Tour {
       isLast && isLoaded && mayEdit() ? button("Remove sample data", () => this.#remove()) : "",
       button("End the tour", () => this.#close()),
     ]);
-    if (opensView) this.#open(example ? `#${step.view}?${new URLSearchParams(example.parameters)}` : `#${step.view}`);
+    if (opensView) this.#open(addressOf(step.view, example?.parameters));
     if (isLast) failoverTrial(signal).then((parts) => fill(trial, ...parts), (error) => fill(trial, failure(error)));
   }
 
@@ -151,16 +154,17 @@ class Tour {
   }
 }
 
-const isEmpty = () => run("DBSIZE").then((it) => it.number === 0, () => false);
+const isEmpty = async () => mayRun("dbsize") && run("DBSIZE").then((it) => it.number === 0, () => false);
 
 /**
  * @param {HTMLElement} aside
  * @param {() => void} reloadView
+ * @param {AbortSignal} loggedIn aborts at the logout
  */
-export async function startTour(aside, reloadView) {
-  const tour = new Tour(aside, reloadView);
+export async function startTour(aside, reloadView, loggedIn) {
+  const tour = new Tour(aside, reloadView, loggedIn);
   const step = location.hash === CONTINUATION ? STEPS.length - 1 : STEPS.findIndex((it) => it.view === currentStep.get());
   if (step >= 0) await tour.go(step, location.hash === CONTINUATION);
   else if (!dismissal.get() && !session.isStandby && !session.isFenced && (await isEmpty())) await tour.offer();
-  byId("session").append(tour.opener);
+  if (!loggedIn.aborted) byId("session").append(tour.opener);
 }

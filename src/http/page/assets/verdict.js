@@ -74,8 +74,8 @@ export const findingsList = (findings) =>
   );
 
 /** @param {Cluster} cluster */
-export function viewpoint({ nodes, epoch, layout: { configured, effective, state } }) {
+export function viewpoint({ nodes, layout: { configured, effective, state } }) {
   const remarks = [configured, state].filter((word) => word !== effective && word !== "stable");
   const layout = `${effective} layout${remarks.length > 0 ? ` (${remarks.join(", ")})` : ""}`;
-  return `${layout} · epoch ${epoch} · as ${nodes.find((node) => node.isOwn)?.address ?? "a removed node"} sees it`;
+  return `${layout} · as ${nodes.find((node) => node.isOwn)?.address ?? "a removed node"} sees it`;
 }

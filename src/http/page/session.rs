@@ -1,0 +1,70 @@
+//! `/api/session`: who uses the console, and what they can do on this node.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use coterie_config::acl::{Access, AccessRequest};
+use coterie_executor::executor::Flags;
+use coterie_executor::executor::table::{self, Command};
+use coterie_executor::node::ports::PortKind;
+use coterie_executor::node::region::Role;
+use serde_json::{Value, json};
+
+use super::replies::{SHOWN_BYTES, text};
+use crate::http::Site;
+use crate::http::visitor::Visitor;
+
+/// A command without arguments. A user who may not run this can't run it on any key.
+struct Bare(&'static Command);
+
+impl AccessRequest for Bare {
+    fn command(&self) -> usize {
+        self.0.index
+    }
+
+    fn is_always_allowed(&self) -> bool {
+        self.0.spec.flags.contains(Flags::NO_AUTH)
+    }
+
+    fn first_argument(&self) -> Option<&[u8]> {
+        None
+    }
+
+    fn argument(&self, _place: usize) -> &[u8] {
+        b""
+    }
+
+    fn keys(&self) -> Vec<(usize, Access)> {
+        Vec::new()
+    }
+
+    fn reads_any_key(&self) -> bool {
+        false
+    }
+
+    fn channels(&self) -> (Range<usize>, bool) {
+        (0..0, false)
+    }
+}
+
+/// Names the commands that the user lacks, so that the console need not find them by refusals, which enter `ACL LOG`.
+pub async fn session(State(site): State<Arc<Site>>, visitor: Visitor) -> Json<Value> {
+    let (config, account) = (site.node.config.load(), visitor.account());
+    let (allowed, denied): (Vec<_>, Vec<_>) =
+        (table::all().iter()).partition(|it| account.check(&Bare(it)).is_ok());
+    Json(json!({
+        "user": text(account.name(), SHOWN_BYTES),
+        "hasLoggedIn": visitor.has_logged_in(),
+        "deniedCommands": Value::from_iter(denied.iter().map(|it| it.spec.name)),
+        "hasWriteCommands": allowed.iter().any(|it| it.spec.flags.contains(Flags::WRITE)),
+        "mayWrite": config.console_writes,
+        "isStandby": site.node.region.is_standby(),
+        "isFenced": site.node.region.state().is_some_and(|it| it.role == Role::Fenced),
+        "databases": site.node.engine.store().databases(),
+        "partitions": site.node.engine.store().layout().count(),
+        "apiHasTls": PortKind::api(&config).is_tls,
+        "apiPort": (config.api_port != 0).then_some(config.api_port),
+    }))
+}
