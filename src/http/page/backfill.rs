@@ -9,13 +9,11 @@ use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::events::{self, Event};
 use super::graphs::Export;
 use super::history::{EVENTS_MAX, History};
-use super::survey::{ask, json_reply};
+use super::survey::{ask, large_json_reply};
 
 /// The first round precedes the next step of a rolling restart, and the last follows the others' notice of this restart.
 const ROUNDS: usize = 5;
@@ -25,20 +23,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// The time since which a member's history is complete.
 const SINCE: Endpoint<(), u64> = Endpoint::new("console since", Capability::TypedCalls);
-const EVENTS: Endpoint<(), Vec<Event>> = large("console events");
+const EVENTS: Endpoint<(), Vec<Event>> = large_json_reply("console events");
 /// Those of a member, or of the cluster.
-const GRAPHS: Endpoint<Option<NodeId>, Export> = large("console graphs");
-
-const fn large<Q, R>(name: &'static str) -> Endpoint<Q, R>
-where
-    Q: Serialize + DeserializeOwned,
-    R: Serialize + DeserializeOwned,
-{
-    Endpoint {
-        has_large_reply: true,
-        ..json_reply(Endpoint::new(name, Capability::TypedCalls))
-    }
-}
+const GRAPHS: Endpoint<Option<NodeId>, Export> = large_json_reply("console graphs");
 
 pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&SINCE, node, |node, _, ()| async move {

@@ -7,8 +7,8 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = files! {
-    "address.js" "api-form.js" "api-reference.js" "api-requests.js" "api.js" "backups.js" "bytes.js" "chart.css" "chart.js"
-    "cluster.js" "command-history.js" "command-input.js" "command-line.js" "command-risks.js" "command-runner.js"
+    "address.js" "api-form.js" "api-reference.js" "api-requests.js" "api.js" "audit.js" "backups.js" "bytes.js" "chart.css"
+    "chart.js" "cluster.js" "command-history.js" "command-input.js" "command-line.js" "command-risks.js" "command-runner.js"
     "command-table.js" "command-words.js" "data-changes.js" "data-collections.js" "data-editor.js" "data-json-writes.js"
     "data-json.js" "data-pages.js" "data-rows.js" "data-series.js" "data-sketches.js" "data-streams.js" "data-strings.js"
     "data-suggestions.js" "data-types.js" "data-value.js" "data-vectors.js" "data-writes.js" "data.css" "data.js"

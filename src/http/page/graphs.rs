@@ -29,7 +29,7 @@ enum Rollup {
     Highest,
 }
 
-const METRICS: [(&str, Rollup); 10] = [
+const METRICS: [(&str, Rollup); 16] = [
     ("commandsPerSecond", Rollup::Mean),
     ("errorsPerSecond", Rollup::Mean),
     ("forwardedPerSecond", Rollup::Mean),
@@ -40,6 +40,12 @@ const METRICS: [(&str, Rollup); 10] = [
     ("diskBytes", Rollup::Highest),
     ("lagBytes", Rollup::Highest),
     ("standbyLagMs", Rollup::Highest),
+    ("requestMedianNs", Rollup::Mean),
+    ("requestP99Ns", Rollup::Highest),
+    ("executionNs", Rollup::Mean),
+    ("forwardingNs", Rollup::Mean),
+    ("quorumNs", Rollup::Mean),
+    ("diskNs", Rollup::Mean),
 ];
 
 /// One sample of each of the [`METRICS`]; `None` where nothing was measured.

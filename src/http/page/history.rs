@@ -12,7 +12,7 @@ use coterie_protocol::NodeId;
 use super::backfill::backfill;
 use super::events::{Event, Observer};
 use super::graphs::{Graphs, Values};
-use super::load::{Reading, Sample, rate};
+use super::load::{Latency, Reading, Sample, rate};
 use super::nodes::{Figures, Status, Statuses, lag_bytes};
 use super::survey::survey;
 use crate::http::Site;
@@ -84,6 +84,8 @@ fn values(
                 .max(),
         )
     };
+    let latency = Latency::of(readings);
+    let [execution, forwarding, quorum, disk] = latency.mean_ns;
     [
         Some(load.per_second),
         // A forwarded command fails on two nodes, so a sum would count it twice.
@@ -99,6 +101,12 @@ fn values(
         highest(Figures::disk_used_bytes),
         float(ids.iter().filter_map(|id| lag_bytes(statuses, id)).max()),
         highest(Figures::standby_lag_ms),
+        float(latency.median_ns),
+        float(latency.p99_ns),
+        execution,
+        forwarding,
+        quorum,
+        disk,
     ]
 }
 

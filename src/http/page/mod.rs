@@ -1,5 +1,6 @@
 //! The console: its files, and the routes that its scripts use.
 
+mod audit;
 mod backfill;
 mod cluster;
 mod commands;
@@ -57,6 +58,7 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
         .route("/api/nodes", get(nodes::nodes))
         .route("/api/findings", get(findings::findings))
         .route("/api/events", get(events::events))
+        .route("/api/audit", get(audit::audit))
         .route("/api/load", get(load::of_node))
         .route("/api/cluster-load", get(load::of_cluster))
         .route("/api/slow-log", get(slow_log::slow_log))

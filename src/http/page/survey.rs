@@ -10,6 +10,7 @@ use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError, Endpoi
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::nodes::Status;
-use super::{backfill, node_commands};
+use super::{audit, backfill, node_commands};
 
 /// Time for the answers of all members.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -42,9 +43,18 @@ where
     json_reply(Endpoint::at(route, None))
 }
 
-pub const fn json_reply<Q, R: Serialize + DeserializeOwned>(
-    plain: Endpoint<Q, R>,
-) -> Endpoint<Q, R> {
+pub const fn large_json_reply<Q, R>(name: &'static str) -> Endpoint<Q, R>
+where
+    Q: Serialize + DeserializeOwned,
+    R: Serialize + DeserializeOwned,
+{
+    Endpoint {
+        has_large_reply: true,
+        ..json_reply(Endpoint::new(name, Capability::TypedCalls))
+    }
+}
+
+const fn json_reply<Q, R: Serialize + DeserializeOwned>(plain: Endpoint<Q, R>) -> Endpoint<Q, R> {
     Endpoint {
         encode_reply: |reply, _| serde_json::to_vec(reply).unwrap_or_default(),
         decode_reply: |bytes| serde_json::from_slice(bytes).ok(),
@@ -54,6 +64,7 @@ pub const fn json_reply<Q, R: Serialize + DeserializeOwned>(
 
 /// Serves the calls of the consoles of other nodes.
 pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    audit::register(endpoints, node);
     backfill::register(endpoints, node);
     endpoints.serve(&Status::ENDPOINT, node, |node, _, ()| gather(node));
     endpoints.serve(&Facts::ENDPOINT, node, |node, _, ()| gather(node));

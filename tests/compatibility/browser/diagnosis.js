@@ -64,6 +64,15 @@ async function memory(page) {
   await sees(page, `${MEMORY} tr`, "user:{0}:200");
 }
 
+async function auditLog(page) {
+  const section = "[aria-label='Audit log']";
+  await server(["ACL", "SETUSER", NAME, "on", ">hidden"]);
+  await reports(page, section, "Refresh", `ACL SETUSER ${NAME} on >(redacted)default`);
+  await page.locator(section).getByLabel("Kind").selectOption("leader");
+  await sees(page, `${section} tbody tr:first-child`, /leader.* of 256 partitions/);
+  assert.doesNotMatch(await page.innerText(section), /SETUSER/);
+}
+
 async function readOnly(page) {
   await server("CONFIG SET console-writes no");
   await page.reload();
@@ -75,7 +84,7 @@ async function readOnly(page) {
 }
 
 async function restricted(page) {
-  await sees(page, "#hidden-parts", /Forwarded requests\+info.*Slow commands\+slowlog\|get.*Hot keys.*Clients/);
+  await sees(page, "#hidden-parts", /Forwarded requests\+info.*Slow commands\+slowlog\|get.*Hot keys.*Clients.*The audit log/);
   assert.deepEqual(await page.locator("main h2").allTextContents(), ["Memory"]);
   await page.getByLabel("Sample size").selectOption("10000");
   await reports(page, MEMORY, "Analyze", /1 key could not be measured: NOPERM.*user:1,200/);
@@ -88,6 +97,7 @@ await visit(async (open) => {
   await server(`ACL SETUSER reader on >${password} ~user:* +@read`);
   const page = await open("diagnosis");
   await slowCommandsAndClients(page);
+  await auditLog(page);
   await readOnly(page);
   await checkLook(page, "diagnosis");
   await picture(page, "diagnosis-whole", { fullPage: true });

@@ -19,7 +19,8 @@ async function healthy(page) {
   assert.equal(await page.locator("#map .square").count(), isSharded ? 256 : 0);
   await page.locator("#moves").waitFor({ state: "hidden" });
   await sees(page, "figcaption", /Commands [1-9]/);
-  await sees(page, "figcaption", /Execution timep99 \d/);
+  await sees(page, "figcaption", /Latency of requestsp99 \d/);
+  await sees(page, "figcaption", /Mean latency by phaseexecution [1-9].*forwarding \d.*quorum \d.*disk \d/);
   await sees(page, "figcaption", /Replication lag.*\d/);
   assert.equal(await page.locator(".chart:visible").count(), 6);
   await checkLook(page, name);

@@ -3,13 +3,14 @@
 use coterie_harness::site::server;
 
 /// `a2V5` is `key`.
-const GUARDED: [&str; 12] = [
+const GUARDED: [&str; 13] = [
     "/",
     "/main.js",
     "/metrics",
     "/api/cluster",
     "/api/load",
     "/api/slow-log",
+    "/api/audit",
     "/api/keys",
     "/api/value?id=a2V5",
     "/api/nodes",
@@ -83,11 +84,15 @@ fn a_user_sees_what_its_rules_allow() {
     let statuses = |name| GUARDED.map(|path| site.as_user(name, "word").get(path).status);
     assert_eq!(
         statuses("reader"),
-        [200, 200, 403, 403, 403, 403, 200, 200, 403, 403, 403, 403]
+        [
+            200, 200, 403, 403, 403, 403, 403, 200, 200, 403, 403, 403, 403
+        ]
     );
     assert_eq!(
         statuses("scraper"),
-        [200, 200, 200, 403, 200, 403, 403, 403, 200, 200, 403, 403]
+        [
+            200, 200, 200, 403, 200, 403, 403, 403, 403, 200, 200, 403, 403
+        ]
     );
     let reader = site.as_user("reader", "word");
     let other = reader.get("/api/value?id=b3RoZXI");

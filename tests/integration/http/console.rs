@@ -177,6 +177,26 @@ fn one_node_reports_the_clients_and_graphs_of_all() {
 }
 
 #[test]
+fn one_node_shows_administrators_the_audit_events_of_all() {
+    let (cluster, sites) = cluster("auto", 4);
+    let rules = "ACL SETUSER watcher on >secret +@all -config";
+    cluster.client(2).expect_ok(rules);
+    let members = sites[0].json("/api/audit");
+    let mut members = members.as_array().unwrap().iter();
+    let own = members.find(|it| it["address"] == cluster.address(2).to_string());
+    let mut events = own.unwrap()["events"].as_array().unwrap().iter();
+    let event = events.find(|it| it["kind"] == "users").unwrap();
+    assert_eq!(event["command"], rules.replace("secret", "(redacted)"));
+    assert_eq!(
+        sites[2]
+            .as_user("watcher", "secret")
+            .get("/api/audit")
+            .status,
+        403
+    );
+}
+
+#[test]
 fn a_restarted_node_has_the_earlier_graphs_and_events() {
     let (mut cluster, sites) = cluster("auto", 4);
     let graphs = |node: usize, member: &str| {

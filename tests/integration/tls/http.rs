@@ -103,6 +103,7 @@ fn a_node_without_a_plain_port_gives_data_only_over_tls() {
             "GET /api/keys",
             "GET /api/value?key=note",
             "GET /api/slow-log",
+            "GET /api/audit",
             "GET /api/findings",
             "GET /api/events",
             "GET /api/session",

@@ -139,6 +139,9 @@ pub struct Statistics {
     pub rejected_connections: AtomicU64,
     /// Number of executed commands, without the internal ones that carry them between nodes.
     pub commands_processed: AtomicU64,
+    /// Those of them that were executed for the clients of other nodes.
+    #[doc(hidden)]
+    pub commands_for_others: AtomicU64,
     /// Requests that other nodes have forwarded here, and count as well.
     pub forwarded_here: AtomicU64,
     /// Reads that this node has answered for partitions that it does not lead.
@@ -211,6 +214,7 @@ impl Statistics {
             connections: zero(),
             rejected_connections: zero(),
             commands_processed: zero(),
+            commands_for_others: zero(),
             forwarded_here: zero(),
             follower_reads: zero(),
             spanning: zero(),
@@ -294,6 +298,7 @@ impl Statistics {
             &self.connections,
             &self.rejected_connections,
             &self.commands_processed,
+            &self.commands_for_others,
             &self.forwarded_here,
             &self.follower_reads,
             &self.spanning,
@@ -336,6 +341,8 @@ pub struct Tally {
     total: u64,
     /// Number of the calls that are of internal commands.
     pub(crate) internal: u64,
+    /// See [`Statistics::commands_for_others`].
+    pub(crate) for_others: u64,
     /// Number of lookups that found a key.
     pub hits: u64,
     /// Number of lookups that did not find a key.
@@ -428,6 +435,7 @@ impl Tally {
         self.total -= take(&mut self.internal);
         let pairs = [
             (&mut self.total, &statistics.commands_processed),
+            (&mut self.for_others, &statistics.commands_for_others),
             (&mut self.hits, &statistics.keyspace_hits),
             (&mut self.misses, &statistics.keyspace_misses),
             (&mut self.changes, &statistics.changes),

@@ -1,5 +1,6 @@
-// The diagnosis: why is it slow, or full? Only the cheap figures on routing refresh by themselves.
+// The diagnosis: why is it slow or full, and who has changed it? Only the cheap figures on routing refresh by themselves.
 
+import { auditLog } from "./audit.js";
 import { card, element, failure, note, update } from "./elements.js";
 import { memorySample } from "./memory-sample.js";
 import { clients, hotKeys, slowCommands } from "./node-reports.js";
@@ -50,4 +51,5 @@ export function openDiagnosis(root, signal) {
   if (maySee("hotKeys")) root.append(hotKeys(signal));
   if (maySee("memory")) root.append(memorySample(signal));
   if (maySee("clients")) root.append(clients());
+  if (maySee("audit")) root.append(auditLog());
 }

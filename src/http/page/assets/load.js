@@ -19,7 +19,12 @@ import { duration, rounded, size } from "./units.js";
 /** @type {Graph[]} */
 const GRAPHS = [
   { title: "Commands", format: (it) => `${rounded(it)}/s`, lines: { commandsPerSecond: "" } },
-  { title: "Execution time", format: duration, lines: { p99Ns: "p99", medianNs: "median" } },
+  { title: "Latency of requests", format: duration, lines: { requestP99Ns: "p99", requestMedianNs: "median" } },
+  {
+    title: "Mean latency by phase",
+    format: duration,
+    lines: { executionNs: "execution", forwardingNs: "forwarding", quorumNs: "quorum", diskNs: "disk" },
+  },
   { title: "Errors", format: (it) => `${rounded(it)}/s`, lines: { errorsPerSecond: "" }, isOfWorstNode: true },
   { title: "Memory", format: size, lines: { memoryBytes: "" }, isOfWorstNode: true },
   { title: "Disk (file system)", format: size, lines: { diskBytes: "" }, isOfWorstNode: true },

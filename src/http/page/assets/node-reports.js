@@ -2,7 +2,7 @@
 
 import { fromBinary, shown, toBinary } from "./bytes.js";
 import { button, confirmed, element, failure, fill, note, select, table, textInput } from "./elements.js";
-import { bar, keyLink, report } from "./report.js";
+import { bar, keyLink, leftOut, missing, ofAllNodes, report, ROWS_MAX } from "./report.js";
 import { mayRun, pause, runOnNodes, session } from "./requests.js";
 import { counted, duration, period, size } from "./units.js";
 
@@ -11,48 +11,13 @@ import { counted, duration, period, size } from "./units.js";
  * @typedef {{node: Answer, fields: Record<string, string>}} Client
  */
 
-const ROWS_MAX = 100;
 const [HOT_KEYS, PROFILE_SECONDS] = [20, 5];
 /** A read-only console admits exactly these words. */
 const BRIEF_PROFILE = `HOTKEYS START METRICS 2 CPU NET COUNT ${HOT_KEYS} DURATION ${PROFILE_SECONDS}`;
 
-/** @param {Answer[]} answers */
-const missing = (answers) =>
-  answers.filter((it) => it.failure).map((it) => element("p", "warn", `Node ${it.address} is left out: ${it.failure}`));
-
-/** @param {number} count of all rows */
-const leftOut = (count) => (count > ROWS_MAX ? note(`The first ${ROWS_MAX} of ${count.toLocaleString()} are listed.`) : "");
-
-/**
- * Returns a report that asks all nodes now and on request. Its controls only rearrange the answers.
- * @param {string} title
- * @param {string[]} command
- * @param {HTMLElement[]} controls
- * @param {(answers: Answer[], refresh: () => Promise<void>) => import("./elements.js").Content[]} describe
- */
-function ofAllNodes(title, command, controls, describe) {
-  const body = element("div", "stack", note("Asking all nodes…"));
-  let latest = runOnNodes(command);
-  async function show() {
-    const asked = latest;
-    const content = await asked.then((it) => [...missing(it), ...describe(it, refresh)]).catch((error) => [failure(error)]);
-    if (asked !== latest) return;
-    if (body.contains(document.activeElement)) again.focus();
-    fill(body, ...content);
-  }
-  function refresh() {
-    latest = runOnNodes(command);
-    return show();
-  }
-  const again = button("Refresh", refresh);
-  for (const control of controls) control.addEventListener("input", show);
-  show();
-  return report(title, [...controls, again], body);
-}
-
 export function slowCommands() {
   const order = Object.assign(select([["latest", "Latest first"], ["slowest", "Slowest first"]]), { ariaLabel: "Order" });
-  return ofAllNodes("Slow commands", ["SLOWLOG", "GET", "128"], [order], (answers) => {
+  return ofAllNodes("Slow commands", () => runOnNodes(["SLOWLOG", "GET", "128"]), [order], (answers) => {
     const entries = answers.flatMap(({ address, reply }) =>
       (reply?.items ?? []).map(({ items: [, at, microseconds, words, client, name] }) => ({
         atMs: 1000 * at.number,
@@ -87,7 +52,7 @@ export function clients() {
   const filter = Object.assign(textInput("", "Name, address or user"), { ariaLabel: "Filter" });
   const order = select([["tot-cmds", "Most commands"], ["tot-mem", "Most memory"], ["idle", "Longest idle"]]);
   order.ariaLabel = "Order";
-  return ofAllNodes("Clients", ["CLIENT", "LIST"], [filter, order], (answers, refresh) => {
+  return ofAllNodes("Clients", () => runOnNodes(["CLIENT", "LIST"]), [filter, order], (answers, refresh) => {
     /** @type {Client[]} */
     const found = answers.flatMap((node) => {
       const lines = (node.reply?.text ?? "").split("\n").filter((line) => line && line.includes(filter.value));

@@ -154,7 +154,11 @@ fn keep(
     batch: &mut Batch,
     nanoseconds: u64,
 ) {
-    batch.tally.internal += u64::from(command.spec.flags.contains(Flags::INTERNAL));
+    if command.spec.flags.contains(Flags::INTERNAL) {
+        batch.tally.internal += 1;
+    } else if session.origin.forwarded {
+        batch.tally.for_others += 1;
+    }
     batch
         .tally
         .call(&node.statistics, command.index, nanoseconds);
@@ -274,6 +278,7 @@ pub struct Pending {
     withheld: bool,
     /// Whether the command is counted as a part of another request.
     is_part: bool,
+    is_for_other_node: bool,
     /// See [`Pending::phase`].
     phase: Option<Phase>,
     /// Whether a large reply enters `COMMANDLOG`.
@@ -316,6 +321,7 @@ impl Pending {
             worked,
             withheld,
             is_part,
+            is_for_other_node: session.origin.forwarded,
             phase: (!is_asked_for).then_some(Phase::Forwarding),
             is_logged: load::is_logged(&session.origin, command.spec),
             counted: None,
@@ -387,6 +393,7 @@ impl Pending {
         counters.nanoseconds.fetch_add(nanoseconds, Relaxed);
         if !spec.flags.contains(Flags::INTERNAL) {
             node.statistics.commands_processed.fetch_add(1, Relaxed);
+            (node.statistics.commands_for_others).fetch_add(self.is_for_other_node.into(), Relaxed);
         }
         if let Some(line) = error_line(reply) {
             counters.failed.fetch_add(1, Relaxed);
