@@ -16,5 +16,5 @@ export function lastBackup(figures) {
   const isOverdue = latest.lastBackupAgeMs > OVERDUE_MS;
   const age = element("b", isOverdue ? "warn" : "", `The last good backup is ${period(latest.lastBackupAgeMs)} old.`);
   const advice = isOverdue ? " Check that coterie-ctl backup still runs, and read its output." : "";
-  return [age, ` It has all writes up to ${new Date(latest.lastBackupMs).toLocaleString()}.${advice}`];
+  return [age, ` It reaches up to ${new Date(latest.lastBackupMs).toLocaleString()}.${advice}`];
 }
