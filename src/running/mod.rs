@@ -145,7 +145,7 @@ impl Prepared {
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
         *node.configured.lock() = Some(configured.clone());
-        node.acl.replace(configured.users);
+        node.acl.replace(configured.users.clone());
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
         commands::open_functions(&node)
@@ -179,6 +179,13 @@ impl Prepared {
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let start = |report| cluster::start(&node, report);
         let cluster = http::while_starting(&node, &http_listeners, start)??;
+        // Only now does a new member know the cluster version.
+        if let Err(refusal) = commands::check_database_rules(&node, configured.users.values()) {
+            if let Some(cluster) = &cluster {
+                let _ = cluster::wait(cluster.stop());
+            }
+            return Err(NodeError::Users(refusal));
+        }
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();
         metadata_history::open(&node);

@@ -10,6 +10,7 @@ mod conformance;
 mod costs;
 mod crash;
 mod ctl_data;
+mod database_users;
 mod disk_tier;
 mod drills;
 mod embedded_cluster;

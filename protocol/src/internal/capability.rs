@@ -94,6 +94,8 @@ capabilities! {
     GlobalScoreNorm = 19,
     /// Suggestions, synonyms, dictionaries and phonetic fields, and the questions about spelling and profiles.
     Lexicon = 19,
+    /// ACL rules that limit a user to databases.
+    DatabaseRules = 19,
 }
 
 impl Capability {

@@ -134,8 +134,7 @@ fn what_is_unsafe_to_ignore_is_refused_with_the_reason() {
         ("tls-auth-clients-user URI", "CN, off"),
         ("unixsocketgroup web", "a different group"),
         ("cluster-announce-client-ipv6 ::1", "a different address"),
-        ("user app on db=0,1 +@all", "limited to databases"),
-        ("user app on (+get resetdbs)", "limited to databases"),
+        ("user app on (+get db=0,-1)", "ID is out of range"),
     ] {
         let said = failure(
             "conf --port {port} --log-segment-size 1mb",

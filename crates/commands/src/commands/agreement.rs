@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::OwnedRequest;
+use coterie_protocol::{DatabaseId, OwnedRequest};
 
 use super::{acl, config, functions};
 use crate::acl::Account;
@@ -55,6 +55,7 @@ pub(super) struct Proposer {
     pub(super) node: Arc<Node>,
     client: Arc<Client>,
     account: Option<Arc<Account>>,
+    database: DatabaseId,
     request: OwnedRequest,
 }
 
@@ -65,6 +66,7 @@ impl Proposer {
             node: call.node.clone(),
             client: origin.client.clone(),
             account: origin.user.clone(),
+            database: origin.database,
             request: call.request.into(),
         }
     }
@@ -105,7 +107,9 @@ impl Proposer {
             Some(account) if was_on && !account.user().is_on => Err(CommandError::line(
                 "NOPERM this user was disabled while the command waited",
             )),
-            Some(account) => permissions::admit_again(&self.node, account, self.request.request()),
+            Some(account) => {
+                permissions::admit_again(&self.node, account, self.database, self.request.request())
+            }
             None => Ok(()),
         }
     }

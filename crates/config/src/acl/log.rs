@@ -100,16 +100,23 @@ pub struct Numbered {
 /// Log entries, the latest first.
 #[derive(Default)]
 pub struct Log {
-    entries: VecDeque<Numbered>,
+    /// Each with the name of its reason.
+    entries: VecDeque<(&'static str, Numbered)>,
     next_id: u64,
 }
 
 impl Log {
     /// Adds an entry, or merges it with a similar one. Removes the oldest if there are more than `max`.
-    pub fn add(&mut self, mut entry: LogEntry, max: usize) {
-        let like = |old: &Numbered| old.entry.is_like(&entry);
+    pub fn add(&mut self, entry: LogEntry, max: usize) {
+        self.add_as(entry.reason.name(), entry, max);
+    }
+
+    /// The same for a reason that the released [`Reason`] may have no variant for.
+    #[doc(hidden)]
+    pub fn add_as(&mut self, reason: &'static str, mut entry: LogEntry, max: usize) {
+        let like = |old: &(&str, Numbered)| old.0 == reason && old.1.entry.is_like(&entry);
         let (id, created_ms) = if let Some(index) = self.entries.iter().take(SCANNED).position(like)
-            && let Some(old) = self.entries.remove(index)
+            && let Some((_, old)) = self.entries.remove(index)
         {
             entry.count += old.entry.count;
             (old.id, old.created_ms)
@@ -117,22 +124,30 @@ impl Log {
             self.next_id += 1;
             (self.next_id - 1, entry.time_ms)
         };
-        self.entries.push_front(Numbered {
+        let numbered = Numbered {
             id,
             created_ms,
             entry,
-        });
+        };
+        self.entries.push_front((reason, numbered));
         self.entries.truncate(max);
     }
 
     /// Returns up to `count` of the latest entries.
     pub fn latest(&self, count: usize) -> Vec<LogEntry> {
         let latest = self.entries.iter().take(count);
-        latest.map(|it| it.entry.clone()).collect()
+        latest.map(|it| it.1.entry.clone()).collect()
     }
 
     /// Returns up to `count` of the latest entries, with their numbers.
     pub fn latest_numbered(&self, count: usize) -> Vec<Numbered> {
+        let latest = self.entries.iter().take(count);
+        latest.map(|it| it.1.clone()).collect()
+    }
+
+    /// The same, each after the name of its reason.
+    #[doc(hidden)]
+    pub fn latest_with_reasons(&self, count: usize) -> Vec<(&'static str, Numbered)> {
         self.entries.iter().take(count).cloned().collect()
     }
 

@@ -7,6 +7,7 @@
 
 mod account;
 mod command_set;
+mod databases;
 pub mod file;
 mod foreign;
 mod known;
@@ -28,7 +29,7 @@ pub use known::KnownCommands;
 pub use password::PasswordHash;
 pub use request::{Access, AccessRequest};
 pub use rule_error::RuleError;
-pub use selector::{Denied, Selector};
+pub use selector::{Denied, Forbidden, Selector};
 pub use split::{has_spaces, merge_selectors};
 pub use user::User;
 

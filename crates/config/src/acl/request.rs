@@ -45,4 +45,11 @@ pub trait AccessRequest {
 
     /// Places of the channels, and whether they are patterns.
     fn channels(&self) -> (Range<usize>, bool);
+
+    /// Numbers of the databases that it uses, each after the place of the argument that names it, or else 0. If that is
+    /// unknown, only selectors without a limit on databases allow it.
+    #[doc(hidden)]
+    fn databases(&self) -> Option<Vec<(usize, u32)>> {
+        None
+    }
 }

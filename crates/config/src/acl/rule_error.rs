@@ -1,5 +1,7 @@
 //! Errors in rules, with the messages of Redis.
 
+use super::databases::{Databases, ListError};
+
 /// Why a rule is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RuleError {
@@ -35,15 +37,15 @@ pub enum RuleError {
 }
 
 impl RuleError {
-    /// Returns the message for this error in a rule, which says why if the rule is valid in Valkey.
+    /// Returns the message for this error in a rule, which is Valkey's for the number of a database.
     pub fn explain(self, rule: &[u8]) -> String {
         let rule = rule.to_ascii_lowercase();
-        let mut words = rule.split(|byte| b"( )".contains(byte));
-        if self == RuleError::Syntax && words.any(|it| it == b"resetdbs" || it.starts_with(b"db="))
+        let words = rule.split(|byte| b"( )".contains(byte));
+        let mut lists = words.filter_map(|it| it.strip_prefix(b"db="));
+        if self == RuleError::Syntax
+            && lists.any(|it| Databases::parse(it) == Err(ListError::OutOfRange))
         {
-            return "Users can't be limited to databases here, and ignoring the rule would open all of them. \
-                    Use key patterns instead"
-                .to_owned();
+            return "The provided database ID is out of range".to_owned();
         }
         self.to_string()
     }

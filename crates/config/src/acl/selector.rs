@@ -1,7 +1,8 @@
-//! A set of permissions: commands, keys, channels. A user may do what any one of its selectors allows.
+//! A set of permissions: commands, keys, channels, databases. A user may do what any one of its selectors allows.
 
 use super::Dialect;
 use super::command_set::CommandSet;
+use super::databases::Databases;
 use super::known::KnownCommands;
 use super::request::{Access, AccessRequest};
 use super::rule_error::RuleError;
@@ -74,7 +75,27 @@ pub enum Denied {
     Channel(usize),
 }
 
-/// Permissions for commands, keys and channels, all of which a request needs.
+/// Why a request is denied, including the reason that the released [`Denied`] has no variant for.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Forbidden {
+    /// The database that the argument at this index names is not allowed. Index 0 stands for one that the command implies.
+    Database(usize),
+    /// The databases are allowed, but something else is not.
+    Other(Denied),
+}
+
+impl Forbidden {
+    /// Returns the nearest released reason.
+    pub(super) fn denied(self) -> Denied {
+        match self {
+            Forbidden::Database(_) => Denied::Command,
+            Forbidden::Other(denied) => denied,
+        }
+    }
+}
+
+/// Permissions for commands, keys, channels and databases, all of which a request needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Selector {
     commands: CommandSet,
@@ -82,6 +103,7 @@ pub struct Selector {
     keys: Vec<KeyPattern>,
     all_channels: bool,
     channels: Vec<Vec<u8>>,
+    databases: Databases,
 }
 
 impl Selector {
@@ -94,6 +116,7 @@ impl Selector {
             keys: Vec::new(),
             all_channels,
             channels: Vec::new(),
+            databases: Databases::All,
         }
     }
 
@@ -113,7 +136,14 @@ impl Selector {
 
     /// Whether the selector allows everything.
     pub fn is_unrestricted(&self) -> bool {
-        self.commands.is_everything && self.all_keys && self.all_channels
+        self.commands.is_everything
+            && self.all_keys
+            && self.all_channels
+            && !self.limits_databases()
+    }
+
+    pub(super) fn limits_databases(&self) -> bool {
+        self.databases != Databases::All
     }
 
     /// Parses a rule in parentheses, which are not part of `rules`.
@@ -142,8 +172,9 @@ impl Selector {
             [b'~' | b'%', ..] => return self.add_keys(rule),
             [b'&', ..] => return self.add_channels(&rule[1..]),
             [b'+' | b'-', ..] => return self.change_commands(rule),
-            // Valkey writes this for every user without a limit on databases.
-            b"alldbs" => {}
+            b"alldbs" => self.databases = Databases::All,
+            b"resetdbs" => self.databases = Databases::NONE,
+            [b'd', b'b', b'=', list @ ..] => self.databases = Databases::parse(list)?,
             _ => return Err(RuleError::Syntax),
         }
         Ok(())
@@ -242,6 +273,20 @@ impl Selector {
 
     /// Checks whether a request is allowed.
     pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
+        self.admit(request).map_err(Forbidden::denied)
+    }
+
+    pub(super) fn admit(&self, request: &impl AccessRequest) -> Result<(), Forbidden> {
+        if let Databases::Only(allowed) = &self.databases {
+            let used = request.databases().ok_or(Forbidden::Database(0))?;
+            if let Some((place, _)) = used.iter().find(|it| !allowed.contains(&it.1)) {
+                return Err(Forbidden::Database(*place));
+            }
+        }
+        self.check_in_database(request).map_err(Forbidden::Other)
+    }
+
+    fn check_in_database(&self, request: &impl AccessRequest) -> Result<(), Denied> {
         let command = request.command();
         let is_free = self.commands.is_everything || request.is_always_allowed();
         if !is_free && !self.commands.contains(command) {
@@ -341,6 +386,12 @@ impl Selector {
         rules.join(&b' ')
     }
 
+    /// Rule for the databases; empty for none.
+    #[doc(hidden)]
+    pub fn database_rule(&self) -> String {
+        self.databases.rule()
+    }
+
     /// Rules that give a new selector the same permissions.
     pub fn rules(&self) -> Vec<u8> {
         let mut parts = Vec::new();
@@ -357,6 +408,12 @@ impl Selector {
         }
         if self.all_channels || !self.channels.is_empty() {
             parts.push(self.channel_rules());
+        }
+        match &self.databases {
+            // Redis can't read `alldbs`.
+            Databases::All => {}
+            none if *none == Databases::NONE => parts.push(b"resetdbs".to_vec()),
+            some => parts.push(some.rule().into_bytes()),
         }
         parts.push(self.commands.rules());
         parts.join(&b' ')

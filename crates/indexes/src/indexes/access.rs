@@ -21,13 +21,23 @@ const SOME_KEYS: CommandError = CommandError::line(
 );
 
 /// The permissions of a request's user, to be checked once the index is known. It is empty if the user may do anything.
-pub struct Permissions(Option<(Origin, OwnedRequest)>);
+pub struct Permissions(Option<Restricted>);
+
+struct Restricted {
+    origin: Origin,
+    request: OwnedRequest,
+    database_count: u32,
+}
 
 impl Permissions {
     pub fn of(call: &Control<'_, '_>) -> Permissions {
         let origin = &call.session.origin;
         let is_restricted = (origin.user.as_ref()).is_some_and(|it| !it.is_unrestricted());
-        Permissions(is_restricted.then(|| (origin.clone(), call.request.into())))
+        Permissions(is_restricted.then(|| Restricted {
+            origin: origin.clone(),
+            request: call.request.into(),
+            database_count: call.node.engine.store().databases(),
+        }))
     }
 
     pub fn allow(&self, definition: &Definition, needed: Access) -> bool {
@@ -52,7 +62,9 @@ impl Permissions {
 
     /// Makes an entry in `ACL LOG`, which names the command in place of a key.
     pub fn refuse(&self, node: &Node, error: CommandError) -> CommandError {
-        if let Some((origin, request)) = &self.0
+        if let Some(Restricted {
+            origin, request, ..
+        }) = &self.0
             && let Ok(command) = table::find(request.request())
         {
             note(
@@ -69,7 +81,12 @@ impl Permissions {
 
     /// Returns whether one selector both allows the command and `covers` its keys.
     fn has_selector(&self, covers: impl Fn(&Selector) -> bool) -> bool {
-        let Some((origin, request)) = &self.0 else {
+        let Some(Restricted {
+            origin,
+            request,
+            database_count,
+        }) = &self.0
+        else {
             return true;
         };
         let request = request.request();
@@ -78,6 +95,12 @@ impl Permissions {
         };
         let user = account.user();
         let mut selectors = std::iter::once(user.root()).chain(user.selectors());
-        selectors.any(|it| covers(it) && it.check(&Checked { command, request }).is_ok())
+        let checked = Checked {
+            command,
+            request,
+            database: origin.database,
+            database_count: *database_count,
+        };
+        selectors.any(|it| covers(it) && it.check(&checked).is_ok())
     }
 }

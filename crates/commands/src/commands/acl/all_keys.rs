@@ -50,7 +50,8 @@ fn has_selector(call: &Control<'_, '_>, fits: impl Fn(&Selector) -> bool) -> boo
     let (user, request) = (account.user(), call.request);
     table::find(request).is_ok_and(|command| {
         let mut selectors = std::iter::once(user.root()).chain(user.selectors());
-        selectors.any(|it| fits(it) && it.check(&Checked { command, request }).is_ok())
+        let checked = Checked::new(call.node, call.session.origin.database, (command, request));
+        selectors.any(|it| fits(it) && it.check(&checked).is_ok())
     })
 }
 

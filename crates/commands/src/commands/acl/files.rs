@@ -68,7 +68,9 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
 fn load(node: &Node, _: &Path) -> Result<(), String> {
     let _alone = (node.agreed.lone_change())
         .ok_or("Another node has just joined. Nothing was done, so repeat the command")?;
-    replace_users(node, configured_users(&node.config.load())?, dialect(node));
+    let users = configured_users(&node.config.load())?;
+    super::check_database_rules(node, users.values())?;
+    replace_users(node, users, dialect(node));
     note_aclfile(node);
     Ok(())
 }

@@ -25,6 +25,7 @@ pub use files::{configured_users, load_at_start};
 pub use known::known_commands;
 pub use mounted::reload_users;
 pub use table::COMMANDS;
+pub use users::check_database_rules;
 pub(super) use users::{change_user, check_rollback};
 
 /// Length of a generated password in bits: the default, and the maximum.
@@ -126,16 +127,16 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         .acl
         .log
         .lock()
-        .latest_numbered(usize::try_from(count).unwrap_or(0));
+        .latest_with_reasons(usize::try_from(count).unwrap_or(0));
     call.reply.array(entries.len());
     let reply = &mut *call.reply;
-    for numbered in entries {
+    for (reason, numbered) in entries {
         let entry = numbered.entry;
         reply.map(10);
         reply.bulk(b"count");
         reply.integer(entry.count as i64);
         for (name, value) in [
-            ("reason", entry.reason.name().as_bytes()),
+            ("reason", reason.as_bytes()),
             ("context", entry.context.name().as_bytes()),
             ("object", &entry.object),
             ("username", &entry.username),
@@ -173,7 +174,8 @@ fn dryrun(call: &mut Control<'_, '_>) -> CommandResult {
     if !command.spec.accepts(request.len()) {
         return Err(CommandError::Arity(command.spec.name.into()));
     }
-    match account.check(&Checked { command, request }) {
+    let database = call.session.origin.database;
+    match account.admit(&Checked::new(call.node, database, (command, request))) {
         Ok(()) => call.reply.ok(),
         Err(denied) => {
             let denial = Denial::new(call.node, name, command, denied);

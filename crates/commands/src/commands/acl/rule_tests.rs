@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::OwnedRequest;
+use coterie_protocol::{DatabaseId, OwnedRequest};
 use proptest::prelude::*;
 
 use super::known_commands;
 use crate::acl::file::{self, Users};
 use crate::acl::{Account, Acl, Denied, Dialect, User, merge_selectors};
 use crate::executor::admission::access::Checked;
-use crate::executor::table;
+use crate::executor::spec::databases::Reach;
+use crate::executor::{Flags, table};
 
 fn parse(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
     file::parse(known_commands(), path, text, all_channels)
@@ -32,6 +33,8 @@ fn check(user: &User, request: &str) -> Result<(), Denied> {
     user.check(&Checked {
         command,
         request: request.request(),
+        database: DatabaseId::DEFAULT,
+        database_count: 16,
     })
 }
 
@@ -212,4 +215,43 @@ proptest! {
     fn fuzz_files(text in prop::collection::vec(any::<u8>(), 0..300)) {
         let _ = parse("text", &text, true);
     }
+}
+
+#[test]
+fn rules_about_databases_are_read_back() {
+    for (given, shown) in [
+        ("db=3,1,1", "db=1,3 -@all"),
+        ("db=1 DB=2", "db=2 -@all"),
+        ("db=1 resetdbs", "resetdbs -@all"),
+        ("db=1 alldbs", "-@all"),
+        ("(db=2)", "-@all (resetchannels db=2 -@all)"),
+    ] {
+        let user = user(given);
+        assert_eq!(rules(&user), format!("off resetchannels {shown}"));
+        assert_eq!(User::of_rules(known_commands(), &user.rules()), Some(user));
+    }
+}
+
+/// A new command that needs no database has to be added here, once it is known to show and change no data.
+#[test]
+fn only_known_commands_need_no_database() {
+    let containers = "acl client cluster command commandlog config function hotkeys item.function latency memory module \
+        pubsub script sentinel slowlog ft.config coterie.layout coterie.node coterie.policy coterie.region";
+    let commands = "asking auth bgrewriteaof bgsave coterie.consistency coterie.native coterie.topology coterie.waitregion \
+        discard echo exec hello info lastsave multi pfselftest ping psubscribe publish punsubscribe quit readonly readwrite \
+        replconf reset role save shutdown spublish ssubscribe subscribe sunsubscribe time unsubscribe unwatch wait waitaof";
+    let is_in = |list: &str, name: &str| list.split(' ').any(|it| it == name);
+    let is_known = |name: &str| match name.split_once('|') {
+        Some((container, rest)) => rest == "help" || is_in(containers, container),
+        None => is_in(commands, name),
+    };
+    known_commands();
+    let specs = table::all().iter().map(|it| it.spec);
+    let free = specs.filter(|it| {
+        it.subcommands.is_empty()
+            && !it.flags.contains(Flags::INTERNAL)
+            && Reach::of(it) == Reach::None
+    });
+    let unknown = Vec::from_iter(free.map(|it| it.name).filter(|it| !is_known(it)));
+    assert_eq!(unknown, [""; 0]);
 }

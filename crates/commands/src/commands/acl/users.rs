@@ -92,8 +92,26 @@ fn changed(node: &Node, user: Option<&User>, rules: &[Vec<u8>]) -> Result<User, 
     Ok(user)
 }
 
-/// Refuses rules that name a command which the cluster version lacks, because a node of that version disables such a user.
+/// Refuses users that are limited to databases while the cluster version lacks such rules. No node then has one that it could
+/// send to a node of that version, or leave behind for it.
+pub fn check_database_rules<'u>(
+    node: &Node,
+    users: impl IntoIterator<Item = &'u User>,
+) -> Result<(), String> {
+    match node.may_write(Capability::DatabaseRules)
+        || !users.into_iter().any(User::limits_databases)
+    {
+        true => Ok(()),
+        false => Err(
+            "The previous version can't limit a user to databases. Finalize the upgrade first"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Refuses rules that the cluster version lacks, because a node of that version disables such a user.
 pub fn check_rollback(node: &Node, user: &User) -> CommandResult {
+    check_database_rules(node, [user]).map_err(CommandError::err)?;
     const ADDED: [(&str, Capability); 4] = [
         ("coterie.backup|headroom", Capability::ClusterVersion),
         ("coterie.backup|metadata", Capability::ClusterVersion),
@@ -225,7 +243,9 @@ pub fn getuser(call: &mut Control<'_, '_>) -> CommandResult {
         return Ok(());
     };
     let user = account.user().restated(dialect(call.node));
-    reply.map(6);
+    // Redis has no such field.
+    let has_databases = user.limits_databases();
+    reply.map(6 + usize::from(has_databases));
     reply.bulk(b"flags");
     let flags: Vec<_> = user.flags().collect();
     reply.set(flags.len());
@@ -233,21 +253,25 @@ pub fn getuser(call: &mut Control<'_, '_>) -> CommandResult {
     reply.bulk(b"passwords");
     reply.array(user.passwords().len());
     user.passwords().for_each(|hash| reply.bulk_display(hash));
-    write_selector(reply, user.root());
+    write_selector(reply, user.root(), has_databases);
     reply.bulk(b"selectors");
     reply.array(user.selectors().len());
     for selector in user.selectors() {
-        reply.map(3);
-        write_selector(reply, selector);
+        reply.map(3 + usize::from(has_databases));
+        write_selector(reply, selector, has_databases);
     }
     Ok(())
 }
 
-fn write_selector(reply: &mut ReplyWriter<'_>, selector: &Selector) {
+fn write_selector(reply: &mut ReplyWriter<'_>, selector: &Selector, has_databases: bool) {
     reply.bulk(b"commands");
     reply.bulk(selector.command_rules().as_bytes());
     reply.bulk(b"keys");
     reply.bulk(&selector.key_rules());
     reply.bulk(b"channels");
     reply.bulk(&selector.channel_rules());
+    if has_databases {
+        reply.bulk(b"databases");
+        reply.bulk(selector.database_rule().as_bytes());
+    }
 }

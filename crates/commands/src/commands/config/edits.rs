@@ -233,6 +233,9 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
     let must_wait = |item: &Item| match item {
         _ if !may_store(node, item) => true,
         Item::Setting(_) => false,
+        Item::User(name, _) if acl::check_database_rules(node, files.users.get(name)).is_err() => {
+            true
+        }
         // A user's first entry takes all parts from this node, also an old password or a `nopass` that others have yet to confirm.
         Item::User(name, _) if !has_entry(node, item) => Item::of_user(name)
             .iter()

@@ -52,9 +52,12 @@ pub fn reset(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandErro
 /// Checks the permission for a command of Redis with the same effect, since rules such as `+@all -acl` allow this one.
 fn admit_as(call: &Control<'_, '_>, words: &[&str]) -> CommandResult {
     match &call.session.origin.user {
-        Some(account) => {
-            permissions::admit_again(call.node, account, OwnedRequest::new(words).request())
-        }
+        Some(account) => permissions::admit_again(
+            call.node,
+            account,
+            call.session.origin.database,
+            OwnedRequest::new(words).request(),
+        ),
         None => Ok(()),
     }
 }

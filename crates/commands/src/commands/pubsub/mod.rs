@@ -8,7 +8,7 @@ use super::help::wrong_subcommand;
 use super::sentinel::SWITCH_MASTER;
 use crate::executor::admission::permissions;
 use crate::executor::routing::router::Router;
-use crate::executor::session::{Message, ReplyMode, Session};
+use crate::executor::session::{Message, ReplyMode};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::pubsub::{Subscriptions, Topic};
 
@@ -100,17 +100,17 @@ fn sunsubscribe(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn publish(call: &mut Control<'_, '_>) -> CommandResult {
     if call.request.arg(1) == SWITCH_MASTER.as_bytes() {
-        check_administrator(call.session)?;
+        check_administrator(call)?;
     }
     send(call, false);
     Ok(())
 }
 
 /// Sentinel clients would take their passwords to the address in such a message.
-fn check_administrator(session: &Session) -> CommandResult {
+fn check_administrator(call: &Control<'_, '_>) -> CommandResult {
     let request = OwnedRequest::new(&["CONFIG", "SET", "sentinel-master-name", "any"]);
     let command = crate::executor::table::find(request.request())?;
-    match permissions::is_allowed(session, command, request.request()) {
+    match permissions::is_allowed(call.node, call.session, command, request.request()) {
         true => Ok(()),
         false => Err(CommandError::line(
             "NOPERM Only a user who may run CONFIG SET can publish to +switch-master, which redirects Sentinel clients",

@@ -158,6 +158,7 @@ impl Host for UnitHost<'_, '_> {
     fn may_call(&mut self, request: Request<'_>) -> Option<bool> {
         let command = table::lookup(request).ok()?;
         Some(permissions::is_allowed(
+            self.unit.node(),
             self.unit.session(),
             command,
             request,

@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
-use coterie_protocol::Request;
+use coterie_protocol::{DatabaseId, Request};
 
 use crate::acl::{Access, AccessRequest};
+use crate::executor::spec::databases::Reach;
 use crate::executor::spec::key_access::accesses;
 use crate::executor::table::Command;
 use crate::executor::{CommandSpec, Flags, KeyFlags, Locks};
+use crate::node::Node;
 
 /// Returns whether this is the request for maintenance notices, which client libraries send on each new connection.
 pub fn asks_for_notices(spec: &CommandSpec) -> bool {
@@ -20,6 +22,21 @@ pub struct Checked<'r> {
     pub command: &'r Command,
     /// The request.
     pub request: Request<'r>,
+    /// The selected database.
+    pub database: DatabaseId,
+    /// Number of the server's databases.
+    pub database_count: u32,
+}
+
+impl<'r> Checked<'r> {
+    pub fn new(node: &Node, database: DatabaseId, call: (&'r Command, Request<'r>)) -> Self {
+        Checked {
+            command: call.0,
+            request: call.1,
+            database,
+            database_count: node.engine.store().databases(),
+        }
+    }
 }
 
 impl AccessRequest for Checked<'_> {
@@ -60,5 +77,10 @@ impl AccessRequest for Checked<'_> {
 
     fn channels(&self) -> (Range<usize>, bool) {
         self.command.spec.channels_of(self.request)
+    }
+
+    fn databases(&self) -> Option<Vec<(usize, u32)>> {
+        let reach = Reach::of(self.command.spec);
+        Some(reach.databases(self.request, self.database, self.database_count))
     }
 }

@@ -2,10 +2,13 @@
 
 use coterie_protocol::Request;
 
-use crate::acl::{Denied, Dialect};
+use crate::acl::{Denied, Dialect, Forbidden};
 use crate::executor::CommandError;
 use crate::executor::table::Command;
 use crate::node::Node;
+
+/// Valkey's words, since no version of Redis has this refusal.
+const NO_DATABASE: &str = "No permissions to access database";
 
 /// Returns the dialect that `redis-version` asks for.
 pub fn dialect(node: &Node) -> Dialect {
@@ -20,11 +23,11 @@ pub struct Denial<'a> {
     dialect: Dialect,
     user: &'a [u8],
     command: &'static str,
-    denied: Denied,
+    denied: Forbidden,
 }
 
 impl<'a> Denial<'a> {
-    pub fn new(node: &Node, user: &'a [u8], command: &Command, denied: Denied) -> Self {
+    pub fn new(node: &Node, user: &'a [u8], command: &Command, denied: Forbidden) -> Self {
         Denial {
             dialect: dialect(node),
             user,
@@ -41,9 +44,14 @@ impl<'a> Denial<'a> {
     /// Returns the error for a queued command, whose user has lost the permission since.
     pub fn in_exec(&self) -> CommandError {
         let reason = match self.denied {
-            Denied::Command => "no permission to execute the command or subcommand",
-            Denied::Key(_) => "no permission to touch the specified keys",
-            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
+            Forbidden::Database(_) => "no permission",
+            Forbidden::Other(Denied::Command) => {
+                "no permission to execute the command or subcommand"
+            }
+            Forbidden::Other(Denied::Key(_)) => "no permission to touch the specified keys",
+            Forbidden::Other(Denied::Channel(_)) => {
+                "no permission to access one of the channels used as arguments"
+            }
         };
         let line = format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
@@ -54,10 +62,10 @@ impl<'a> Denial<'a> {
 
     /// Returns the error for a script.
     pub fn in_script(&self) -> String {
-        if self.dialect == Dialect::Redis8 {
+        let (Dialect::Redis7, Forbidden::Other(denied)) = (self.dialect, self.denied) else {
             return format!("ERR ACL failure in script: {}", self.reason());
-        }
-        let what = match self.denied {
+        };
+        let what = match denied {
             Denied::Command => "run this command or subcommand",
             Denied::Key(_) => "access at least one of the keys mentioned in the command arguments",
             Denied::Channel(_) => "publish to the channel mentioned in the command",
@@ -71,7 +79,15 @@ impl<'a> Denial<'a> {
             Dialect::Redis7 => b"This user".to_vec(),
             Dialect::Redis8 => [b"User ", self.user].concat(),
         };
-        let (verb, name, noun) = match self.denied {
+        let denied = match self.denied {
+            Forbidden::Database(place) => {
+                text.extend(b" has no permissions to access database ");
+                text.extend(request.arg(place));
+                return text;
+            }
+            Forbidden::Other(denied) => denied,
+        };
+        let (verb, name, noun) = match denied {
             Denied::Command => ("run", self.command.as_bytes(), "command"),
             Denied::Key(place) => ("access", request.arg(place), "key"),
             Denied::Channel(place) => ("access", request.arg(place), "channel"),
@@ -84,7 +100,10 @@ impl<'a> Denial<'a> {
 
     fn reason(&self) -> String {
         let (user, command) = (String::from_utf8_lossy(self.user), self.command);
-        let noun = match self.denied {
+        let Forbidden::Other(denied) = self.denied else {
+            return NO_DATABASE.to_owned();
+        };
+        let noun = match denied {
             Denied::Command => None,
             Denied::Key(_) => Some("key"),
             Denied::Channel(_) => Some("channel"),

@@ -20,7 +20,7 @@ use super::delay::Delay;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
-use crate::acl::Denied;
+use crate::acl::Forbidden;
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::node::metadata_lease::MetadataState;
@@ -54,7 +54,7 @@ impl Source {
 enum Verdict {
     Delayed(Delay),
     /// Its user lacks a permission, which belongs in `ACL LOG`.
-    Denied(Denied),
+    Denied(Forbidden),
     Refused(CommandError),
 }
 

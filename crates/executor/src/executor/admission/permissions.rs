@@ -1,14 +1,15 @@
 //! Checks commands against the permissions of their user, and logs refusals.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
-use coterie_protocol::Request;
+use coterie_protocol::{DatabaseId, Request};
 
 use super::Source;
 use super::access::{Checked, asks_for_notices};
 use super::denial::{Denial, dialect};
 use crate::acl::log::{Context, LogEntry, Reason};
-use crate::acl::{Account, Denied, Dialect, User};
+use crate::acl::{Account, Denied, Dialect, Forbidden, User};
 use crate::executor::session::Session;
 use crate::executor::session::client_info::describe;
 use crate::executor::table::{self, Command};
@@ -22,8 +23,9 @@ const WRONG_PASSWORD: CommandError =
     CommandError::line("WRONGPASS invalid username-password pair or user is disabled.");
 
 /// Returns whether a request is allowed. Does not log a refusal.
-pub fn is_allowed(session: &Session, command: &Command, request: Request<'_>) -> bool {
-    restricted(session).is_none_or(|it| it.check(&Checked { command, request }).is_ok())
+pub fn is_allowed(node: &Node, session: &Session, command: &Command, request: Request<'_>) -> bool {
+    let checked = || Checked::new(node, session.origin.database, (command, request));
+    restricted(session).is_none_or(|it| it.check(&checked()).is_ok())
 }
 
 /// Returns the user, if that has restrictions. This costs a single load.
@@ -39,7 +41,7 @@ pub(super) fn check_from(
     session: &Session,
     (command, request): (&Command, Request<'_>),
     source: Source,
-) -> Result<(), Denied> {
+) -> Result<(), Forbidden> {
     let Some(account) = restricted(session) else {
         return Ok(());
     };
@@ -49,8 +51,18 @@ pub(super) fn check_from(
         // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
         Source::Unblocked if session.request.operation.is_some() => Ok(()),
         Source::Unblocked if dialect(node) == Dialect::Redis7 => Ok(()),
-        _ => account.check(&Checked { command, request }),
+        _ => account.admit(&Checked::new(
+            node,
+            database_of(session, source),
+            (command, request),
+        )),
     }
+}
+
+/// Returns the database that a command will run in. For one that is being queued, an earlier `SELECT` in the queue decides.
+fn database_of(session: &Session, source: Source) -> DatabaseId {
+    let queue = session.queue.as_ref().filter(|_| source.is_new());
+    (queue.and_then(|it| it.selected)).unwrap_or(session.origin.database)
 }
 
 /// Returns whether a command is disabled (`rename-command`). Clients must not be able to tell it from an unknown
@@ -91,7 +103,7 @@ pub(super) fn refuse(
     node: &Node,
     session: &Session,
     (command, request): (&Command, Request<'_>),
-    denied: Denied,
+    denied: Forbidden,
     source: Source,
 ) -> CommandError {
     let denial = Denial::new(node, user_name(session), command, denied);
@@ -106,7 +118,21 @@ pub(super) fn refuse(
         }
         _ => (context(session), denial.error()),
     };
-    note(node, session, command, request, denied, context);
+    match denied {
+        Forbidden::Database(place) => {
+            // As in Valkey, the command stands for a database that no argument names.
+            let object = match place {
+                0 => command.spec.name.as_bytes(),
+                _ => request.arg(place),
+            };
+            let entry = LogEntry {
+                object: object.to_vec(),
+                ..entry(node, session, request, context)
+            };
+            keep_as(node, "database", &node.statistics.denied_databases, entry);
+        }
+        Forbidden::Other(denied) => note(node, session, command, request, denied, context),
+    }
     error
 }
 
@@ -115,9 +141,14 @@ fn user_name(session: &Session) -> &[u8] {
 }
 
 /// Admits a request that has waited, by the present rules of its user. A deleted user has no permissions.
-pub fn admit_again(node: &Node, account: &Account, request: Request<'_>) -> CommandResult {
+pub fn admit_again(
+    node: &Node,
+    account: &Account,
+    database: DatabaseId,
+    request: Request<'_>,
+) -> CommandResult {
     let command = table::find(request)?;
-    let checked = account.check(&Checked { command, request });
+    let checked = account.admit(&Checked::new(node, database, (command, request)));
     checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
 }
 
@@ -233,9 +264,13 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
 }
 
 fn keep(node: &Node, entry: LogEntry) {
+    let denied = &node.statistics.denied[entry.reason as usize];
+    keep_as(node, entry.reason.name(), denied, entry);
+}
+
+fn keep_as(node: &Node, reason: &'static str, denied: &AtomicU64, entry: LogEntry) {
     let max = node.config.load().acllog_max_len;
     let max = usize::try_from(max).unwrap_or(usize::MAX);
-    let denied = &node.statistics.denied[entry.reason as usize];
     denied.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    node.acl.log.lock().add(entry, max);
+    node.acl.log.lock().add_as(reason, entry, max);
 }

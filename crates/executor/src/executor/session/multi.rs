@@ -14,6 +14,7 @@ use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::routing::router::check_queued;
+use crate::executor::spec::databases::Reach;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult};
@@ -29,6 +30,8 @@ pub struct Queue {
     pub failed: bool,
     /// Partition of the commands' keys in a cluster; `None` if they have none so far.
     pub partition: Option<PartitionId>,
+    /// The database that its last valid `SELECT` names.
+    pub(crate) selected: Option<DatabaseId>,
     flags: Option<Flags>,
     bytes: usize,
     memory: Option<Reservation>,
@@ -168,6 +171,11 @@ pub fn enqueue(
     if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
         queue.reserve(node, request)?;
         queue.push(command, request);
+        if command.spec.flags.contains(Flags::ABOUT_CONNECTION)
+            && Reach::of(command.spec) == Reach::Selects
+        {
+            queue.selected = database_in(node, request.arg(1)).or(queue.selected);
+        }
     }
     ReplyWriter::new(out, resp).simple("QUEUED");
     Ok(())
@@ -225,7 +233,7 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
         matches!(it.spec().handler, Handler::Data(_))
             && it.spec().keys.of(it.request()).len() > 0
             && !it.spec().locks.covers_everything(it.request())
-            && is_allowed(session, it.command, it.request())
+            && is_allowed(node, session, it.command, it.request())
     };
     let (database, leaders) = (
         session.origin.database,
@@ -274,11 +282,12 @@ pub fn watched_state<'r>(
     node: &Node,
     request: Request<'r>,
 ) -> Option<(DatabaseId, &'r [u8], Option<u64>)> {
-    let database =
-        parse_u64(request.get(1)?).filter(|it| *it < u64::from(node.engine.store().databases()))?;
-    Some((
-        DatabaseId(database as u16),
-        request.get(2)?,
-        parse_u64(request.get(3)?),
-    ))
+    let database = database_in(node, request.get(1)?)?;
+    Some((database, request.get(2)?, parse_u64(request.get(3)?)))
+}
+
+/// Returns the database that a word names, if the node has it.
+fn database_in(node: &Node, word: &[u8]) -> Option<DatabaseId> {
+    let number = parse_u64(word).filter(|it| *it < u64::from(node.engine.store().databases()))?;
+    Some(DatabaseId(number as u16))
 }

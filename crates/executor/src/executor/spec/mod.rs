@@ -2,6 +2,7 @@
 //! users, the hiding of secrets, and routing in a cluster. Nothing else may depend on a command's name.
 
 pub mod categories;
+pub mod databases;
 mod docs;
 mod guarded;
 pub mod key_access;

@@ -59,10 +59,10 @@ impl Readable {
         };
         let (user, words) = (account.user(), OwnedRequest::new(&COMMAND));
         let request = words.request();
-        admit_again(node, account, request)?;
-        let command = table::find(request)?;
+        admit_again(node, account, selection.database, request)?;
+        let checked = Checked::new(node, selection.database, (table::find(request)?, request));
         let selectors = std::iter::once(user.root()).chain(user.selectors());
-        let mut selectors = selectors.filter(|it| it.check(&Checked { command, request }).is_ok());
+        let mut selectors = selectors.filter(|it| it.check(&checked).is_ok());
         match &selection.keys {
             Keys::One(key) => match selectors.any(|it| it.allows_key(key, READ)) {
                 true => Ok(Readable::All),

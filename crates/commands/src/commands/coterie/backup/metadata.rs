@@ -4,8 +4,8 @@ use coterie_protocol::OwnedRequest;
 
 use super::{Field, Outcome, aside, number, reply};
 use crate::commands::acl;
-use crate::executor::admission::access::Checked;
-use crate::executor::{CommandError, Control, table};
+use crate::executor::admission::permissions;
+use crate::executor::{CommandError, Control};
 use crate::node::{last_backup, metadata_history};
 
 pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
@@ -34,7 +34,6 @@ fn may_run(call: &Control<'_, '_>, words: [&str; 2]) -> bool {
     let request = OwnedRequest::new(&words);
     let request = request.request();
     call.session.origin.user.as_ref().is_none_or(|account| {
-        table::find(request)
-            .is_ok_and(|command| account.check(&Checked { command, request }).is_ok())
+        permissions::admit_again(call.node, account, call.session.origin.database, request).is_ok()
     })
 }
