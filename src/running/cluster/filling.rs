@@ -97,7 +97,8 @@ impl ClusterNode {
     /// Returns how a replica stands, and renews its credit if it has caught up.
     fn check_replica(&self, partition: PartitionId) -> Lag {
         let (lag, credit) = (
-            self.replication.lag(partition),
+            (self.lag_without_leaders(partition))
+                .unwrap_or_else(|| self.replication.lag(partition)),
             &self.in_sync_credit[partition.index()],
         );
         match lag {
@@ -106,6 +107,24 @@ impl ClusterNode {
             _ => {}
         }
         lag
+    }
+
+    /// Returns how a replica stands if all databases are eventually consistent. Elections don't matter then, and would make
+    /// both sides of a network partition unready when it ends.
+    fn lag_without_leaders(&self, partition: PartitionId) -> Option<Lag> {
+        let (topology, store) = (self.topology.current(), self.replication.engine.store());
+        let mut policies = topology.policies.values().chain([&topology.default_policy]);
+        if !policies.all(|it| it.merges()) || store.merging_partitions() == 0 {
+            return None;
+        }
+        let replicas = &topology.placement(partition).replicas;
+        let live = replicas.iter().filter(|id| self.is_live(**id)).count();
+        // After a start, the others have as long to appear as an election has.
+        let may_compare = 2 * live > replicas.len() || !self.replication.is_stalled(partition);
+        Some(match may_compare && self.replication.is_behind(partition) {
+            true => Lag::Unreconciled,
+            false => Lag::CaughtUp,
+        })
     }
 }
 
