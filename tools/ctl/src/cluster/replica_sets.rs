@@ -1,4 +1,4 @@
-//! Finds the sets of nodes that share partitions, and the failures after which each set still has a majority.
+//! Finds the sets of nodes that share partitions, and the failures after which each set still serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -43,7 +43,8 @@ impl<'t> ReplicaSets<'t> {
         self.1.len()
     }
 
-    pub fn survival(&self) -> Survival {
+    /// A set needs a majority, unless `is_one_enough`.
+    pub fn survival(&self, is_one_enough: bool) -> Survival {
         let members = (0..).zip(&self.0.members);
         let up = Vec::from_iter(members.filter(|(_, it)| it.liveness == "up"));
         let indices = Vec::from_iter(up.iter().map(|it| it.0));
@@ -53,17 +54,23 @@ impl<'t> ReplicaSets<'t> {
         }
         let pairs = (indices.iter().enumerate())
             .flat_map(|(at, one)| indices[..at].iter().map(|other| vec![*one, *other]));
+        let needed = |size: usize| if is_one_enough { 1 } else { size / 2 + 1 };
         Survival {
-            nodes: self.count_survived(&indices, indices.iter().map(|it| vec![*it])),
-            pairs: self.count_survived(&indices, pairs),
-            zones: self.count_survived(&indices, zones.into_values()),
+            nodes: self.count_survived(&indices, needed, indices.iter().map(|it| vec![*it])),
+            pairs: self.count_survived(&indices, needed, pairs),
+            zones: self.count_survived(&indices, needed, zones.into_values()),
         }
     }
 
-    fn count_survived(&self, up: &[i64], failures: impl Iterator<Item = Vec<i64>>) -> Survived {
+    fn count_survived(
+        &self,
+        up: &[i64],
+        needed: impl Fn(usize) -> usize,
+        failures: impl Iterator<Item = Vec<i64>>,
+    ) -> Survived {
         let is_survived = |failed: Vec<i64>| {
             let runs = |node: &&i64| up.binary_search(node).is_ok() && !failed.contains(node);
-            (self.1.keys()).all(|set| 2 * set.iter().filter(runs).count() > set.len())
+            (self.1.keys()).all(|set| set.iter().filter(runs).count() >= needed(set.len()))
         };
         let verdicts = Vec::from_iter(failures.map(is_survived));
         Survived {
@@ -133,13 +140,20 @@ mod tests {
             topology.members.push(member);
         }
         topology.partitions = vec![vec![0, 1, 2], vec![2, 1, 0], vec![3, 4, 5]];
-        let said = |topology: &Topology| ReplicaSets::of(topology, 3).survival().to_string();
+        let said = |topology: &Topology| ReplicaSets::of(topology, 3).survival(false).to_string();
         assert_eq!(ReplicaSets::of(&topology, 3).count(), 2);
         assert_eq!(
             said(&topology),
             "the failure of any node, 9 of 15 pairs of nodes, any zone"
         );
-        assert_eq!(ReplicaSets::of(&topology, 2).survival().nodes.survived, 1);
+        assert_eq!(
+            ReplicaSets::of(&topology, 2).survival(false).nodes.survived,
+            1
+        );
+        assert_eq!(
+            ReplicaSets::of(&topology, 2).survival(true).nodes.survived,
+            6
+        );
         topology.members[0].liveness = "down".into();
         assert_eq!(
             said(&topology),

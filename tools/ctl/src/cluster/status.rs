@@ -69,6 +69,8 @@ struct Report {
     tolerated_failures: Option<usize>,
     /// The number of replicas of the database with the fewest; `None` if no node has told.
     fewest_replicas: Option<usize>,
+    /// Whether a node has told that a single replica serves every database.
+    is_one_enough: bool,
     /// Whether the topology can change: a majority of the members is connected.
     has_quorum: bool,
 }
@@ -101,12 +103,14 @@ impl Report {
                 .parse()
                 .ok()
                 .or(report.fewest_replicas);
+            report.is_one_enough |= info.text("coterie_needs_majority") == "0";
         }
         report
     }
 
     fn survival(&self, topology: &Topology) -> Survival {
-        ReplicaSets::of(topology, self.fewest_replicas.unwrap_or(usize::MAX)).survival()
+        ReplicaSets::of(topology, self.fewest_replicas.unwrap_or(usize::MAX))
+            .survival(self.is_one_enough)
     }
 
     fn is_failing(&self) -> bool {

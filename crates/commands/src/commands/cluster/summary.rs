@@ -144,6 +144,7 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
     field("coterie_not_ready", &obstacles.unwrap_or_default());
     field("coterie_tolerated_failures", &view.tolerated_failures());
     field("coterie_fewest_replicas", &view.fewest_replicas());
+    field("coterie_needs_majority", &u8::from(view.needs_majority()));
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);

@@ -119,13 +119,29 @@ impl ClusterView {
             .into()
     }
 
-    /// Returns how many more nodes can fail, whichever they are, before a partition has no majority in that database.
+    /// Returns whether some database stops without a majority of its replicas. Otherwise, a single one serves them all.
+    #[doc(hidden)]
+    pub fn needs_majority(&self) -> bool {
+        let topology = &self.topology;
+        let takes_one = |it: &Policy| {
+            let quorums = [it.read_quorum, it.write_quorum];
+            it.merges() && (it.sloppy_quorum || quorums == [Quorum::Count(1); 2])
+        };
+        let mut policies = topology.policies.values().chain([&topology.default_policy]);
+        !policies.all(takes_one)
+    }
+
+    /// Returns how many more nodes can fail, whichever they are, before a partition has too few replicas in the database with the fewest.
     pub fn tolerated_failures(&self) -> usize {
         let count = self.fewest_replicas();
+        let needed = match self.needs_majority() {
+            true => Quorum::Majority,
+            false => Quorum::Count(1),
+        };
         let spare = |placement: &Placement| {
             let replicas = placement.read_set(count);
             self.answering(replicas)
-                .saturating_sub(Quorum::Majority.of(replicas.len()))
+                .saturating_sub(needed.of(replicas.len()))
         };
         self.topology
             .placements
