@@ -79,6 +79,16 @@ fn replica_modules(name: &str, facts: &Facts) -> Option<Finding> {
     ))
 }
 
+/// Returns whether a member holds a partition of which no majority is up.
+fn is_needed_for_majority(topology: &Topology, member: &Member) -> bool {
+    topology.partitions.iter().any(|replicas| {
+        let member_at = |index: &i64| topology.members.get(usize::try_from(*index).ok()?);
+        let mut holders = replicas.iter().filter_map(member_at);
+        let up = holders.clone().filter(|it| it.liveness != "down").count();
+        2 * up <= replicas.len() && holders.any(|it| it.id == member.id)
+    })
+}
+
 fn presence(
     name: &str,
     topology: &Topology,
@@ -89,6 +99,12 @@ fn presence(
     Some(match answer {
         // Removing a node takes a majority.
         None if !topology.has_quorum => Warning.of("node-down", format!("{name} is down."), "Start it."),
+        // So does moving a partition, of its replicas.
+        None if is_needed_for_majority(topology, member) => Warning.of(
+            "node-down",
+            format!("{name} is down."),
+            "Start it. If all nodes that are down are permanently lost, run: coterie-ctl cluster recover",
+        ),
         None => Warning.of(
             "node-down",
             format!("{name} is down."),
