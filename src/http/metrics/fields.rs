@@ -116,6 +116,7 @@ const ROWS: &[Row] = &[
     ("used_cpu_user", Counter, "redis_cpu_user_seconds_total", "User CPU time."),
     ("cluster_enabled", Gauge, "redis_cluster_enabled", "Whether the node reports cluster mode to clients."),
     ("merging_partitions", Gauge, "coterie_partitions_merging", "Partitions with an eventually consistent database."),
+    ("forwarded_requests_received", Counter, "coterie_forwarded_requests_received_total", "Requests that other nodes have forwarded to this one."),
     ("follower_reads", Counter, "coterie_follower_reads_total", "Reads that this node has answered as a follower."),
     ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys repaired from another replica."),
     ("precopied_changes", Counter, "coterie_precopied_changes_total", "Large changes that this follower had received before its leader logged them."),

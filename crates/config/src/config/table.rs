@@ -359,6 +359,10 @@ parameters! {
         /// Failure domain of the node, such as a rack or an availability zone: replicas of a partition are spread over
         /// zones.
         zone: String = "", Kind::Text, AtStart;
+        /// Whether the node executes the requests of eventually consistent databases in its own zone, as long as a replica
+        /// there is live. With no, all zones send a write that depends on the present value, such as INCR or SET NX, to the
+        /// same replica.
+        zone_affinity: bool = "no", Kind::Bool, Live;
         /// Share of the partitions that the node holds, relative to the weight of others; 0 for none.
         weight: u32 = "100", integer(0, 1_000_000), AtStart;
         /// How to handle a request for another node's keys: forward it (proxy), or redirect the client as Redis Cluster

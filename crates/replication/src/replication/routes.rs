@@ -53,6 +53,8 @@ pub struct Route {
     holders: NodeSet,
     /// The members in `leader-zone`.
     leader_zone: NodeSet,
+    /// The members in this node's zone.
+    own_zone: NodeSet,
     /// The epoch in which this changed last, as far as this node has seen.
     pub changed: Epoch,
 }
@@ -64,12 +66,16 @@ impl Routes {
         let find = |ids: &[NodeId]| -> Option<Replicas> {
             ids.iter().map(|id| peers.get_or_add(*id)).collect()
         };
-        let mut leader_zone = 0;
+        let (mut leader_zone, mut own_zone) = (0, 0);
+        let own = topology.members.get(&peers.own().id);
         for (id, member) in &topology.members {
             let peer = peers.get_or_add(*id)?;
             peer.set_actor(member.actor);
             if topology.leader_zone() == Some(member.zone.as_str()) {
                 leader_zone |= peer.bit();
+            }
+            if own.is_some_and(|it| it.zone == member.zone) {
+                own_zone |= peer.bit();
             }
         }
         let mut partitions = Vec::with_capacity(topology.placements.len());
@@ -99,6 +105,7 @@ impl Routes {
                 sets,
                 majorities,
                 leader_zone,
+                own_zone,
                 changed: same.map_or(epoch, |before| before.partitions[index].changed),
             });
         }
@@ -381,6 +388,13 @@ impl Route {
         let mut readers = self.readers(policy).iter();
         let current = readers.find(|peer| peer.is_live() && !peer.is_stale());
         current.or_else(|| self.first_live(policy))
+    }
+
+    /// Returns the replicas in this node's zone that could be the [`coordinator`](Self::coordinator), in their order.
+    #[doc(hidden)]
+    pub fn in_own_zone(&self, policy: &Policy) -> impl Iterator<Item = &Arc<Peer>> {
+        let readers = self.readers(policy).iter();
+        readers.filter(|peer| self.own_zone & peer.bit() != 0 && peer.is_live() && !peer.is_stale())
     }
 
     /// The first replica that is live. If none was heard from for a moment, one that is connected at least.

@@ -54,6 +54,7 @@ pub(super) fn stats(node: &Node, totals: &Totals) -> Vec<Field> {
                     .map_or(0, |it| it.ordered.leaders.led().count() as u64),
             ),
         ),
+        count("forwarded_requests_received", &statistics.forwarded_here),
         count("follower_reads", &statistics.follower_reads),
         Field::new("repaired_keys", Value::count(repaired)),
         Field::new("precopied_changes", Value::count(precopied)),

@@ -155,8 +155,9 @@ impl WholePartitions {
     }
 
     fn other(&self, route: &Route) -> Option<Arc<Peer>> {
-        let mut readers = route.readers(&self.policy).iter();
-        readers
+        let has_affinity = self.node.config.load().zone_affinity;
+        let near = route.in_own_zone(&self.policy).filter(|_| has_affinity);
+        near.chain(route.readers(&self.policy))
             .find(|peer| peer.index != 0 && peer.is_live() && !peer.is_stale())
             .cloned()
     }

@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::node::endpoints::Endpoints;
 use crate::order::Term;
 use crate::replication::peers::OWN;
-use crate::replication::routes::{self, Routes, WriteQuorums};
+use crate::replication::routes::{self, Route, Routes, WriteQuorums};
 use crate::replication::{Peer, Quorum, Replication};
 use crate::store::{Databases, Half, Store};
 use crate::topology::Policy;
@@ -266,6 +266,13 @@ impl Router<'_> {
         policy
     }
 
+    /// Returns the replica that takes the requests of an eventually consistent database which this node can't or shouldn't.
+    fn coordinator<'r>(&self, route: &'r Route, policy: &Policy) -> Option<&'r Arc<Peer>> {
+        let has_affinity = self.node.config.load().zone_affinity;
+        let near = has_affinity.then(|| route.in_own_zone(policy).next());
+        near.flatten().or_else(|| route.coordinator(policy))
+    }
+
     fn route_read(&self, partition: PartitionId) -> Result<Way, CommandError> {
         let (route, policy) = (self.routes.route(partition), self.policy());
         let consistency = &self.session.origin.consistency;
@@ -274,7 +281,7 @@ impl Router<'_> {
             return Ok(Way::Here(partition, Levels::default()));
         }
         if !is_local {
-            let live = route.coordinator(&policy).cloned();
+            let live = self.coordinator(route, &policy).cloned();
             return live
                 .map(|peer| Way::Forward(partition, peer))
                 .ok_or(NO_REPLICAS_TO_READ);
@@ -294,18 +301,18 @@ impl Router<'_> {
     }
 
     /// Routes a write. Unless it is a plain one, the first live replica executes it, so that few of them happen on two
-    /// replicas at once.
+    /// replicas at once. With `zone-affinity`, each zone has its own.
     fn route_write(&self, partition: PartitionId, plain: bool) -> Result<Way, CommandError> {
         let (route, policy) = (self.routes.route(partition), self.policy());
         if !route.is_local(&policy) {
-            let live = route.coordinator(&policy).cloned();
+            let live = self.coordinator(route, &policy).cloned();
             return live
                 .map(|peer| Way::Forward(partition, peer))
                 .ok_or(NO_REPLICAS);
         }
         if !plain
             && !self.session.origin.forwarded
-            && let Some(first) = route.coordinator(&policy)
+            && let Some(first) = self.coordinator(route, &policy)
             && first.index != 0
         {
             return Ok(Way::Forward(partition, first.clone()));
