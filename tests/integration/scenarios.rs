@@ -209,6 +209,50 @@ fn for_the_lowest_latency_a_node_waits_for_no_other() {
     }
 }
 
+/// `tests/faults/cluster/two_sites.rs` has the slow link, and cuts it.
+#[test]
+fn of_two_sites_each_takes_writes_alone() {
+    let setup = scenario("two-sites", 2).flag("replicas", "2");
+    let setup = setup
+        .node_flag(0, "zone", "east")
+        .node_flag(1, "zone", "west");
+    let mut cluster = Cluster::start(setup);
+    cluster.wait_until_merging(true);
+    (0..2).for_each(|node| cluster.wait_until_healthy(node));
+    let status = cluster.operate(0, &["cluster", "status"]);
+    assert!(
+        status.contains("of 1 more") && status.contains("any zone"),
+        "{status}"
+    );
+    let count = |cluster: &Cluster, node| {
+        let mut client = cluster.client(node);
+        (0..50).for_each(|key| assert!(client.run(&format!("INCR n:{key}")).integer().is_some()));
+    };
+    for (node, other) in [(0, 1), (1, 0)] {
+        // A request that the frozen node had to execute would fail.
+        cluster.stop(other);
+        count(&cluster, node);
+        cluster.kill(other);
+        count(&cluster, node);
+        cluster.restart(other);
+    }
+    for (node, key) in (0..100).map(|it| (it % 2, it / 2)) {
+        let line = format!("GET n:{key}");
+        wait_until(&line, || cluster.client(node).run(&line).text() == "4");
+    }
+
+    // One of two replicas is no majority, so the removal of the other would wait for ever.
+    cluster.kill(1);
+    cluster.wait_until_seen_down(1);
+    let advice = String::from_utf8(cluster.ctl(0, &["doctor"]).stdout).unwrap();
+    assert!(
+        advice.contains("cluster recover") && !advice.contains("node remove"),
+        "{advice}"
+    );
+    cluster.operate(0, &["cluster", "recover", "--yes"]);
+    assert_eq!(answer(&cluster, 0, "GET n:0").text(), "4");
+}
+
 #[test]
 fn in_development_everything_can_be_looked_at() {
     let page = free_port();

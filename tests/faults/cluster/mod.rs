@@ -24,4 +24,5 @@ mod sketches;
 mod stale_topology;
 mod stalled_thread;
 mod superseded;
+mod two_sites;
 mod workload;
