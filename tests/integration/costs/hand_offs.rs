@@ -1,5 +1,7 @@
 //! Counts the messages between nodes and the hand-offs between threads, for each kind of request of a single client.
 
+use std::time::Duration;
+
 use coterie_harness::{Authority, Cluster, Connection, Link, Setup, encode_command, wait_until};
 
 /// Number of repetitions that are counted together. They have to fit between two timers.
@@ -113,7 +115,13 @@ fn a_job_for_blocked_clients_takes_one_thread_on_each_node() {
         }
         check_work(&cluster, ("a job", limit), || {
             send(&mut producer, "LPUSH jobs 1");
-            assert!(!workers[0].read().is_error(""));
+            // Two connections have no order, so the worker that has asked last may get the job.
+            let patience = Duration::from_millis(100);
+            let (first, job) = ([0, 1].into_iter().cycle().take(600))
+                .find_map(|it| Some((it, workers[it].read_within(patience)?)))
+                .expect("a worker gets the job");
+            assert!(!job.is_error(""));
+            workers.swap(0, first);
             workers[0].send(&pop).unwrap();
             workers.rotate_left(1);
         });
