@@ -51,7 +51,7 @@ pub(super) fn heal_functions(error: io::Error, config: &Config) -> io::Result<()
 }
 
 /// Returns the stored topology, if it has other members.
-fn stored_cluster(config: &Config) -> Option<Topology> {
+pub(super) fn stored_cluster(config: &Config) -> Option<Topology> {
     let topology = cluster::stored_topology(&topology::directory(&config.dir)).ok();
     topology.filter(|it| it.members.len() > 1)
 }

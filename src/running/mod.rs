@@ -3,6 +3,7 @@
 mod background;
 pub(crate) mod cluster;
 mod compression;
+mod copies;
 mod damage;
 mod defragmentation;
 mod index_share;
@@ -31,6 +32,7 @@ use coterie_executor::node::metadata_history;
 use coterie_executor::node::{Node, Phase, tiering, uses_counted};
 use coterie_feeds::redis_replication::{self, outbound};
 use coterie_feeds::regions::control;
+use coterie_feeds::regions::link::note_restored;
 use coterie_server::api::ApiPort;
 use coterie_server::server::{Server, StartError};
 use tokio::task::JoinSet;
@@ -408,11 +410,31 @@ fn open_engine(
         engine_options(config)
             .map(|options| Engine::open_tiered(options, uses_counted(config), tier))
     };
-    match open()? {
+    let is_copy = copies::is_copy(&config.dir);
+    if is_copy && damage::stored_cluster(config).is_some() {
+        // It may lack synced writes and votes, as after a repair (R11).
+        wal::note_repair(&config.dir).map_err(RecoveryError::from)?;
+    }
+    let opened = match open()? {
         Err(error) if damage::heal_data(&error, config, certificates) => open()?,
         opened => opened,
+    };
+    let (engine, summary) = opened.map_err(unrecovered)?;
+    let is_restored = is_copy || engine.log().loss() == Some(wal::Loss::Repair);
+    // A full disk must not keep the node from starting.
+    if let Err(error) = note_origin(config, is_restored) {
+        tracing::warn!(%error, "can't record this start: a later one from a copy of the data directory may go unnoticed");
     }
-    .map_err(unrecovered)
+    Ok((engine, summary))
+}
+
+fn note_origin(config: &Config, is_restored: bool) -> std::io::Result<()> {
+    if is_restored {
+        let clock = Steady::default();
+        clock.offset_ms.store(config.debug_clock_offset_ms, Relaxed);
+        note_restored(&config.dir, Clock::Steady(clock.into()).now_ms())?;
+    }
+    copies::mark_original(&config.dir)
 }
 
 /// Names the likely cause if a program that lacks some data types can't read a record or block whose checksum is correct.
@@ -442,7 +464,7 @@ fn refused(refusal: TierRefusal) -> NodeError {
 fn settle_repair(engine: &Engine) {
     if engine.log().loss() == Some(wal::Loss::Repair) {
         tracing::warn!(
-            "the data directory was repaired: missing data will be fetched from other replicas, if there are any"
+            "the data directory was repaired, or is a copy: missing data will be fetched from other replicas, if there are any"
         );
         engine.log().settle_loss();
     }

@@ -85,6 +85,7 @@ fn lose_writes_of_a_follower(meanwhile: fn(&mut Connection)) -> (Cluster, [usize
 fn stall(meanwhile: fn(&mut Connection)) -> (Cluster, usize, usize) {
     let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(meanwhile);
     for node in [second, third] {
+        cluster.hide_copy(node);
         cluster.reboot(node);
         cluster.restart(node);
     }
@@ -137,10 +138,38 @@ fn expect_saved_writes(cluster: &Cluster, node: usize) {
     assert!((0..KEYS).all(has) && !text.contains("earlier"), "{text}");
 }
 
-/// Without a reboot, the follower can't know that its directory is an old copy.
+#[test]
+fn a_node_that_starts_from_an_old_copy_waits_for_the_writes_that_it_lacks() {
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(|_| {});
+    cluster.restart(second);
+    cluster.restart(third);
+    doctor(&cluster, second, "that only they have");
+    cluster.restart(leader);
+    expect_service(&cluster, KEYS);
+}
+
+#[test]
+fn a_whole_cluster_starts_from_copies_and_the_next_start_is_an_ordinary_one() {
+    let (mut cluster, nodes) = start("everysec");
+    fill(&mut cluster.client(nodes[0]));
+    let copies = nodes.map(|node| {
+        cluster.terminate(node);
+        cluster.snapshot_disk(node)
+    });
+    copies.into_iter().for_each(|put_back| put_back());
+    nodes.into_iter().for_each(|node| cluster.restart(node));
+    expect_service(&cluster, KEYS);
+    cluster.wait_until_replicas_agree(3);
+    nodes.into_iter().for_each(|node| cluster.terminate(node));
+    nodes[1..].iter().for_each(|node| cluster.restart(*node));
+    expect_service(&cluster, KEYS);
+}
+
+/// Without a reboot, the follower can't know that its disk is an old snapshot.
 #[test]
 fn a_returning_node_saves_the_writes_that_it_discards() {
     let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(|_| {});
+    cluster.hide_copy(second);
     cluster.restart(second);
     cluster.restart(third);
     expect_service(&cluster, 0);

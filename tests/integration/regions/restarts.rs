@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use coterie_harness::{Cluster, DEADLINE, free_port, wait_until};
 
-use super::{caught_up, client, follow, setup, side, status};
+use super::{assert_same, caught_up, client, follow, setup, side, status, wait_for_error};
 
 /// Takes a waiting connection, and closes it. Returns whether it was to carry changes, rather than questions.
 fn has_link_attempt(listener: &TcpListener) -> bool {
@@ -67,4 +67,58 @@ fn a_linked_server_restarts_with_join_only_if_it_has_created_its_cluster() {
     );
     primary.restart(0);
     assert_eq!(status(&primary, "role"), "primary");
+}
+
+/// Returns a primary that runs on copies from before its last write, and its standby.
+fn restored_primary(nodes: usize) -> (Cluster, Cluster) {
+    let (mut primary, standby) = (side(nodes), side(1));
+    follow(&standby, &primary);
+    (0..nodes).for_each(|node| primary.terminate(node));
+    let copies = Vec::from_iter((0..nodes).map(|node| primary.snapshot_disk(node)));
+    let restart = |primary: &mut Cluster| {
+        (0..nodes).for_each(|node| primary.restart(node));
+        (0..nodes).for_each(|node| primary.wait_until_healthy(node));
+    };
+    restart(&mut primary);
+    client(&primary).expect_ok("SET newer 1");
+    caught_up(&primary);
+    (0..nodes).for_each(|node| primary.kill(node));
+    copies.into_iter().for_each(|put_back| put_back());
+    restart(&mut primary);
+    wait_for_error(&standby, "delete the file RESTORED");
+    (primary, standby)
+}
+
+#[test]
+fn a_standby_keeps_the_writes_that_a_restored_primary_lacks() {
+    for nodes in [1, 3] {
+        let (mut primary, standby) = restored_primary(nodes);
+        (0..nodes).for_each(|node| primary.kill(node));
+        standby.operate(0, &["region", "promote"]);
+        assert_eq!(client(&standby).run("GET newer").text(), "1");
+    }
+}
+
+#[test]
+fn a_restored_primary_overwrites_its_standby_only_when_it_is_told_to() {
+    let (mut primary, standby) = restored_primary(1);
+    primary.terminate(0);
+    wait_for_error(&standby, "refused");
+    primary.restart(0);
+    wait_for_error(&standby, "delete the file RESTORED");
+    std::fs::remove_file(primary.dir(0).join("RESTORED")).unwrap();
+    caught_up(&primary);
+    assert_same(&primary, &standby);
+    assert_eq!(client(&standby).run("EXISTS newer").integer(), Some(0));
+}
+
+#[test]
+fn a_server_that_has_only_moved_its_directory_keeps_its_standby() {
+    let (mut primary, standby) = (side(1), side(1));
+    follow(&standby, &primary);
+    primary.terminate(0);
+    primary.snapshot_disk(0)();
+    primary.restart(0);
+    client(&primary).expect_ok("SET later 1");
+    caught_up(&primary);
 }

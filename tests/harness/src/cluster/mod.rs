@@ -184,6 +184,11 @@ impl Cluster {
         }
     }
 
+    /// Keeps a node from noticing that its directory is a copy, as after a snapshot of its whole disk.
+    pub fn hide_copy(&self, index: usize) {
+        fs::remove_file(self.dir(index).join("ORIGINAL")).expect("the mark");
+    }
+
     /// Starts a node that [`prepare_copy`](Self::prepare_copy) added.
     pub fn spawn_prepared(&mut self, index: usize) {
         self.spawn(index, Self::first);

@@ -5,11 +5,13 @@
 
 pub mod news;
 pub mod receiver;
+mod restored;
 mod runner;
 pub mod sender;
 pub mod wire;
 
 pub use news::reached;
+pub use restored::note_restored;
 pub use runner::run;
 
 use super::apply::ApplyError;
@@ -37,6 +39,11 @@ pub enum LinkError {
     NotPrimary,
     #[error("both sides need the same number of partitions")]
     Partitions,
+    #[error(
+        "it has started from a copied or repaired data directory, and the standby may have newer data. Stop it and promote the \
+         standby, or delete the file RESTORED in its directory to overwrite the standby"
+    )]
+    Restored,
     #[error("its clock has jumped")]
     Clock,
     #[error(transparent)]

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::wire::{Ack, Frame, Head, Hello};
-use super::{LinkError, pairing};
+use super::{LinkError, pairing, restored};
 use crate::aside::aside;
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
@@ -142,6 +142,7 @@ impl Sender {
     }
 
     async fn run(&self, hello: Hello) -> Result<(), LinkError> {
+        let mut may_be_ahead = restored::may_be_ahead(&self.node, &hello).await;
         let mut opening = Box::pin(self.subscribe(hello));
         let mut feed = loop {
             match timeout(KEEP_ALIVE, &mut opening).await {
@@ -153,6 +154,11 @@ impl Sender {
             let mut batch = timeout(KEEP_ALIVE, feed.next())
                 .await
                 .unwrap_or_else(|_| Ok(Batch::default()))?;
+            if may_be_ahead && restored::drops_keys(&batch) {
+                return Err(LinkError::Restored);
+            }
+            // A heartbeat shows that all partitions have continued from the standby's positions.
+            may_be_ahead &= batch.heartbeat_ms.is_none();
             let heartbeat_at = batch.heartbeat_ms.and(feed.heartbeat_at());
             batch.heartbeat_ms = heartbeat_at.map(|at| self.clock.at(at));
             self.send_batch(batch).await?;
