@@ -57,7 +57,6 @@ fn known_difference(case: &Value) -> Option<&'static str> {
         case["selector"].as_str().unwrap(),
     );
     let is_named = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-    let functions = ["count(", "length(", "match(", "search(", "value("];
     let steps = [
         "negative step",
         "zero step",
@@ -67,8 +66,6 @@ fn known_difference(case: &Value) -> Option<&'static str> {
     match Path::parse(selector) {
         Ok(_) if case["invalid_selector"] == true => is_named(LENIENT).then_some("accepted"),
         Ok(_) => is_named(DIFFERENT).then_some("other matches"),
-        Err(_) if functions.iter().any(|it| selector.contains(it)) => Some("functions"),
-        Err(_) if selector.replace("!=", "").contains('!') => Some("negation"),
         Err(_) => is_named(&steps).then_some("steps"),
     }
 }

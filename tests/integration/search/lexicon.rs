@@ -248,13 +248,15 @@ fn nothing_is_stored_while_the_node_may_go_back_to_the_previous_version() {
     let client = &mut server.connect();
     client.expect_ok("FT.CREATE idx SCHEMA text TEXT");
     let alter = "FT.ALTER idx SCHEMA ADD name TEXT PHONETIC dm:en";
-    for line in [alter, DEFINITIONS[1], DEFINITIONS[3], KEYS[2]] {
+    let filtered = "FT.CREATE kept ON JSON SCHEMA $.tags[?!@.hidden].name AS tag TAG";
+    for line in [alter, filtered, DEFINITIONS[1], DEFINITIONS[3], KEYS[2]] {
         refuses(client, line, "Finalize the upgrade");
     }
     let dump = other.run("DUMP titles");
     let restore = client.call(&[b"RESTORE", &b"titles"[..], b"0", dump.bytes().unwrap()]);
     assert!(restore.text().contains("Finalize the upgrade"), "{restore}");
     run(client, &["COTERIE.UPGRADE FINALIZE", "FT.DROPINDEX idx"]);
+    run(client, &[filtered, "FT.DROPINDEX kept"]);
     write(client);
     has_all(client);
 }

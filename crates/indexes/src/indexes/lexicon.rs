@@ -19,7 +19,7 @@ use crate::node::indexes::{SearchMetadata, Words};
 pub(super) const NOT_UPGRADED: CommandError =
     CommandError::line("ERR The previous version lacks this feature. Finalize the upgrade first");
 
-/// Fails while a node may go back to a version that would lose synonyms, dictionaries and phonetic fields.
+/// Fails while a node may go back to a version that would lose synonyms, dictionaries, phonetic fields and newer JSONPaths.
 pub(super) fn check_upgraded(node: &Node) -> CommandResult {
     (node.may_write(Capability::Lexicon).then_some(())).ok_or(NOT_UPGRADED)
 }

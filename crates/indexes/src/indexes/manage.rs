@@ -130,7 +130,7 @@ impl<'d> Draft<'d> {
     }
 
     fn store(&mut self, name: IndexName, definition: &Definition) -> CommandResult {
-        if definition.has_phonetic_field() {
+        if definition.has_phonetic_field() || definition.has_extended_path() {
             lexicon::check_upgraded(self.node)?;
         }
         (self.metadata.catalog_mut().indexes).insert(name, StoredIndex::new(definition.to_args()));

@@ -1,6 +1,9 @@
 //! JSONPath in the dialect of Redis, and the legacy paths that don't begin with `$`.
 
+mod condition;
 mod filter;
+mod function;
+mod operand;
 mod parse;
 mod pattern;
 mod select;
@@ -9,6 +12,7 @@ use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::node::Node;
 pub use filter::equal;
+use function::Function;
 pub use parse::{PathError, is_legacy};
 pub use pattern::Patterns;
 pub use select::{Match, position};
@@ -18,6 +22,7 @@ pub use select::{Match, position};
 pub struct Path {
     segments: Vec<Segment>,
     is_legacy: bool,
+    is_extended: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -45,8 +50,10 @@ enum Selector {
 enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
+    Not(Box<Filter>),
     Exists(Term),
     Compare(Term, Operator, Term),
+    Relate(Term, Relation, Term),
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +63,8 @@ enum Term {
     Current(Vec<Segment>),
     /// A path from `$`.
     Root(Vec<Segment>),
+    /// A value that goes through functions, each with its further arguments. Arithmetic operators count as functions.
+    Computed(Box<Term>, Vec<(Function, Vec<Term>)>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,10 +78,25 @@ enum Operator {
     Matches,
 }
 
+/// An operator that is written as a word. It looks at whole lists, where the others look at each value.
+#[derive(Clone, Copy, Debug)]
+enum Relation {
+    In,
+    SubsetOf,
+    AnyOf,
+    Size,
+    Empty,
+}
+
 impl Path {
     /// Returns whether it is a legacy path, of which commands report one match instead of all.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy
+    }
+
+    /// Returns whether a filter has syntax of Redis 8.10, which earlier versions of this program refuse.
+    pub fn is_extended(&self) -> bool {
+        self.is_extended
     }
 
     pub fn is_root(&self) -> bool {

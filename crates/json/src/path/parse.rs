@@ -2,10 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::{Filter, Operator, Path, Segment, Selector, Term};
+use super::{Path, Segment, Selector};
 use crate::LEVELS_MAX;
-use crate::document::Document;
-use crate::node::{Node, Text};
 use crate::packed;
 use crate::parse::{parse, utf8};
 use crate::print::print_escape;
@@ -41,12 +39,14 @@ impl Path {
             text: &full,
             at: 1,
             levels: LEVELS_MAX,
+            is_extended: false,
         };
         let segments = parser.segments()?;
         match parser.rest() {
             "" => Ok(Path {
                 segments,
                 is_legacy: is_legacy(text.as_bytes()),
+                is_extended: parser.is_extended,
             }),
             _ => Err(parser.expected("EOI, '..'")),
         }
@@ -58,30 +58,47 @@ pub fn is_legacy(text: &[u8]) -> bool {
     !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
 }
 
-struct Parser<'a> {
+pub(super) struct Parser<'a> {
     text: &'a str,
-    at: usize,
-    /// The levels of filters and parentheses that may still be opened.
+    pub at: usize,
+    /// The levels of filters, parentheses and literals that may still be opened.
     levels: usize,
+    /// See [`Path::is_extended`].
+    pub is_extended: bool,
 }
 
 fn is_space(character: char) -> bool {
     matches!(character, ' ' | '\t' | '\n' | '\r')
 }
 
-fn is_in_name(character: char) -> bool {
+pub(super) fn is_in_name(character: char) -> bool {
     character.is_ascii_alphanumeric() || !character.is_ascii() || "_-#$%+/:^`~".contains(character)
 }
 
+/// Returns the letters, digits and underscores that a text begins with.
+pub(super) fn first_word(text: &str) -> &str {
+    let end = text.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// Returns the name of the function whose call a text begins with.
+pub(super) fn called_name(text: &str) -> Option<&str> {
+    let name = first_word(text);
+    let is_called = text[name.len()..]
+        .trim_start_matches(is_space)
+        .starts_with('(');
+    (is_called && !name.is_empty()).then_some(name)
+}
+
 impl<'a> Parser<'a> {
-    fn expected(&self, expected: &'static str) -> PathError {
+    pub fn expected(&self, expected: &'static str) -> PathError {
         PathError::Syntax {
             at: self.at,
             expected,
         }
     }
 
-    fn take_while(&mut self, is_wanted: impl Fn(char) -> bool) -> &'a str {
+    pub fn take_while(&mut self, is_wanted: impl Fn(char) -> bool) -> &'a str {
         let rest = &self.text[self.at..];
         let length = rest.len() - rest.trim_start_matches(is_wanted).len();
         self.at += length;
@@ -89,18 +106,18 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips white space, and returns what follows.
-    fn rest(&mut self) -> &'a str {
+    pub fn rest(&mut self) -> &'a str {
         self.take_while(is_space);
         &self.text[self.at..]
     }
 
-    fn skip(&mut self, token: &str) -> bool {
+    pub fn skip(&mut self, token: &str) -> bool {
         let found = self.rest().starts_with(token);
         self.at += if found { token.len() } else { 0 };
         found
     }
 
-    fn expect(&mut self, token: &'static str) -> Result<(), PathError> {
+    pub fn expect(&mut self, token: &'static str) -> Result<(), PathError> {
         if self.skip(token) {
             Ok(())
         } else {
@@ -109,7 +126,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads one or more items between separators.
-    fn list<T>(
+    pub fn list<T>(
         &mut self,
         separator: &str,
         item: fn(&mut Self) -> Result<T, PathError>,
@@ -121,9 +138,28 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    fn segments(&mut self) -> Result<Vec<Segment>, PathError> {
+    /// Reads something one level deeper.
+    pub fn nested<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, PathError>,
+    ) -> Result<T, PathError> {
+        self.levels = self.levels.checked_sub(1).ok_or(PathError::TooDeep)?;
+        let item = read(self)?;
+        self.levels += 1;
+        Ok(item)
+    }
+
+    pub fn segments(&mut self) -> Result<Vec<Segment>, PathError> {
         let mut segments = Vec::new();
         loop {
+            if self
+                .rest()
+                .strip_prefix('.')
+                .and_then(called_name)
+                .is_some()
+            {
+                return Ok(segments);
+            }
             let is_recursive = self.skip("..");
             let has_dot = is_recursive || self.skip(".");
             // The standard allows no white space here, and Redis only spaces.
@@ -190,7 +226,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a string in either kind of quotes. It has the escapes of JSON, but may also hold control characters.
-    fn string(&mut self) -> Result<Option<String>, PathError> {
+    pub fn string(&mut self) -> Result<Option<String>, PathError> {
         let [quote @ (b'"' | b'\''), ref body @ ..] = *self.rest().as_bytes() else {
             return Ok(None);
         };
@@ -215,89 +251,4 @@ impl<'a> Parser<'a> {
         let encoding = utf8(&json).and_then(parse).map_err(|_| invalid)?;
         Ok(packed::read(&encoding).as_str().map(Cow::into_owned))
     }
-
-    /// Reads what follows `@` or `$` in a filter, where the first name needs no dot.
-    fn subquery(&mut self) -> Result<Vec<Segment>, PathError> {
-        let name = Some(self.take_while(is_in_name)).filter(|name| !name.is_empty());
-        let first = name.map(|name| Segment {
-            is_recursive: false,
-            selectors: vec![Selector::Name(name.into())],
-        });
-        Ok(first.into_iter().chain(self.segments()?).collect())
-    }
-
-    fn filter(&mut self) -> Result<Filter, PathError> {
-        self.levels = self.levels.checked_sub(1).ok_or(PathError::TooDeep)?;
-        let filter = join(self.list("||", Self::conjunction)?, Filter::Any);
-        self.levels += 1;
-        Ok(filter)
-    }
-
-    fn conjunction(&mut self) -> Result<Filter, PathError> {
-        Ok(join(self.list("&&", Self::condition)?, Filter::All))
-    }
-
-    fn condition(&mut self) -> Result<Filter, PathError> {
-        const OPERATORS: [(&str, Operator); 7] = [
-            ("==", Operator::Equal),
-            ("!=", Operator::NotEqual),
-            ("=~", Operator::Matches),
-            ("<=", Operator::LessOrEqual),
-            (">=", Operator::GreaterOrEqual),
-            ("<", Operator::Less),
-            (">", Operator::Greater),
-        ];
-        if self.skip("(") {
-            let filter = self.filter()?;
-            return self.expect(")").map(|()| filter);
-        }
-        let left = self.term()?;
-        let Some((_, operator)) = OPERATORS.into_iter().find(|(token, _)| self.skip(token)) else {
-            return Ok(Filter::Exists(left));
-        };
-        let right = self.term()?;
-        match has_mixed_union(&left) || has_mixed_union(&right) {
-            true => Err(self.expected("a union of only names or only indexes")),
-            false => Ok(Filter::Compare(left, operator, right)),
-        }
-    }
-
-    fn term(&mut self) -> Result<Term, PathError> {
-        if self.skip("@") {
-            return self.subquery().map(Term::Current);
-        } else if self.skip("$") {
-            return self.subquery().map(Term::Root);
-        } else if let Some(string) = self.string()? {
-            return Ok(Term::Literal(Document::new(Node::String(Text::flat(
-                string.as_bytes(),
-            )))));
-        }
-        let start = self.at;
-        let word =
-            self.take_while(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '+' | '.'));
-        let Ok(literal) = Document::parse(word.as_bytes()) else {
-            self.at = start;
-            return Err(self
-                .expected("decimal, from_current, from_root, boolean_true, boolean_false, null"));
-        };
-        Ok(Term::Literal(literal))
-    }
-}
-
-/// Returns whether a term has a union of other than only names or only indexes. Neither Redis nor the standard compares one.
-fn has_mixed_union(term: &Term) -> bool {
-    let (Term::Current(segments) | Term::Root(segments)) = term else {
-        return false;
-    };
-    let mut pairs = segments.iter().flat_map(|it| it.selectors.windows(2));
-    pairs.any(|it| {
-        !matches!(
-            it,
-            [Selector::Name(_), Selector::Name(_)] | [Selector::Index(_), Selector::Index(_)]
-        )
-    })
-}
-
-fn join(filters: Vec<Filter>, joined: fn(Vec<Filter>) -> Filter) -> Filter {
-    <[Filter; 1]>::try_from(filters).map_or_else(joined, |[only]| only)
 }

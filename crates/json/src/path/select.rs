@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
-use super::{Path, Segment, Selector};
-use crate::LEVELS_MAX;
+use super::{Filter, Path, Segment, Selector};
 use crate::budget::{Budget, Exhausted};
 use crate::location::{Location, Step};
 use crate::node::{Array, Node};
+use crate::{DOCUMENT_BYTES_MAX, LEVELS_MAX};
 
 /// The deepest recursion. Each filter may start again from the root, so the depth of the document is no bound.
 const DEPTH_MAX: usize = 3 * LEVELS_MAX;
@@ -50,6 +50,9 @@ pub(super) struct Selection<'b, 'a> {
     pub root: Node<'a>,
     pub budget: &'b Budget,
     depth: Cell<usize>,
+    /// The bytes of the operands of the conditions that are being evaluated, and the most that they have been.
+    held: Cell<usize>,
+    reserved: Cell<usize>,
 }
 
 impl Path {
@@ -101,6 +104,8 @@ impl Path {
             root,
             budget,
             depth: Cell::new(0),
+            held: Cell::new(0),
+            reserved: Cell::new(0),
         };
         let (mut count, mut most) = (0, MATCHES_MAX);
         selection.walk(root, &Trail(None), &self.segments, &mut |node, trail| {
@@ -125,6 +130,26 @@ impl<'a> Selection<'_, 'a> {
         let result = work();
         self.depth.update(|depth| depth - 1);
         result
+    }
+
+    /// Pays for the memory of an operand, which lasts until its condition is decided.
+    pub fn hold(&self, bytes: usize) -> Result<(), Exhausted> {
+        self.budget.spend_bytes(bytes)?;
+        let (held, reserved) = (self.held.get() + bytes, self.reserved.get());
+        if held > DOCUMENT_BYTES_MAX {
+            return Err(Exhausted);
+        }
+        self.held.set(held);
+        self.reserved.set(reserved.max(held));
+        self.budget.reserve(held.saturating_sub(reserved))
+    }
+
+    /// Decides a condition, after which its operands are gone.
+    pub fn holds(&self, filter: &Filter, current: Node<'a>) -> Result<bool, Exhausted> {
+        let held = self.held.get();
+        let outcome = self.nested(|| self.decide(filter, current));
+        self.held.set(held);
+        outcome
     }
 
     /// Reports the matches of some segments, depth first.
