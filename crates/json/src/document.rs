@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::parse::{SyntaxError, parse, utf8};
 use crate::tree::{ARC_BYTES, Owned};
 use crate::validate::take_value;
-use crate::{LEVELS_MAX, cbor, packed};
+use crate::{LEVELS_MAX, cbor, oldest, packed};
 
 /// A JSON document. A clone takes constant time and shares the memory.
 #[derive(Clone)]
@@ -131,7 +131,10 @@ impl DataType for JsonType {
 
     fn read_rdb(&self, version: u16, fields: &[RdbField<'_>]) -> Result<Arc<dyn Value>, Malformed> {
         match (version, fields) {
-            (3, [RdbField::Text(text)]) => {
+            (0, _) => self.decode(&oldest::read(fields)?),
+            // Version 2 may go on with the name and the path of an index, which Redis ignores too.
+            (2, [RdbField::Text(text), RdbField::Unsigned(_), ..])
+            | (3, [RdbField::Text(text)]) => {
                 Ok(Arc::new(Document::parse(text).map_err(|_| Malformed)?))
             }
             (4, [RdbField::Text(bytes)]) => self.decode(&cbor::read(bytes)?),

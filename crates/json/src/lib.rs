@@ -13,6 +13,7 @@ mod edit;
 mod location;
 mod node;
 mod number;
+mod oldest;
 mod packed;
 mod parse;
 mod path;

@@ -117,7 +117,7 @@ fn bad_files_and_targets_are_refused_before_anything_is_written() {
             &["at byte", "key \"compressible\"", "is truncated", "BGSAVE"],
         ),
         (changed(value, b'!'), &["at byte", "checksum"]),
-        (changed(7, b'9'), &["RDB version 90 is newer"]),
+        (changed(7, b'9'), &["checksum"]),
         (
             unchecked(&changed(found(b"zwei").expect("the field") - 1, 0xbf)),
             &["key \"hash\"", "damaged"],

@@ -100,7 +100,10 @@ fn templates_that_do_not_fit_their_hashes_are_damage() {
             "{records:x?}"
         );
     }
-    assert_eq!(read(&file("REDIS0016", &[]), 1), Err(Problem::Version(16)));
+    assert_eq!(
+        read(&file("REDIS0016", cases[0]), 1),
+        Err(Problem::Version(16))
+    );
 }
 
 proptest! {
@@ -166,6 +169,24 @@ fn moves_of_several_elements_are_replayed_and_replicated() {
     source.attach(&mut client);
     source.send(&commands);
     check(&mut client);
+}
+
+#[test]
+fn json_commands_with_the_filters_of_redis_8_10_are_replayed_and_replicated() {
+    let commands = encode(&[
+        r#"JSON.SET cart $ [{"sku":"a","count":0},{"sku":"bb","count":2},{"sku":"c","count":3}]"#,
+        "JSON.DEL cart $[?!(@.count>0)]",
+        "JSON.NUMINCRBY cart $[?length(@.sku)*2==4].count 10",
+        "JSON.NUMINCRBY cart $[?@['sku']nin['bb']].count 100",
+    ]);
+    let (server, mut client) = server();
+    import(&server, &commands, "").unwrap();
+    assert_eq!(run(&mut client, &["JSON.GET cart $..count"]), "[12,103]");
+    client.expect_ok("FLUSHALL");
+    let source = Source::start(&file("REDIS0015", &[]));
+    source.attach(&mut client);
+    source.send(&commands);
+    assert_eq!(run(&mut client, &["JSON.GET cart $..count"]), "[12,103]");
 }
 
 #[test]

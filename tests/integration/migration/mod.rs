@@ -1,8 +1,10 @@
-//! Migration from and to servers that no package provides: Redis 8.10, Valkey 9.2, and both with search modules.
+//! Migration from and to servers that no package provides: later ones, and those with old modules or search modules.
 
 mod definitions;
 mod formats;
 mod large_values;
+mod later_files;
+mod module_encodings;
 mod outbound;
 mod source;
 mod valkey_json;
@@ -45,6 +47,32 @@ fn encode(lines: &[&str]) -> Vec<u8> {
 /// Returns an RDB file without a checksum.
 fn file(header: &str, records: &[&[u8]]) -> Vec<u8> {
     [header.as_bytes(), &records.concat(), b"\xff", &[0; 8]].concat()
+}
+
+/// Gives such a file its checksum.
+fn signed(mut file: Vec<u8>) -> Vec<u8> {
+    // CRC-64/REDIS, bit by bit.
+    let step = |crc: u64, _| crc >> 1 ^ ((crc & 1) * 0x95ac_9329_ac4b_c9b5);
+    file.truncate(file.len() - 8);
+    let crc = (file.iter()).fold(0, |crc, byte| (0..8).fold(crc ^ u64::from(*byte), step));
+    [&file[..], &crc.to_le_bytes()].concat()
+}
+
+/// Returns the ID of a module's type in a version of its encoding, as an RDB file has it.
+fn module_id(name: &str, version: u64) -> Vec<u8> {
+    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let id = (name.chars()).fold(0, |id, it| id << 6 | letters.find(it).unwrap() as u64);
+    [&[0x81][..], &(id << 10 | version).to_be_bytes()].concat()
+}
+
+/// Starts a server that imports a `dump.rdb` with these contents. Its folder has to outlive it.
+fn first_start(bytes: &[u8], skip: &str) -> Result<(Server, tempfile::TempDir), String> {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("dump.rdb"), bytes).expect("a file");
+    let options = Options::new(Program::Subject)
+        .flag("partitions", "16")
+        .flag("import-skip", skip);
+    Ok((Server::try_start(options.dir(folder.path()))?, folder))
 }
 
 /// Runs `coterie-ctl` in a folder. Returns all its output, as an error if it fails.

@@ -40,10 +40,7 @@ pub fn read(
     let mut file = File::open(path).map_err(ImportError::at(path))?;
     let sought = file.seek(SeekFrom::Start(offset));
     sought.map_err(ImportError::at(path))?;
-    let limits = Limits {
-        bulk_bytes: BYTES_MAX,
-        ..Limits::default()
-    };
+    let limits = limits();
     let (mut scanner, mut framing) = (Scanner::new(), Framing::default());
     let (mut bytes, mut used) = (Vec::new(), 0);
     loop {
@@ -77,6 +74,21 @@ pub fn read(
         }
         (used, offset) = (used + length, offset + length as u64);
     }
+}
+
+fn limits() -> Limits {
+    Limits {
+        bulk_bytes: BYTES_MAX,
+        ..Limits::default()
+    }
+}
+
+/// Reads a command from within an RDB file; `None` if it is empty or exceeds a limit.
+pub fn inline(resp: &[u8]) -> Option<OwnedRequest> {
+    let mut scanner = Scanner::new();
+    scanner.scan(resp, &limits()).ok()??;
+    let request = Some(scanner.request(resp)).filter(|it| !it.is_empty())?;
+    Some(normalize(request).unwrap_or_else(|| request.into()))
 }
 
 impl Framing {

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use crate::rdb::file::{FileError, Problem};
 
+pub(super) const CANNOT_BE_SKIPPED: &str = "It can't be skipped, since its end is unknown. Remove it at the source, or \
+                                            try a later version of Coterie";
+
 /// Why Redis' files can't be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
@@ -16,7 +19,7 @@ pub enum ImportError {
         /// Error of the operating system.
         source: io::Error,
     },
-    /// An RDB file is damaged or too new.
+    /// An RDB file is damaged, or has a record that is not supported.
     #[error("{} {error}. {}", path.display(), advice_on(error.problem))]
     Snapshot {
         /// The file.
@@ -91,7 +94,10 @@ impl ImportError {
 
 fn advice_on(problem: Problem) -> &'static str {
     match problem {
-        Problem::Version(_) => "A later version of Coterie may read it",
+        Problem::Version(_) | Problem::UnknownType(_) => CANNOT_BE_SKIPPED,
+        Problem::TooLarge => {
+            "Split or delete such a value at the source. If it has none, take another copy of the file"
+        }
         Problem::NotRdb => "Unpack it if it is compressed",
         _ => "Take another copy of the file, or let the server write it again with BGSAVE",
     }

@@ -114,13 +114,57 @@ impl Load<'_> {
             shares.extend(others.into_iter().map(joined));
             shares
         });
-        for share in shares {
-            let (report, libraries, is_of_valkey) = share?;
-            self.replay.is_of_valkey |= is_of_valkey;
-            self.report.add(report);
-            libraries.iter().for_each(|code| self.library(code));
+        match shares.into_iter().collect::<Result<Vec<_>, _>>() {
+            Ok(shares) => shares.into_iter().for_each(|share| self.add(share)),
+            Err(Halt::Failed(error)) => return Err(error),
+            Err(Halt::Command) => self.snapshot_in_order(&snapshot, path)?,
         }
         Ok(snapshot.offset())
+    }
+
+    fn add(&mut self, share: Share) {
+        self.replay.is_of_valkey |= share.is_of_valkey;
+        self.report.add(share.report);
+        share.libraries.iter().for_each(|code| self.library(code));
+    }
+
+    /// Loads an RDB file that has commands among its keys. It begins again, since those may extend keys that have been
+    /// dropped as expired. No key behind the first command has been stored yet.
+    fn snapshot_in_order(&mut self, snapshot: &Snapshot, path: &Path) -> Result<(), ImportError> {
+        snapshot.rewind()?;
+        self.replay.is_of_valkey = true;
+        let mut loader = KeyLoader::new(self.node, LONG_AGO_MS);
+        snapshot.read_with(
+            |_| false,
+            |items| {
+                for run in
+                    items.chunk_by(|one, next| one.command().is_none() && next.command().is_none())
+                {
+                    let Some((database, resp)) = run[0].command() else {
+                        let mut share = Share::default();
+                        share.store(run, &mut loader, snapshot)?;
+                        self.add(share);
+                        continue;
+                    };
+                    let request =
+                        append_only::inline(resp).ok_or_else(|| ImportError::NoCommand {
+                            path: path.to_owned(),
+                            offset: snapshot.offset(),
+                        })?;
+                    // The file is loaded only if it is whole, so its transactions need no framing.
+                    let is = |name: &[u8]| request.request().name().eq_ignore_ascii_case(name);
+                    if !is(b"multi") && !is(b"exec") {
+                        self.replay(database, request.request(), &|| {
+                            format!("among the keys of {}", path.display())
+                        })?;
+                    }
+                }
+                if let Some(Item::Key(key)) = items.last() {
+                    (self.progress)(self.done_bytes + snapshot.progress(key.offset));
+                }
+                free_disk_space(self.node)
+            },
+        )
     }
 
     fn library(&mut self, code: &[u8]) {
@@ -149,6 +193,28 @@ impl Load<'_> {
         }
     }
 
+    /// Replays a command, or notes that it is left out.
+    fn replay(
+        &mut self,
+        database: u64,
+        request: Request<'_>,
+        place: &dyn Fn() -> String,
+    ) -> Result<(), ImportError> {
+        let database = database_of(self.node, database)?;
+        self.report.commands += 1;
+        if let Err(error) = self.command(database, request) {
+            // A full disk is no property of the command, and must not be skipped.
+            if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
+                return Err(ImportError::storage(error));
+            }
+            let name = shown(request.name()).to_uppercase();
+            let error = shown(error.split(", with args").next().unwrap_or("").as_bytes());
+            let example = || format!("{} ({error})", place());
+            (self.report).leave_out(format!("commands {name}"), 1, example);
+        }
+        Ok(())
+    }
+
     fn commands(
         &mut self,
         path: &Path,
@@ -158,18 +224,10 @@ impl Load<'_> {
     ) -> Result<(), ImportError> {
         let mut told = 0;
         let cut = append_only::read(path, from, |logged| {
-            let (database, offset) = (database_of(self.node, logged.database)?, logged.offset);
-            self.report.commands += 1;
-            if let Err(error) = self.command(database, logged.request) {
-                // A full disk is no property of the command, and must not be skipped.
-                if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
-                    return Err(ImportError::storage(error));
-                }
-                let name = shown(logged.request.name()).to_uppercase();
-                let error = shown(error.split(", with args").next().unwrap_or("").as_bytes());
-                let example = || format!("at byte {offset} of {} ({error})", path.display());
-                (self.report).leave_out(format!("commands {name}"), 1, example);
-            }
+            let offset = logged.offset;
+            self.replay(logged.database, logged.request, &|| {
+                format!("at byte {offset} of {}", path.display())
+            })?;
             if offset >= told + (1 << 20) {
                 told = offset;
                 free_disk_space(self.node)?;
@@ -212,40 +270,78 @@ pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Stores the keys of the batches that this thread gets. Returns what else they have, their libraries, and whether they
-/// name Valkey as their writer.
+/// What some items have besides their keys.
+#[derive(Default)]
+struct Share {
+    report: Report,
+    libraries: Vec<Vec<u8>>,
+    /// Whether they name Valkey as their writer.
+    is_of_valkey: bool,
+}
+
+impl Share {
+    /// Stores the keys among some items, and notes the rest.
+    fn store(
+        &mut self,
+        items: &[Item<'_>],
+        loader: &mut KeyLoader<'_>,
+        snapshot: &Snapshot,
+    ) -> Result<(), ImportError> {
+        let failed = |error| match error {
+            NotLoaded::Damaged(error) => snapshot.damaged(error),
+            NotLoaded::Databases { used, configured } => {
+                ImportError::Databases { used, configured }
+            }
+            other => ImportError::storage(other),
+        };
+        let keys = loader.sort(items).map_err(failed)?;
+        let stored = keys.groups().try_for_each(|group| loader.put_all(group));
+        stored.map_err(failed)?;
+        self.report.expired += std::mem::take(&mut loader.expired);
+        (loader.foreign.drain(..)).for_each(|item| self.report.note(&item));
+        for item in items {
+            match item {
+                Item::Library(code) => self.libraries.push(code.to_vec()),
+                Item::Aux { name, .. } => self.is_of_valkey |= **name == *b"valkey-ver",
+                other => self.report.note(other),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The reason why the threads that share a file have stopped before its end.
+enum Halt {
+    Failed(ImportError),
+    /// The file has a command, so the order of its records matters.
+    Command,
+}
+
+impl From<ImportError> for Halt {
+    fn from(error: ImportError) -> Self {
+        Halt::Failed(error)
+    }
+}
+
+/// Stores the keys of the batches that this thread gets.
 fn store_share(
     node: &Node,
     snapshot: &Snapshot,
     now_ms: u64,
     progress: Progress<'_>,
-) -> Result<(Report, Vec<Vec<u8>>, bool), ImportError> {
-    let mut loader = KeyLoader::new(node, now_ms);
-    let (mut report, mut libraries, mut is_of_valkey) = (Report::default(), Vec::new(), false);
-    let failed = |error| match error {
-        NotLoaded::Damaged(error) => snapshot.damaged(error),
-        NotLoaded::Databases { used, configured } => ImportError::Databases { used, configured },
-        other => ImportError::storage(other),
-    };
+) -> Result<Share, Halt> {
+    let (mut loader, mut share) = (KeyLoader::new(node, now_ms), Share::default());
     snapshot.read(|items| {
-        let keys = loader.sort(items).map_err(failed)?;
-        let stored = keys.groups().try_for_each(|group| loader.put_all(group));
-        stored.map_err(failed)?;
-        for item in items {
-            match item {
-                Item::Key(_) => {}
-                Item::Library(code) => libraries.push(code.to_vec()),
-                Item::Aux { name, .. } => is_of_valkey |= **name == *b"valkey-ver",
-                other => report.note(other),
-            }
+        if items.iter().any(|item| item.command().is_some()) {
+            return Err(Halt::Command);
         }
+        share.store(items, &mut loader, snapshot)?;
         if let Some(Item::Key(key)) = items.last() {
-            progress(key.offset);
+            progress(snapshot.progress(key.offset));
         }
-        free_disk_space(node)
+        Ok(free_disk_space(node)?)
     })?;
-    report.expired = loader.expired;
-    Ok((report, libraries, is_of_valkey))
+    Ok(share)
 }
 
 fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {

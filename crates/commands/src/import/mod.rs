@@ -3,6 +3,7 @@
 mod append_only;
 mod error;
 mod first_start;
+mod input;
 mod load;
 mod replay;
 mod report;
@@ -11,6 +12,8 @@ mod source;
 
 use std::path::Path;
 use std::sync::Arc;
+
+use coterie_base::cluster_version::ClusterVersion;
 
 use crate::clock::Clock;
 use crate::commands::known_commands;
@@ -60,6 +63,8 @@ pub fn load_aside_within(
     let options = EngineOptions::of(&config).expect("the default number of partitions");
     let (engine, _) = Engine::open_tiered(options, None, TierOptions::of(&config))
         .map_err(ImportError::storage)?;
+    // No earlier program reads this directory, and the target checks for itself what it may store.
+    (engine.raise_cluster_version(ClusterVersion::NEWEST)).map_err(ImportError::storage)?;
     let node = Node::new(engine, config, Clock::System, known_commands());
     tiering::start(&node, true).map_err(ImportError::storage)?;
     let report = load::load(&node, source, accepted, progress);

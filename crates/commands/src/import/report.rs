@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::rdb::file::Item;
-use crate::redis_replication::definitions::{DICTIONARIES, is_of_search};
+use crate::redis_replication::definitions::is_of_search;
+use crate::redis_replication::losses;
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;
@@ -27,21 +28,20 @@ pub struct Report {
 }
 
 impl Report {
-    /// Notes an item if it belongs to a module.
+    /// Notes what can't be taken over of an item.
     pub fn note(&mut self, item: &Item<'_>) {
-        match item {
-            Item::Foreign {
-                database,
-                name,
-                kind,
-            } => {
-                let example = || format!("\"{}\" in database {database}", shown(name));
-                self.leave_out(format!("keys of type {kind}"), 1, example);
-            }
-            Item::ModuleData(name) if self.modules.len() < KINDS_MAX => {
-                self.modules.insert(name.clone());
-            }
-            _ => {}
+        if let Item::Foreign {
+            database,
+            name,
+            kind,
+        } = item
+        {
+            let example = || format!("\"{}\" in database {database}", shown(name));
+            self.leave_out(format!("keys of type {kind}"), 1, example);
+        } else if let Some(name) = losses::name_in(item)
+            && self.modules.len() < KINDS_MAX
+        {
+            self.modules.insert(name.to_owned());
         }
     }
 
@@ -79,14 +79,14 @@ impl Report {
         if !self.left_out.is_empty() {
             warnings.push(format!("Skipped:\n{}", self.unsupported()));
         }
-        if self.modules.contains(DICTIONARIES) {
-            warnings.push(format!(
-                "Spelling dictionaries ({DICTIONARIES}) can't be read from files. Repeat FT.DICTADD for any, or copy them \
-                 from a running server with coterie-ctl import --indexes-from and --dictionary."
-            ));
-        }
         let modules = self.modules.iter().map(String::as_str);
-        let modules = modules.filter(|it| *it != DICTIONARIES);
+        warnings.extend(
+            modules
+                .clone()
+                .filter_map(losses::explanation)
+                .map(String::from),
+        );
+        let modules = modules.filter(|it| losses::explanation(it).is_none());
         let (search, others): (Vec<_>, Vec<_>) = modules.partition(|it| is_of_search(it));
         if !search.is_empty() {
             warnings.push(format!(

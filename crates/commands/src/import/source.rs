@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use coterie_protocol::{Limits, Scanner};
 
 use super::ImportError;
+use super::input::ENVELOPE;
 use crate::rdb::file::has_signature;
 
 /// The data of one server.
@@ -67,7 +68,8 @@ pub fn begins_with_snapshot(path: &Path) -> Result<bool, ImportError> {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(8).read_to_end(&mut start));
     read.map_err(ImportError::at(path))?;
-    Ok(has_signature(&start) || path.extension().is_some_and(|it| it == "rdb"))
+    let is_marked = has_signature(&start) || start.starts_with(ENVELOPE);
+    Ok(is_marked || path.extension().is_some_and(|it| it == "rdb"))
 }
 
 fn is_manifest(path: &Path) -> bool {
@@ -109,6 +111,16 @@ fn listed_in(manifest: &Path) -> Result<Vec<PathBuf>, ImportError> {
             Some((path, b'i')) => incremental.push(path),
             // A file of the history waits to be deleted.
             Some((_, b'h')) => {}
+            Some((_, kind)) if kind != b'b' => {
+                return Err(ImportError::Manifest {
+                    path: manifest.to_owned(),
+                    problem: format!(
+                        "the type '{}' in line {} is not supported",
+                        kind.escape_ascii(),
+                        index + 1
+                    ),
+                });
+            }
             _ => return Err(wrong(format!("line {} is damaged", index + 1))),
         }
     }

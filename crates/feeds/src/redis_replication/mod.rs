@@ -5,6 +5,7 @@
 pub mod definitions;
 pub mod inbound;
 pub mod list_move;
+pub mod losses;
 mod normalize;
 pub mod outbound;
 mod repeated_add;

@@ -6,7 +6,11 @@ use coterie_base::compaction::Aggregator;
 use coterie_types::chunks::Chunks;
 use coterie_types::{Malformed, RdbField};
 
-use super::{NO_BUCKET, OLDEST_VERSION, VERSION, VERSION_WITH_IGNORE, VERSION_WITH_NAN};
+use super::{
+    NO_BUCKET, OLDEST_VERSION, VERSION, VERSION_WITH_ALIGNMENT, VERSION_WITH_CHUNKS,
+    VERSION_WITH_IGNORE, VERSION_WITH_NAN, VERSION_WITH_OPTIONS, VERSION_WITH_OVERFLOW,
+    VERSION_WITH_POLICY,
+};
 use crate::accumulator::{Accumulator, State};
 use crate::chunk::{Samples, unordered_samples};
 use crate::options::{CHUNK_SIZES, Encoding, Policy, Tolerance};
@@ -16,6 +20,8 @@ use crate::{Series, rows};
 
 /// A sample that is out of order takes far more memory while it is sorted in than its two bits in a dump.
 const STRAYS_MAX: usize = 1 << 16;
+/// The size of a sample in an uncompressed chunk.
+const SAMPLE_BYTES: u32 = 16;
 
 type Read<T> = Result<T, Malformed>;
 
@@ -29,7 +35,7 @@ struct Fields<'a> {
 }
 
 pub fn read(version: u16, fields: &[RdbField<'_>]) -> Read<Series> {
-    require((OLDEST_VERSION..=VERSION).contains(&version))?;
+    require(version <= VERSION)?;
     let (mut fields, mut series) = (
         Fields {
             rest: fields.iter(),
@@ -37,30 +43,7 @@ pub fn read(version: u16, fields: &[RdbField<'_>]) -> Read<Series> {
         },
         Series::default(),
     );
-    let options = &mut series.options;
-    let _key = fields.text()?;
-    options.retention = fields.time()?;
-    // Old versions took any size.
-    options.chunk_size = fields
-        .number::<u32>()?
-        .clamp(*CHUNK_SIZES.start(), *CHUNK_SIZES.end())
-        .next_multiple_of(8);
-    if fields.number::<u8>()? & Encoding::Uncompressed as u8 != 0 {
-        options.encoding = Encoding::Uncompressed;
-    }
-    let (_last, _count) = (fields.sample()?, fields.number::<u64>()?);
-    options.policy = Policy::numbered(fields.number()?)?;
-    series.source = fields
-        .flag()?
-        .then(|| fields.text().map(Key::from))
-        .transpose()?;
-    if version >= VERSION_WITH_IGNORE {
-        options.tolerance = Tolerance {
-            time: fields.time()?,
-            value: fields.double()?,
-        };
-        require(options.tolerance.value >= 0.0)?;
-    }
+    fields.head(&mut series)?;
     series.labels = fields.list(|it| Ok((it.text()?, it.text()?)))?;
     series.rules = fields.list(Fields::rule)?;
     series.rules.shrink_to_fit();
@@ -72,7 +55,10 @@ pub fn read(version: u16, fields: &[RdbField<'_>]) -> Read<Series> {
         series,
         strays: BTreeMap::new(),
     };
-    fields.list::<(), ()>(|it| it.chunk(&mut loading))?;
+    fields.list::<(), ()>(|it| match version {
+        VERSION_WITH_CHUNKS.. => it.chunk(&mut loading),
+        _ => loading.extend(1, [it.sample()?].into_iter()).map(drop),
+    })?;
     require(fields.rest.next().is_none()).map(|()| loading.finish())
 }
 
@@ -128,8 +114,50 @@ impl<'a> Fields<'a> {
         (0..self.number::<u64>()?).map(|_| item(self)).collect()
     }
 
+    /// Reads a field that earlier versions lack.
+    fn since<T>(&mut self, version: u16, field: fn(&mut Self) -> Read<T>) -> Read<Option<T>> {
+        (self.version >= version).then(|| field(self)).transpose()
+    }
+
+    /// Reads all that precedes the labels.
+    fn head(&mut self, series: &mut Series) -> Read<()> {
+        let (options, has_chunks) = (&mut series.options, self.version >= VERSION_WITH_CHUNKS);
+        let _key = self.text()?;
+        options.retention = self.time()?;
+        // Old versions took any size.
+        options.chunk_size = (self.number::<u32>()?)
+            .saturating_mul(if has_chunks { 1 } else { SAMPLE_BYTES })
+            .clamp(*CHUNK_SIZES.start(), *CHUNK_SIZES.end())
+            .next_multiple_of(8);
+        let flags = self.since(VERSION_WITH_OPTIONS, Self::number::<u8>)?;
+        if flags.is_none_or(|it| it & Encoding::Uncompressed as u8 != 0) {
+            options.encoding = Encoding::Uncompressed;
+        }
+        if !has_chunks {
+            return Ok(());
+        }
+        let (_last, _count) = (self.sample()?, self.number::<u64>()?);
+        if let Some(number) = self.since(VERSION_WITH_POLICY, Self::number)? {
+            options.policy = Policy::numbered(number)?;
+        }
+        series.source = self
+            .flag()?
+            .then(|| self.text().map(Key::from))
+            .transpose()?;
+        if self.version >= VERSION_WITH_IGNORE {
+            options.tolerance = Tolerance {
+                time: self.time()?,
+                value: self.double()?,
+            };
+            require(options.tolerance.value >= 0.0)?;
+        }
+        Ok(())
+    }
+
     fn rule(&mut self) -> Read<Rule> {
-        let (destination, grid) = (self.text()?, Grid::checked(self.time()?, self.time()?)?);
+        let (destination, duration) = (self.text()?, self.time()?);
+        let alignment = self.since(VERSION_WITH_ALIGNMENT, Self::time)?;
+        let grid = Grid::checked(duration, alignment.unwrap_or(0))?;
         let aggregator = Aggregator::numbered(self.number()?).ok_or(Malformed)?;
         let start = self.number()?;
         let has_samples = self.version < VERSION_WITH_NAN || self.flag()?;
@@ -146,13 +174,22 @@ impl<'a> Fields<'a> {
         // The count is saved only where its size matters.
         let (mut state, mut count) = (Accumulator::new(aggregator).state, has_samples.into());
         match &mut state {
-            State::Count => count = self.double()? as u64,
-            State::Sum(value) | State::Last(value) => *value = self.double()?,
+            State::Count => count = self.single_value()? as u64,
+            State::Sum(value) | State::Last(value) => *value = self.single_value()?,
             State::Average { sum, is_divided } => {
-                (*sum, count, *is_divided) = (self.double()?, self.double()? as u64, self.flag()?)
+                (*sum, count) = (self.double()?, self.double()? as u64);
+                *is_divided = self.since(VERSION_WITH_OVERFLOW, Self::flag)? == Some(true);
             }
-            State::First(value) => (*value, count) = (self.double()?, (!self.flag()?).into()),
-            State::Extremes { min, max } => (*max, *min) = (self.double()?, self.double()?),
+            State::First(value) => {
+                *value = self.double()?;
+                count = (self.since(VERSION_WITH_POLICY, Self::flag)? != Some(true)).into();
+            }
+            State::Extremes { min, max } => {
+                (*max, *min) = (self.double()?, self.double()?);
+                if self.version < VERSION_WITH_ALIGNMENT {
+                    let _is_empty = self.text()?;
+                }
+            }
             State::Moments { sum, squares } => {
                 (*sum, *squares, count) = (self.double()?, self.double()?, self.number()?)
             }
@@ -179,6 +216,15 @@ impl<'a> Fields<'a> {
             count,
             state,
         })
+    }
+
+    /// Reads a count, a sum or a last value. Some versions add whether the bucket is empty, which its start tells too.
+    fn single_value(&mut self) -> Read<f64> {
+        let value = self.double()?;
+        if (VERSION_WITH_POLICY..OLDEST_VERSION).contains(&self.version) {
+            let _is_empty = self.flag()?;
+        }
+        Ok(value)
     }
 
     fn chunk(&mut self, loading: &mut Loading) -> Read<()> {

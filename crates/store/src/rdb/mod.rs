@@ -94,6 +94,11 @@ mod kinds {
     pub const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
     pub const HASH_TEMPLATE: u8 = 31;
     pub const HASH_TEMPLATE_ID: u8 = 32;
+    /// Types of Redis 8.12, which are only passed over.
+    pub const BITMAP: u8 = 33;
+    pub const SET_LISTPACK_UNTIL: u8 = 34;
+    pub const SET_UNTIL: u8 = 35;
+    pub const GCRA: u8 = 36;
     /// Hashes with expiring fields in Valkey.
     pub const VALKEY_HASH_UNTIL: u8 = 22;
     /// Values of modules, and metadata of a key that modules put before its value.

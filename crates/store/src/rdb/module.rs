@@ -70,7 +70,7 @@ fn id_in(payload: &[u8]) -> Option<u64> {
         .ok()
 }
 
-fn version_of(id: u64) -> u16 {
+pub(super) fn version_of(id: u64) -> u16 {
     (id % (1 << VERSION_BITS)) as u16
 }
 

@@ -201,7 +201,7 @@ fn an_unfit_copy_stops_with_its_place() {
     for (file, words) in [
         (&checksum[..], "checksum"),
         (&FILE[..18], "at byte 16"),
-        (b"REDIS0099", "version 99"),
+        (b"REDIS0099\x63", "type or opcode 99 is not supported"),
         (module, "\"doc\" of database 0 has the type bloomfltr"),
     ] {
         let _link = MadeUp::followed_by(&mut to).copy(file.len(), file);

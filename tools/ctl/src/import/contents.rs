@@ -1,7 +1,7 @@
 //! The checked contents of Redis' files. An RDB file is read a second time for its keys; commands are replayed in this
 //! process, since they may span slots and must find keys that have expired since.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -36,6 +36,10 @@ pub struct Contents {
     pub search: SearchMetadata,
     /// Numbers of keys by the Unix second in which they expire, as a whole or with their last field.
     ends: BTreeMap<u64, u64>,
+    /// The offsets of the keys whose values are of unknown variants.
+    skipped: BTreeSet<u64>,
+    /// Whether the RDB file has commands among its keys.
+    has_commands: bool,
     pub report: Report,
 }
 
@@ -84,7 +88,7 @@ impl Contents {
             && begins_with_snapshot(path)?
         {
             let (contents, length) = Contents::check(path, *bytes, reading)?;
-            if length >= *bytes {
+            if length >= *bytes && !contents.has_commands {
                 let report = &contents.report;
                 if !reading.accepted.unsupported && !report.left_out.is_empty() {
                     return Err(ImportError::Unsupported(report.unsupported()).into());
@@ -99,7 +103,7 @@ impl Contents {
     fn check(path: &Path, bytes: u64, reading: &Reading) -> Result<(Contents, u64), Failure> {
         let snapshot = Arc::new(Snapshot::open_in_parts(path, reading.is_in_parts)?);
         let mut contents = Contents::of(Keys::File(snapshot.clone(), bytes));
-        let shares = side_by_side("MiB checked", bytes, |show| {
+        let shares = side_by_side("MiB checked", &snapshot, bytes, |show| {
             let mut share = Contents::of(Keys::File(snapshot.clone(), bytes));
             snapshot.read(|items| {
                 (items.iter())
@@ -112,6 +116,8 @@ impl Contents {
         for share in shares {
             contents.libraries.extend(share.libraries);
             contents.report.add(share.report);
+            contents.skipped.extend(share.skipped);
+            contents.has_commands |= share.has_commands;
             for (second, count) in share.ends {
                 *contents.ends.entry(second).or_default() += count;
             }
@@ -129,8 +135,16 @@ impl Contents {
             // The reader has checked the whole value.
             Item::Key(key) if key.is_module_part() => {}
             Item::Key(key) => {
-                let value = key.string().is_none().then(|| key.any_value()).transpose();
-                let value = value.map_err(|error| snapshot.damaged(error))?;
+                let value = match key.string().is_none().then(|| key.any_value()).transpose() {
+                    Ok(value) => value,
+                    Err(error) => {
+                        let foreign = key.as_foreign(error).map_err(|it| snapshot.damaged(it))?;
+                        self.report.note(&foreign);
+                        self.skipped.insert(key.offset);
+                        return Ok(());
+                    }
+                };
+                self.report.note(item);
                 refuse_mark(database_of(key, configured)?, &key.name)?;
                 if key.elements_before() == 0 {
                     self.count(
@@ -140,6 +154,7 @@ impl Contents {
                 }
             }
             Item::Library(code) => self.libraries.push(code.to_vec()),
+            other if other.command().is_some() => self.has_commands = true,
             other => self.report.note(other),
         }
         Ok(())
@@ -179,6 +194,8 @@ impl Contents {
             libraries: Vec::new(),
             search: SearchMetadata::default(),
             ends: BTreeMap::new(),
+            skipped: BTreeSet::new(),
+            has_commands: false,
             report: Report::default(),
         }
     }
@@ -194,6 +211,14 @@ impl Contents {
         later.map(|(_, count)| count).sum()
     }
 
+    /// Returns the keys among some items that are to be written.
+    fn keys_in<'i>(&self, items: &'i [Item<'i>]) -> impl Iterator<Item = &'i Key<'i>> {
+        items.iter().filter_map(|item| match item {
+            Item::Key(key) if !self.skipped.contains(&key.offset) => Some(key),
+            _ => None,
+        })
+    }
+
     /// Sends an RDB file in pieces, if the target takes them. Returns that server.
     pub fn write_in_pieces(&self, target: &Target) -> Result<Option<Server>, Failure> {
         let Keys::File(snapshot, bytes) = &self.keys else {
@@ -203,10 +228,10 @@ impl Contents {
             return Ok(None);
         };
         snapshot.rewind()?;
-        side_by_side("MiB written", *bytes, |show| {
+        side_by_side("MiB written", snapshot, *bytes, |show| {
             let mut server = Server::connect(target)?;
             snapshot.read(|items| {
-                server.send(items)?;
+                server.send(self.keys_in(items))?;
                 show(items);
                 Ok(())
             })
@@ -222,22 +247,17 @@ impl Contents {
                 let configured = destination.databases();
                 snapshot.rewind()?;
                 snapshot.read(|items| {
-                    for item in items {
-                        if let Item::Key(key) = item {
-                            let database = database_of(key, configured)?;
-                            match key.elements_before() as usize {
-                                0 => destination.add(database, Dumped::of_file(key))?,
-                                index => destination.append(
-                                    database,
-                                    &key.name,
-                                    index,
-                                    &key.payload(),
-                                )?,
+                    for key in self.keys_in(items) {
+                        let database = database_of(key, configured)?;
+                        match key.elements_before() as usize {
+                            0 => destination.add(database, Dumped::of_file(key))?,
+                            index => {
+                                destination.append(database, &key.name, index, &key.payload())?
                             }
                         }
                     }
                     if let Some(Item::Key(key)) = items.last() {
-                        progress.show(key.offset);
+                        progress.show(snapshot.progress(key.offset));
                     }
                     Ok(())
                 })
@@ -262,6 +282,7 @@ impl Contents {
 /// Has several threads share the work on a file of this size. Each tells which items it has done.
 fn side_by_side<T: Send>(
     unit: &'static str,
+    snapshot: &Snapshot,
     bytes: u64,
     work: impl Fn(&mut dyn FnMut(&[Item<'_>])) -> Result<T, Failure> + Sync,
 ) -> Result<Vec<T>, Failure> {
@@ -273,7 +294,7 @@ fn side_by_side<T: Send>(
         let others = Vec::from_iter(others);
         let own = work(&mut |items| {
             if let Some(Item::Key(key)) = items.last() {
-                progress.show(key.offset);
+                progress.show(snapshot.progress(key.offset));
             }
         });
         let others = others.into_iter().map(|thread| thread.join());

@@ -1,7 +1,7 @@
 //! Sends an RDB file to a single server in pieces, which is several times faster than a `RESTORE` for each key.
 
 use coterie_protocol::PartitionId;
-use coterie_store::rdb::file::{Item, Key, Piece};
+use coterie_store::rdb::file::{Key, Piece};
 
 use crate::backup::BackupError;
 use crate::backup::leaders::Leaders;
@@ -20,24 +20,25 @@ impl Server {
     /// Returns `None` if the target is a cluster or too old for pieces, or the user has restrictions.
     pub fn find(target: &Target) -> Result<Option<Server>, BackupError> {
         let mut server = Server::connect(target)?;
-        match server.send(&[]) {
+        match server.send([]) {
             Err(BackupError::Client(ClientError::Refused(_))) => Ok(None),
             sent => sent.map(|()| Some(server)),
         }
     }
 
-    /// Stores the keys among some items.
-    pub fn send(&mut self, items: &[Item<'_>]) -> Result<(), BackupError> {
+    /// Stores some keys.
+    pub fn send<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k Key<'k>>,
+    ) -> Result<(), BackupError> {
         let mut piece = Piece::default();
-        for item in items {
-            if let Item::Key(key) = item {
-                if key.elements_before() > 0 || !piece.has_room_for(key) {
-                    self.load(std::mem::take(&mut piece))?;
-                }
-                match key.elements_before() {
-                    0 => piece.add(key),
-                    _ => self.append(key)?,
-                }
+        for key in keys {
+            if key.elements_before() > 0 || !piece.has_room_for(key) {
+                self.load(std::mem::take(&mut piece))?;
+            }
+            match key.elements_before() {
+                0 => piece.add(key),
+                _ => self.append(key)?,
             }
         }
         self.load(piece)

@@ -53,25 +53,31 @@ fn store(node: &Node, file: &[u8]) -> CommandResult {
         end = file.len().min(end + WINDOW_BYTES);
         let (used, items) = reader.read_all(&file[start..end]).map_err(damaged)?;
         start += used;
-        if items
-            .iter()
-            .any(|item| matches!(item, Item::Foreign { .. }))
-        {
-            return Err(CommandError::err(
-                "the file has a key of an unsupported type",
-            ));
-        }
+        refuse_foreign(&items)?;
         for group in loader.sort(&items).map_err(CommandError::err)?.groups() {
             check_writable(node)?;
             make_room(node)?;
             loader.put_all(group).map_err(CommandError::err)?;
             (node.statistics.changes).fetch_add(group.len() as u64, Relaxed);
+            refuse_foreign(&loader.foreign)?;
         }
         if items.last() == Some(&Item::End) {
             return Ok(());
         }
     }
     Err(damaged(reader.truncated(&file[start..])))
+}
+
+fn refuse_foreign(items: &[Item<'_>]) -> CommandResult {
+    match items
+        .iter()
+        .any(|item| matches!(item, Item::Foreign { .. }))
+    {
+        true => Err(CommandError::err(
+            "the file has a key of an unsupported type",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Refuses further keys if writes have been stopped since the command began.

@@ -63,12 +63,15 @@ pub struct KeyLoader<'n> {
     payload: Vec<u8>,
     /// Number of keys that were left out because they have expired.
     pub expired: u64,
+    /// The keys that were left out because their values are of unknown variants. The caller takes them.
+    pub foreign: Vec<Item<'static>>,
 }
 
 /// Result of trying to store a key.
 enum Put {
     Stored,
     Expired,
+    Foreign(Item<'static>),
     /// The log has no room for this many bytes yet.
     Needs(usize),
 }
@@ -81,6 +84,7 @@ impl<'n> KeyLoader<'n> {
             moment: Moment { now_ms, ..moment },
             payload: Vec::new(),
             expired: 0,
+            foreign: Vec::new(),
         }
     }
 
@@ -131,6 +135,10 @@ impl<'n> KeyLoader<'n> {
                 match put(&mut transaction, engine.log(), key)? {
                     Put::Stored => group = rest,
                     Put::Expired => (group, self.expired) = (rest, self.expired + 1),
+                    Put::Foreign(item) => {
+                        self.foreign.push(item);
+                        group = rest;
+                    }
                     Put::Needs(bytes) => needed = bytes,
                 }
             }
@@ -158,7 +166,15 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
         };
         return Ok(apply(transaction, log, key, &[put]));
     }
-    let value = key.any_value().map_err(NotLoaded::Damaged)?;
+    let value = match key.any_value() {
+        Ok(value) => value,
+        Err(error) => {
+            return key
+                .as_foreign(error)
+                .map(Put::Foreign)
+                .map_err(NotLoaded::Damaged);
+        }
+    };
     let Some(value) = kept(value, now_ms, Actor::default()) else {
         return Ok(Put::Expired);
     };

@@ -266,6 +266,14 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
         (rdb::DecodeError::Module, Some(name)) => {
             CommandError::err(format!("{error} (type {name})"))
         }
+        // The checksum is right, so the module may well have written this.
+        (rdb::DecodeError::Malformed, Some(name))
+            if let Some(version) = rdb::module_version(payload) =>
+        {
+            CommandError::err(format!(
+                "{error}: this variant of {name} is not supported (encoding {version})"
+            ))
+        }
         _ => CommandError::err(error),
     })?;
     let core = match &value {

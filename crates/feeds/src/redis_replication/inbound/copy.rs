@@ -2,6 +2,8 @@
 //!
 //! The copy is an RDB file behind a line with its size, or between two marks if the master writes it to no disk.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, BytesMut};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
@@ -12,6 +14,7 @@ use super::trouble::{Trouble, shown};
 use crate::aside::aside;
 use crate::rdb::file::{FileReader, Item, Key};
 use crate::redis_replication::definitions::{DICTIONARIES, Hints, is_of_search};
+use crate::redis_replication::losses;
 
 const MARK_BYTES: usize = 40;
 /// Length of the longest line before the file, which may be an error.
@@ -20,6 +23,8 @@ const HEAD_BYTES_MAX: usize = 1024;
 const TAKEN_BYTES_MAX: usize = 4 << 20;
 /// Size of input that may take long to read.
 const LONG_BYTES: usize = 1 << 20;
+/// Most kinds of lost state that are logged, since a file could have any number.
+const WARNINGS_MAX: usize = 100;
 
 /// How the end of the file is told.
 enum Framing {
@@ -42,6 +47,8 @@ pub(super) struct FullCopy {
     /// Whether the source has a module for search.
     pub(super) may_have_indexes: bool,
     pub(super) hints: Hints,
+    /// The lost state that has been logged. Some comes with each key.
+    warned: BTreeSet<String>,
 }
 
 impl FullCopy {
@@ -131,7 +138,22 @@ impl FullCopy {
     }
 
     fn change(&mut self, item: Item<'_>) -> Result<Option<Change>, Trouble> {
+        match losses::name_in(&item) {
+            Some(name) if is_of_search(name) || name == DICTIONARIES => {
+                self.may_have_indexes = true
+            }
+            Some(name) => self.warn_of(name),
+            None => {}
+        }
         match item {
+            // Coterie announces Valkey 9.0, which can't read them either.
+            item if item.command().is_some() => {
+                return Err(Trouble::Stop(
+                    "the RDB snapshot has commands among its keys, which only an import supports. Turn off forkless \
+                     synchronization at the source"
+                        .into(),
+                ));
+            }
             Item::Key(key) if key.elements_before() > 0 => {
                 return Ok(Some((key.database, append(&key))));
             }
@@ -157,17 +179,20 @@ impl FullCopy {
                     shown(&name)
                 )));
             }
-            Item::ModuleData(name) if is_of_search(&name) || name == DICTIONARIES => {
-                self.may_have_indexes = true
-            }
-            // Redis 8 comes with modules that write such data even if nobody uses them.
-            Item::ModuleData(name) => {
-                tracing::warn!("skipped the data of module {name} in the RDB snapshot")
-            }
-            Item::Aux { .. } => {}
+            Item::ModuleData(_) | Item::Aux { .. } => {}
             Item::End => self.has_file_ended = true,
         }
         Ok(None)
+    }
+
+    fn warn_of(&mut self, name: &str) {
+        if self.warned.len() < WARNINGS_MAX && self.warned.insert(name.to_owned()) {
+            match losses::explanation(name) {
+                Some(sentence) => tracing::warn!("{sentence}"),
+                // Redis 8 comes with modules that write such data even if nobody uses them.
+                None => tracing::warn!("skipped the data of module {name} in the RDB snapshot"),
+            }
+        }
     }
 }
 

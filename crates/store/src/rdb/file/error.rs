@@ -25,9 +25,9 @@ pub enum Problem {
     /// The header is missing.
     #[error("this is not an RDB file: it begins with neither REDIS nor VALKEY and a version")]
     NotRdb,
-    /// A later server has written the file.
+    /// A later server has written the file, and the record does not have the layout that its type has had so far.
     #[error(
-        "RDB version {0} is newer than those known here (up to {REDIS_VERSION_MAX} of Redis 8.10, and {VALKEY_VERSION_MAX} of Valkey 9.2)"
+        "this record of RDB version {0} is not supported (all are known up to {REDIS_VERSION_MAX} of Redis 8.10, and {VALKEY_VERSION_MAX} of Valkey 9.2)"
     )]
     Version(u16),
     /// The bytes end before the file does.
@@ -37,10 +37,10 @@ pub enum Problem {
     #[error("the data is damaged")]
     Malformed,
     /// No known server writes such a record, or only a release candidate.
-    #[error("the data is damaged, or has the unknown type {0}")]
+    #[error("the type or opcode {0} is not supported")]
     UnknownType(u8),
     /// The record announces more than a value may have.
-    #[error("the data is damaged, or the value is larger than 1 GiB")]
+    #[error("the value announces more than 1 GiB, which is not supported")]
     TooLarge,
     /// Some byte before this place has changed.
     #[error("the checksum is {stored:016x}, but the data before it has {computed:016x}")]
@@ -50,6 +50,16 @@ pub enum Problem {
         /// The checksum of the bytes.
         computed: u64,
     },
+}
+
+impl Problem {
+    /// Returns what this means in a file that may have a version later than the known ones.
+    pub(super) fn in_version(self, later: Option<u16>) -> Problem {
+        match (self, later) {
+            (Problem::Malformed, Some(version)) => Problem::Version(version),
+            _ => self,
+        }
+    }
 }
 
 impl From<DecodeError> for Problem {
@@ -65,13 +75,20 @@ impl From<DecodeError> for Problem {
     }
 }
 
+impl FileError {
+    /// Describes the record.
+    #[doc(hidden)]
+    pub fn place(&self) -> String {
+        let key = self.key.as_ref().map(|(database, name)| {
+            let shown = name[..name.len().min(SHOWN_BYTES_MAX)].escape_ascii();
+            format!(", key \"{shown}\" of database {database}")
+        });
+        format!("at byte {}{}", self.offset, key.unwrap_or_default())
+    }
+}
+
 impl fmt::Display for FileError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "at byte {}", self.offset)?;
-        if let Some((database, name)) = &self.key {
-            let shown = name[..name.len().min(SHOWN_BYTES_MAX)].escape_ascii();
-            write!(out, ", key \"{shown}\" of database {database}")?;
-        }
-        write!(out, ": {}", self.problem)
+        write!(out, "{}: {}", self.place(), self.problem)
     }
 }

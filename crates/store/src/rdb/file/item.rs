@@ -10,6 +10,12 @@ use crate::rdb::{
     collections, kinds, module,
 };
 
+/// The name in the [`Item::ModuleData`] before a key that Redis protects from eviction. No module has such a name.
+pub const NO_EVICT: &str = "BLESS NO-EVICT";
+/// The kind of the [`Item::Foreign`] that carries a command. A caller that does not know of commands thus refuses the file,
+/// instead of losing writes.
+const COMMAND: &str = "inline command";
+
 /// An item. It borrows from the bytes that were read.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Item<'a> {
@@ -24,7 +30,8 @@ pub enum Item<'a> {
         /// Its value; numbers are text.
         value: Cow<'a, [u8]>,
     },
-    /// A key of a type that does not exist here: a module's, an array of Redis 8.8, or a path hash of Valkey 9.2.
+    /// A key of a type that does not exist here, such as a module's or a path hash of Valkey 9.2. With the kind
+    /// `inline command`, the name is instead a command in RESP, which changes the keys before it.
     Foreign {
         /// Number of the key's database.
         database: u64,
@@ -37,6 +44,29 @@ pub enum Item<'a> {
     ModuleData(String),
     /// The end of the file. Its checksum is right, or it has none.
     End,
+}
+
+impl<'a> Item<'a> {
+    pub(super) fn of_command(database: u64, command: &'a [u8]) -> Self {
+        Item::Foreign {
+            database,
+            name: Cow::Borrowed(command),
+            kind: COMMAND.to_owned(),
+        }
+    }
+
+    /// Returns the database and the RESP of a command that Valkey has put among the keys.
+    #[doc(hidden)]
+    pub fn command(&self) -> Option<(u64, &[u8])> {
+        match self {
+            Item::Foreign {
+                database,
+                name,
+                kind,
+            } if kind == COMMAND => Some((*database, name)),
+            _ => None,
+        }
+    }
 }
 
 /// A key. Its value has been measured, but not yet checked.
@@ -60,6 +90,8 @@ pub struct Key<'a> {
     pub preceding: Option<u64>,
     pub(super) kind: u8,
     pub(super) dialect: Dialect,
+    /// The version of its file, if that is later than the known ones.
+    pub(super) later_version: Option<u16>,
     /// The field names of a hash whose record has only the values.
     pub(super) template: Option<Arc<[u8]>>,
     pub(super) encoded: Cow<'a, [u8]>,
@@ -79,6 +111,14 @@ impl<'a> Key<'a> {
         self.kind == kinds::MODULE && self.elements_before() > 0
     }
 
+    /// Returns the name of its type and the version of its encoding, if it belongs to a module.
+    #[doc(hidden)]
+    pub fn module_encoding(&self) -> Option<(String, u16)> {
+        let id =
+            (self.kind == kinds::MODULE).then(|| Reader::new(&self.encoded, 0).number().ok())??;
+        Some((module::module_name(id, 9), module::version_of(id)))
+    }
+
     /// Returns a first part that has no bytes yet.
     pub(super) fn without_value(&self) -> Key<'static> {
         Key {
@@ -92,6 +132,7 @@ impl<'a> Key<'a> {
             preceding: Some(0),
             kind: self.kind,
             dialect: self.dialect,
+            later_version: self.later_version,
             template: None,
             encoded: Cow::Borrowed(&[]),
         }
@@ -117,6 +158,30 @@ impl<'a> Key<'a> {
         let mut reader = Reader::new(&encoded, BYTES_MAX);
         let value = module::decode_as(&mut reader, self.kind, self.dialect);
         value.map_err(|error| self.error(error.into()))
+    }
+
+    /// Returns what a key is whose value has failed to decode, although its end was found. Modules and later servers have
+    /// variants that are unknown here, and it is for the file's checksum to tell those from damage.
+    ///
+    /// # Errors
+    /// The given one, if no server writes such a value.
+    #[doc(hidden)]
+    pub fn as_foreign(&self, error: FileError) -> Result<Item<'static>, FileError> {
+        let kind = match (error.problem, self.module_encoding()) {
+            _ if self.preceding.is_some() => return Err(error),
+            (Problem::Malformed | Problem::Version(_), Some((name, version))) => {
+                format!("{name} (unknown variant, encoding {version})")
+            }
+            (Problem::Version(version), None) => {
+                format!("{} (unknown variant, RDB version {version})", self.kind)
+            }
+            _ => return Err(error),
+        };
+        Ok(Item::Foreign {
+            database: self.database,
+            name: Cow::Owned(self.name.to_vec()),
+            kind,
+        })
     }
 
     /// Returns the value if it is an intact string, without a copy where the file has it as it is.
@@ -156,7 +221,7 @@ impl<'a> Key<'a> {
         FileError {
             offset: self.offset,
             key: Some((self.database, self.name.to_vec())),
-            problem,
+            problem: problem.in_version(self.later_version),
         }
     }
 }

@@ -4,7 +4,13 @@ use crate::rdb::{Dialect, kinds};
 
 /// Records that are not keys.
 pub mod opcodes {
-    pub const HASH_TEMPLATE: u8 = 242;
+    /// Redis Enterprise: hints on the next key that matter only there.
+    pub const RAM_LRU: u8 = 107;
+    pub const SLOT_NUMBER: u8 = 121;
+    /// Redis: `BLESS` has protected the next key from eviction.
+    pub const NO_EVICT: u8 = 241;
+    /// Redis: a hash template. Valkey: a command that ran during a forkless synchronization, in RESP.
+    pub const TEMPLATE_OR_COMMAND: u8 = 242;
     /// Redis: data that modules attach to the next key. Valkey: slots that the server was taking over.
     pub const METADATA_OR_IMPORT: u8 = 243;
     pub const SLOT_INFO: u8 = 244;
@@ -21,7 +27,12 @@ pub mod opcodes {
 }
 
 /// The type of the path hashes of Valkey 9.2.
-pub const PATH_HASH: u8 = 23;
+const PATH_HASH: u8 = 23;
+
+/// First version whose files end with a checksum.
+const CHECKSUM_VERSION: u16 = 5;
+/// The version of Redis 8.12. Earlier ones may give the numbers of its types other meanings.
+const BITMAP_VERSION: u16 = 17;
 
 /// A part of a record.
 #[derive(Clone, Copy, Debug)]
@@ -43,9 +54,14 @@ pub enum Part {
     Template(u8),
     /// The ID of a template, and a string for each of its fields.
     TemplateId,
+    /// A RESP array of bulk strings, and one of those.
+    Command,
+    Argument,
 }
 
-use Part::{Array, Bytes, Element, Many, Number, Score, Tagged, Template, TemplateId, Text};
+use Part::{
+    Array, Bytes, Command, Element, Many, Number, Score, Tagged, Template, TemplateId, Text,
+};
 
 /// The parts of each element of an array: its index and its value.
 pub const ELEMENT: &[Part] = &[Number, Element];
@@ -69,11 +85,14 @@ macro_rules! stream {
 }
 
 /// Returns the parts behind the first byte of a record; `None` if that byte is unknown.
-pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'static [Part]> {
+pub fn of_record(first: u8, dialect: Dialect, version: u16) -> Option<&'static [Part]> {
     Some(match (first, dialect) {
         (opcodes::METADATA_OR_IMPORT, Dialect::Redis) => &[Many(&[Bytes(4), Tagged])],
         (opcodes::METADATA_OR_IMPORT, Dialect::Valkey) => &[Text, Many(&[Number, Number])],
-        (opcodes::HASH_TEMPLATE, Dialect::Redis) => &[Number, Many(&[Text])],
+        (opcodes::TEMPLATE_OR_COMMAND, Dialect::Redis) => &[Number, Many(&[Text])],
+        (opcodes::TEMPLATE_OR_COMMAND, Dialect::Valkey) => &[Command],
+        (opcodes::RAM_LRU | opcodes::SLOT_NUMBER, Dialect::Redis) => &[Number],
+        (opcodes::NO_EVICT, Dialect::Redis) => &[],
         (opcodes::SLOT_INFO, _) => &[Number, Number, Number],
         (opcodes::LIBRARY, _) => &[Text],
         (opcodes::MODULE_AUX, _) => &[Number, Tagged],
@@ -83,13 +102,14 @@ pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'st
         (opcodes::SIZES, _) => &[Number, Number],
         (opcodes::EXPIRY_MS, _) => &[Bytes(8)],
         (opcodes::EXPIRY_SECONDS, _) => &[Bytes(4)],
-        (opcodes::END, _) if has_checksum => &[Bytes(8)],
+        (opcodes::END, _) if version >= CHECKSUM_VERSION => &[Bytes(8)],
         (opcodes::END, _) => &[],
         (kinds::VALKEY_HASH_UNTIL, Dialect::Valkey) => &[Text, Many(&[Text, Text, Bytes(8)])],
         (PATH_HASH, Dialect::Valkey) => &[Text, Many(&[Text, Many(&[Text, Text])])],
         // Only Coterie writes an array in Valkey's dialect, which it also uses for a Coterie replica.
         (kinds::ARRAY, _) => return of_key(first),
         (kinds::HASH_UNTIL.., Dialect::Valkey) => return None,
+        (kinds::BITMAP..=kinds::GCRA, _) if version < BITMAP_VERSION => return None,
         _ => return of_key(first),
     })
 }
@@ -122,6 +142,21 @@ fn of_key(kind: u8) -> Option<&'static [Part]> {
         kinds::STREAM_LISTPACKS_5 => stream![GROUPS_5, Number, Number, PRODUCERS, Number, Number],
         kinds::MODULE => &[Text, Number, Tagged],
         kinds::ARRAY => &[Text, Array],
+        kinds::BITMAP => &[Text, Number, Text],
+        kinds::SET_LISTPACK_UNTIL => &[Text, Bytes(8), Text],
+        kinds::SET_UNTIL => &[Text, Bytes(8), Many(&[Number, Text])],
+        kinds::GCRA => &[Text, Number],
         _ => return None,
     })
+}
+
+/// Returns the name of a type whose layout is known, but that does not exist here.
+pub fn foreign_name(kind: u8, dialect: Dialect) -> Option<&'static str> {
+    match (kind, dialect) {
+        (PATH_HASH, Dialect::Valkey) => Some("pathhash"),
+        (kinds::BITMAP, _) => Some("bitmap"),
+        (kinds::SET_LISTPACK_UNTIL | kinds::SET_UNTIL, _) => Some("set with expiring members"),
+        (kinds::GCRA, _) => Some("gcra"),
+        _ => None,
+    }
 }

@@ -2,6 +2,8 @@
 //!
 //! A file is a header, records, and a checksum. The caller keeps the bytes of a record until it is whole, so items
 //! borrow from them, and bytes behind the file's end stay the caller's. Each byte is looked at a fixed number of times.
+//!
+//! Servers give each new layout a new type, so a file of a later version is read as far as its types are known.
 
 mod error;
 mod filter;
@@ -10,6 +12,7 @@ mod large;
 mod layout;
 mod long;
 mod piece;
+mod trailer;
 mod walk;
 
 use std::borrow::Cow;
@@ -28,14 +31,17 @@ use walk::{Stop, Walk};
 pub use error::{FileError, Problem};
 #[doc(hidden)]
 pub use filter::ModuleFilter;
+#[doc(hidden)]
+pub use item::NO_EVICT;
 pub use item::{Item, Key};
 pub use piece::Piece;
+#[doc(hidden)]
+pub use trailer::Trailer;
 
 const HEADER_BYTES: usize = 9;
+/// The latest versions all of whose records are known.
 const REDIS_VERSION_MAX: u16 = 15;
 const VALKEY_VERSION_MAX: u16 = 81;
-/// First version whose files end with a checksum.
-const CHECKSUM_VERSION: u16 = 5;
 
 /// Tells whether a file that begins with these bytes claims to be an RDB file.
 pub fn has_signature(bytes: &[u8]) -> bool {
@@ -108,16 +114,19 @@ impl FileReader {
     /// those behind them. Without an item, it needs more. After [`Item::End`], nothing more is used.
     ///
     /// # Errors
-    /// The file is damaged or too new. The reader is of no further use then.
+    /// The file is damaged, or has a record whose end is unknown. The reader is of no further use then.
     pub fn read<'a>(&mut self, bytes: &'a [u8]) -> Result<(usize, Option<Item<'a>>), FileError> {
         if let Some(part) = self.next_part() {
             return Ok((0, Some(part)));
         }
         let (used, item) = self.read_unsplit(bytes)?;
-        self.large = match &item {
-            Some(Item::Key(key)) => Large::of(key)?,
-            _ => None,
-        };
+        self.large = None;
+        if let Some(Item::Key(key)) = &item {
+            match Large::of(key) {
+                Ok(large) => self.large = large,
+                Err(error) => return Ok((used, Some(key.as_foreign(error)?))),
+            }
+        }
         Ok((used, self.next_part().or(item)))
     }
 
@@ -170,15 +179,22 @@ impl FileReader {
         self.error(unused, Problem::Truncated)
     }
 
+    /// Returns the file's version, if that is later than the known ones.
+    fn later_version(&self) -> Option<u16> {
+        let latest = match self.dialect {
+            Dialect::Redis => REDIS_VERSION_MAX,
+            Dialect::Valkey => VALKEY_VERSION_MAX,
+        };
+        Some(self.version).filter(|it| *it > latest)
+    }
+
     fn error(&self, record: &[u8], problem: Problem) -> FileError {
+        let problem = problem.in_version(self.later_version());
         if let Some(long) = &self.long {
             return long.key.error(problem);
         }
         let mut reader = Reader::new(record, BYTES_MAX);
-        let is_key = self.version > 0
-            && reader
-                .byte()
-                .is_ok_and(|first| first <= kinds::HASH_TEMPLATE_ID);
+        let is_key = self.version > 0 && reader.byte().is_ok_and(|first| first <= kinds::GCRA);
         let name = is_key.then(|| reader.string().ok()).flatten();
         FileError {
             offset: self.offset,
@@ -196,7 +212,7 @@ impl FileReader {
         }
         let first = *bytes.first().ok_or(Problem::Truncated)?;
         if !self.walk.is_under_way() {
-            let parts = layout::of_record(first, self.dialect, self.version >= CHECKSUM_VERSION);
+            let parts = layout::of_record(first, self.dialect, self.version);
             let nodes_max = long::nodes_per_part(first).filter(|_| self.is_in_parts);
             self.walk
                 .begin(parts.ok_or(Problem::UnknownType(first))?, nodes_max);
@@ -266,7 +282,11 @@ impl FileReader {
                 let seconds = i32::from_le_bytes(body.array()?);
                 self.hints.expires_at_ms = expiry(i64::from(seconds) * 1000);
             }
-            opcodes::HASH_TEMPLATE => self.templates.add(body)?,
+            opcodes::TEMPLATE_OR_COMMAND => match self.dialect {
+                Dialect::Redis => self.templates.add(body)?,
+                Dialect::Valkey => return Ok(Some(Item::of_command(self.database, body.rest()))),
+            },
+            opcodes::NO_EVICT => return Ok(Some(Item::ModuleData(NO_EVICT.to_owned()))),
             opcodes::LIBRARY => return Ok(Some(Item::Library(body.string()?))),
             opcodes::AUX => {
                 let (name, value) = (body.string()?, body.string()?);
@@ -280,7 +300,10 @@ impl FileReader {
                 let class = u64::from(u32::from_le_bytes(body.array()?));
                 return Ok(Some(Item::ModuleData(module_name(class << 32, 4))));
             }
-            opcodes::METADATA_OR_IMPORT | opcodes::SLOT_INFO => {}
+            opcodes::METADATA_OR_IMPORT
+            | opcodes::SLOT_INFO
+            | opcodes::RAM_LRU
+            | opcodes::SLOT_NUMBER => {}
             kind => return self.key(kind, body),
         }
         Ok(None)
@@ -294,8 +317,7 @@ impl FileReader {
                 let id = Reader::new(body.rest(), 0).number()?;
                 type_of(id).is_none().then(|| module_name(id, 9))
             }
-            layout::PATH_HASH if self.dialect == Dialect::Valkey => Some("pathhash".to_owned()),
-            _ => None,
+            _ => layout::foreign_name(kind, self.dialect).map(String::from),
         };
         if let Some(kind) = foreign {
             return Ok(Some(Item::Foreign {
@@ -335,6 +357,7 @@ impl FileReader {
             announced: self.announced,
             kind,
             dialect: self.dialect,
+            later_version: self.later_version(),
             preceding: None,
             template: None,
             encoded: Cow::Borrowed(encoded),
@@ -350,18 +373,12 @@ fn is_empty(kind: u8, dialect: Dialect, encoded: &[u8]) -> bool {
 }
 
 fn version(header: &[u8; HEADER_BYTES]) -> Result<(Dialect, u16), Problem> {
-    let (dialect, digits, newest) = match header.strip_prefix(b"VALKEY") {
-        Some(digits) => (Dialect::Valkey, Some(digits), VALKEY_VERSION_MAX),
-        None => (
-            Dialect::Redis,
-            header.strip_prefix(b"REDIS"),
-            REDIS_VERSION_MAX,
-        ),
+    let (dialect, digits) = match header.strip_prefix(b"VALKEY") {
+        Some(digits) => (Dialect::Valkey, Some(digits)),
+        None => (Dialect::Redis, header.strip_prefix(b"REDIS")),
     };
-    let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-    match version {
+    match digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()) {
         None | Some(0) => Err(Problem::NotRdb),
-        Some(version) if version > newest => Err(Problem::Version(version)),
         Some(version) => Ok((dialect, version)),
     }
 }

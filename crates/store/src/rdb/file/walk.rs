@@ -138,6 +138,14 @@ impl<'a> Cursor<'a> {
                 }
                 return Ok(Then::Enter(ELEMENT, count));
             }
+            Part::Command => return Ok(Then::Enter(&[Part::Argument], self.resp_length(b'*')?)),
+            Part::Argument => {
+                let length = self.resp_length(b'$')?;
+                self.skip(length)?;
+                if self.take(2)? != b"\r\n" {
+                    return Err(Stop::Malformed);
+                }
+            }
             Part::Element => match self.number()? {
                 0 | 3 => self.text()?,
                 1 | 2 => self.skip(8)?,
@@ -173,6 +181,23 @@ impl<'a> Cursor<'a> {
             _ => return Err(Stop::Malformed),
         }
         Ok(Then::Again)
+    }
+
+    /// Reads the line that begins an array or a bulk string of RESP.
+    fn resp_length(&mut self, mark: u8) -> Result<u64, Stop> {
+        const DIGITS_MAX: usize = 18;
+        if self.byte()? != mark {
+            return Err(Stop::Malformed);
+        }
+        let mut length = 0;
+        for digits in 0..=DIGITS_MAX {
+            match self.byte()? {
+                digit @ b'0'..=b'9' => length = length * 10 + u64::from(digit - b'0'),
+                b'\r' if digits > 0 && self.byte()? == b'\n' => return Ok(length),
+                _ => break,
+            }
+        }
+        Err(Stop::Malformed)
     }
 
     fn take(&mut self, count: u64) -> Result<&'a [u8], Stop> {
