@@ -5,7 +5,7 @@ use std::path::Path;
 use coterie_harness::Connection;
 
 use super::source::Source;
-use super::{ctl, encode, file, has, import, run, server};
+use super::{ctl, encode, file, has, import, module_id, run, server};
 
 /// Returns a file with the hash `doc:1`, and auxiliary data of a module.
 fn snapshot(module: &str) -> Vec<u8> {
@@ -13,14 +13,12 @@ fn snapshot(module: &str) -> Vec<u8> {
 }
 
 fn snapshot_with(module: &str, fields: &[u8]) -> Vec<u8> {
-    let letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let id = (module.chars()).fold(0, |id, it| id << 6 | letters.find(it).unwrap() as u64) << 10;
     let hash = b"\x04\x05doc:1\x02\x01t\x08Red|blue\x01u\x03new";
     file(
         "REDIS0011",
         &[
-            b"\xf7\x81",
-            &id.to_be_bytes(),
+            b"\xf7",
+            &module_id(module, 0),
             b"\x02\x01",
             fields,
             b"\x00",
@@ -154,7 +152,12 @@ fn an_import_warns_of_encoded_definitions_which_can_be_copied_afterwards() {
         &mut client,
         &["FT.CREATE own SCHEMA t TAG", "FT.ALIASADD idx own"],
     );
-    assert_eq!(copy().unwrap(), "Created 2 indexes and 0 aliases.\n");
+    let output = copy().unwrap();
+    has(&output, "Created 2 indexes and 0 aliases.\n");
+    has(
+        &output,
+        "The index second gets the defaults for PUNCTUATION, which",
+    );
     assert_eq!(
         run(&mut client, &["FT.ALIASADD live idx", "FT._LIST"]),
         "idx own"
@@ -198,6 +201,22 @@ fn a_replica_of_redis_finds_skipinitialscan_in_the_snapshot() {
         client.expect_ok("REPLICAOF NO ONE FORCE");
         assert_protected(&mut client, skips);
     }
+}
+
+#[test]
+fn a_replica_of_redis_names_a_temporary_index() {
+    let indexes = b"\x02\x02\x05\x07shapes\0\x02\x40\x53\x05\x04idx\0\x02\x42\x53";
+    let (source, (server, mut client)) =
+        (redis_with(&snapshot_with("ft_index0", indexes)), server());
+    source.attach(&mut client);
+    let is_named = |index| {
+        server.log_tail().contains(&format!(
+            "{index} of 127.0.0.1:{} is TEMPORARY",
+            source.port
+        ))
+    };
+    coterie_harness::wait_until("the warning", || is_named("idx"));
+    assert!(!is_named("shapes"));
 }
 
 #[test]
@@ -282,5 +301,109 @@ fn an_import_gets_them_too_and_warns_of_dictionaries_that_are_not_named() {
     has(
         &import(&server().0, &snapshot, &from).unwrap_err(),
         "FT.EXPLAIN idx",
+    );
+}
+
+#[test]
+fn an_append_only_file_may_change_synonyms_dictionaries_and_suggestions() {
+    let commands = encode(&[
+        "_FT.SYNUPDATE encoded warm red",
+        "_FT._CREATEIFNX idx SCHEMA t TEXT",
+        "_FT.SYNUPDATE idx warm red crimson",
+        "_FT.DICTADD brands acme apex",
+        "_FT.DICTDEL brands apex",
+        "FT.SUGADD titles Red 1",
+        "_FT.SUGADD titles Rose 1",
+        "_FT.SUGDEL titles Red",
+    ]);
+    let (server, mut client) = server();
+    import(&server, &[snapshot("ft_index0"), commands].concat(), "").unwrap();
+    assert_eq!(run(&mut client, &["FT.SEARCH idx crimson LIMIT 0 0"]), "1");
+    assert_eq!(run(&mut client, &["FT.DICTDUMP brands"]), "acme");
+    assert_eq!(run(&mut client, &["FT.SUGGET titles r"]), "Rose");
+}
+
+/// Starts a Redis whose index has a vector field, of which `FT.INFO` lists these options.
+fn redis_with_vectors(options: &str) -> Source {
+    let source = Source::start(&snapshot("ft_index0"));
+    let info = format!(
+        "[ index_name idx index_definition [ key_type HASH prefixes [ vec: ] ]
+         attributes [ [ identifier e attribute v type VECTOR {options} ] ] num_docs :0 ]"
+    );
+    source.answer("0 INFO server", "redis_version:7.2.0");
+    source.answer("0 FT._LIST", "[ idx ]");
+    source.answer("0 FT.INFO idx", &info);
+    source
+}
+
+fn copy_indexes(source: &Source, target: &coterie_harness::Server) -> Result<String, String> {
+    ctl(
+        Path::new("."),
+        target,
+        &format!("import --indexes-from 127.0.0.1:{}", source.port),
+    )
+}
+
+const LISTED: &str =
+    "algorithm HNSW data_type FLOAT64 dim :3 distance_metric IP M :24 ef_construction :90";
+const GRAPH: &str =
+    "[ ALGORITHM HNSW TYPE FLOAT64 DIMENSION :3 METRIC IP INDEX_SIZE :0 M :24 EF_CONSTRUCTION :90
+                       EF_RUNTIME :77 MAX_LEVEL :-1 EPSILON 0.25 ]";
+
+#[test]
+fn vector_options_that_ft_info_omits_come_from_vecsim_info() {
+    let tiered = format!(
+        "[ ALGORITHM TIERED TYPE FLOAT64 FRONTEND_INDEX [ ALGORITHM FLAT ] BACKEND_INDEX {GRAPH} ]"
+    );
+    // RediSearch 2.6, 2.8.4, and Redis 8.
+    for (listed, command, details) in [
+        ("", "FT", GRAPH),
+        ("", "FT", &tiered),
+        (LISTED, "_FT", &tiered),
+    ] {
+        let (source, (target, mut imported), (_replica, mut replicated)) =
+            (redis_with_vectors(listed), server(), server());
+        source.answer(&format!("0 {command}.DEBUG VECSIM_INFO idx v"), details);
+        let output = copy_indexes(&source, &target).unwrap();
+        assert!(!output.contains("defaults"), "{output}");
+        source.attach(&mut replicated);
+        for client in [&mut imported, &mut replicated] {
+            let info = run(client, &["FT.INFO idx"]).to_lowercase();
+            for option in [
+                "hnsw",
+                "float64",
+                "dim 3",
+                "m 24",
+                "ef_construction 90",
+                "ef_runtime 77",
+                "epsilon 0.25",
+            ] {
+                has(&info, option);
+            }
+        }
+    }
+}
+
+#[test]
+fn vector_options_that_a_source_keeps_to_itself_are_named() {
+    let (source, (target, _)) = (redis_with_vectors(LISTED), server());
+    source.answer("0 _FT.DEBUG VECSIM_INFO idx v", "-NOPERM");
+    let loss = "The index idx gets the defaults for EF_RUNTIME and EPSILON of the field v";
+    has(&copy_indexes(&source, &target).unwrap(), loss);
+    let (replica, mut client) = server();
+    source.attach(&mut client);
+    coterie_harness::wait_until("the warning", || replica.log_tail().contains(loss));
+
+    let source = redis_with_vectors(&format!("{LISTED} ef_runtime :77"));
+    has(
+        &copy_indexes(&source, &target).unwrap(),
+        "defaults for EPSILON of",
+    );
+    let source = redis_with_vectors("algorithm FLAT data_type FLOAT32 dim :3 distance_metric L2");
+    assert!(!copy_indexes(&source, &target).unwrap().contains("defaults"));
+    let error = copy_indexes(&redis_with_vectors(""), &target).unwrap_err();
+    has(
+        &error,
+        "vector field v neither in FT.INFO nor in FT.DEBUG VECSIM_INFO",
     );
 }

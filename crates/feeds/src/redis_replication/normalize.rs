@@ -8,7 +8,7 @@ use coterie_protocol::{OwnedRequest, Request};
 use crate::rdb::FIELD_EXPIRY_MAX;
 
 /// The forms of changes to indexes that can be repeated. Definitions are copied later than the snapshot, and each master of
-/// a cluster tells of them.
+/// a cluster tells of them. Suggestions are keys, and only lose the underscore.
 const INDEX_CHANGES: &[(&str, &str)] = &[
     ("FT.CREATE", "FT._CREATEIFNX"),
     ("FT._CREATEIFNX", "FT._CREATEIFNX"),
@@ -23,6 +23,8 @@ const INDEX_CHANGES: &[(&str, &str)] = &[
     ("FT.SYNUPDATE", "FT.SYNUPDATE"),
     ("FT.DICTADD", "FT.DICTADD"),
     ("FT.DICTDEL", "FT.DICTDEL"),
+    ("FT.SUGADD", "FT.SUGADD"),
+    ("FT.SUGDEL", "FT.SUGDEL"),
 ];
 
 /// Redis sends the commands of its search module with or without a leading underscore.

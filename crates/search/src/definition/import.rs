@@ -4,7 +4,7 @@ use super::Definition;
 use super::field::FLAGS;
 use super::vector::Algorithm;
 use crate::args::upper;
-use crate::error::{Result, invalid};
+use crate::error::{Result, invalid, shown};
 
 /// A RESP2 reply, with numbers as text and nil as an empty text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +154,13 @@ fn push_vector(field: &InfoValue, args: &mut Vec<Vec<u8>>) -> Result<()> {
     let nested = index
         .get("algorithm")
         .filter(|algorithm| algorithm.text().is_none());
+    if index.get("algorithm").is_none() {
+        return Err(invalid!(
+            "ERR the source tells the options of the vector field {} neither in FT.INFO nor in FT.DEBUG VECSIM_INFO. \
+             Permit that command, or repeat FT.CREATE",
+            shown(&field.required("attribute")?)
+        ));
+    }
     let name = nested.map_or_else(
         || index.required("algorithm"),
         |algorithm| algorithm.required("name"),

@@ -47,6 +47,9 @@ pub fn read(
     if found.hides_aliases {
         eprintln!("The source does not answer FT.ALIASLIST. Add any aliases with FT.ALIASADD.");
     }
+    for loss in &found.losses {
+        eprintln!("{loss}");
+    }
     let mut catalog = Catalog::default();
     for index in found.indexes {
         let (database, name) = (index.database, index.name);

@@ -42,6 +42,9 @@ pub(super) async fn copy(
             "{address} does not answer FT.ALIASLIST. If it has aliases, repeat them there with FT.ALIASUPDATE"
         );
     }
+    for loss in &found.losses {
+        tracing::warn!("{loss}");
+    }
     for refusal in &found.refusals {
         let way = format!("Give 'masteruser' the permissions {PERMISSIONS}");
         note_error(
@@ -54,6 +57,9 @@ pub(super) async fn copy(
             index.note_skipping();
         }
         let what = format!("the index {} of {address}", shown(&index.name));
+        if hints.temporary_indexes.contains(&index.name) {
+            tracing::warn!("{what} is TEMPORARY, but its copy never expires");
+        }
         note_refusal(applier, &what, create(applier, index).await)?;
     }
     for (database, words) in found.lexicon.commands_since(&Lexicon::default()) {

@@ -1,5 +1,7 @@
 //! Asks a Redis or Valkey for its indexes, aliases, synonyms and dictionaries. Its snapshots have them too, but in encodings that change often.
 
+mod vectors;
+
 use coterie_protocol::remote::Reply;
 use coterie_protocol::{DatabaseId, Request};
 
@@ -14,16 +16,28 @@ pub const DICTIONARIES: &str = "scdtype00";
 /// The permissions that [`ask`] needs.
 pub const PERMISSIONS: &str = "+info +select +@search %R~*";
 
+/// The options that only Valkey has, each behind its name in `FT.INFO` and its default.
+const VALKEY_OPTIONS: [(&str, &str, &str); 2] = [
+    (
+        "punctuation",
+        r#",.<>{}[]"':;!@#$%^&*()-+=~/\|?"#,
+        "PUNCTUATION",
+    ),
+    ("min_stem_size", "4", "MINSTEMSIZE"),
+];
+
 /// Returns whether the auxiliary data of a module shows that its server may have indexes.
 pub fn is_of_search(module: &str) -> bool {
     matches!(module, "ft_index0" | VALKEY_SEARCH)
 }
 
-/// The facts that only a snapshot of Redis tells. Both lists may have other texts too.
+/// The facts that only a snapshot of Redis tells. The lists may have other texts too.
 #[derive(Default)]
 pub(super) struct Hints {
     /// The indexes that have `SKIPINITIALSCAN`, which `FT.INFO` hides.
     pub skipping_indexes: Vec<Vec<u8>>,
+    /// The indexes that have `TEMPORARY`, which it hides too.
+    pub temporary_indexes: Vec<Vec<u8>>,
     /// The names of the dictionaries, which no command lists.
     pub dictionaries: Vec<Vec<u8>>,
 }
@@ -37,10 +51,17 @@ impl Hints {
         const INDEXES_HEAD: &[u8] = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1";
         const DICTIONARIES_HEAD: &[u8] = b"\xf7\x81\xb1\xc7\x6d\xca\x97\xb4";
         const SKIPS_INITIAL_SCAN: u64 = 0x1000;
+        const TEMPORARY: u64 = 0x200;
 
-        let indexes = numbered_texts(records, INDEXES_HEAD)?.into_iter();
-        let skipping = indexes.filter(|(_, flags)| flags & SKIPS_INITIAL_SCAN != 0);
-        self.skipping_indexes.extend(skipping.map(|it| it.0));
+        let indexes = numbered_texts(records, INDEXES_HEAD)?;
+        let with = |flag: u64| {
+            indexes
+                .iter()
+                .filter(move |it| it.1 & flag != 0)
+                .map(|it| it.0.clone())
+        };
+        self.skipping_indexes.extend(with(SKIPS_INITIAL_SCAN));
+        self.temporary_indexes.extend(with(TEMPORARY));
         let dictionaries = numbered_texts(records, DICTIONARIES_HEAD)?;
         (self.dictionaries).extend(dictionaries.into_iter().map(|it| it.0));
         Ok(())
@@ -150,6 +171,9 @@ pub struct Definitions {
     pub refusals: Vec<String>,
     /// Whether it may have aliases that it can't list, as Redis before 8.10.
     pub hides_aliases: bool,
+    /// A sentence for each index that may have options which are not copied.
+    pub losses: Vec<String>,
+    is_coterie: bool,
 }
 
 /// Asks for the indexes of the first `databases`, and for some dictionaries of database 0.
@@ -162,6 +186,7 @@ pub async fn ask<S: Source>(
     let server = found.accept("INFO", source.call(&[b"INFO", b"server"]).await?);
     let server = server.and_then(text).unwrap_or_default();
     let is = |field: &str| memchr::memmem::find(&server, field.as_bytes()).is_some();
+    found.is_coterie = is("coterie_version:");
     found.ask_database(source, DatabaseId::DEFAULT).await?;
     for name in dictionaries {
         let reply = source.call(&[b"FT.DICTDUMP", name]).await?;
@@ -172,7 +197,7 @@ pub async fn ask<S: Source>(
         }
     }
     // Redis has indexes only in database 0, but lists them in each.
-    if is("valkey_version:") || is("coterie_version:") {
+    if is("valkey_version:") || found.is_coterie {
         for number in (0..=u16::MAX).take(databases as usize).skip(1) {
             let reply = source
                 .call(&[b"SELECT", number.to_string().as_bytes()])
@@ -212,7 +237,36 @@ impl Definitions {
                 aliases: aliases.unwrap_or_default(),
             };
             self.ask_phonetics(source, &mut index).await?;
+            // Coterie lists all options that were given.
+            if !self.is_coterie {
+                self.complete(source, &mut index).await?;
+            }
             self.indexes.push(index);
+        }
+        Ok(())
+    }
+
+    /// Adds the options of vector fields that `FT.INFO` lacks, and notes those that stay unknown or don't exist here.
+    async fn complete<S: Source>(
+        &mut self,
+        source: &mut S,
+        index: &mut Described,
+    ) -> Result<(), S::Error> {
+        let mut lost = vectors::complete(source, index).await?;
+        for (name, default, option) in VALKEY_OPTIONS {
+            let value = field(&mut index.info, name).cloned().and_then(word);
+            lost.extend(
+                value
+                    .filter(|it| it != default.as_bytes())
+                    .map(|_| option.to_owned()),
+            );
+        }
+        if !lost.is_empty() {
+            self.losses.push(format!(
+                "The index {} gets the defaults for {}, which can't be copied. If it was created with others, results may differ.",
+                shown(&index.name),
+                lost.join("; ")
+            ));
         }
         Ok(())
     }
@@ -284,6 +338,14 @@ fn text(reply: Reply) -> Option<Vec<u8>> {
     match reply {
         Reply::SimpleString(text) | Reply::BulkString(text) => Some(text),
         _ => None,
+    }
+}
+
+/// Returns a text or an integer as an argument of a command.
+fn word(reply: Reply) -> Option<Vec<u8>> {
+    match reply {
+        Reply::Integer(number) => Some(number.to_string().into()),
+        other => text(other),
     }
 }
 
