@@ -6,6 +6,7 @@ mod large_values;
 mod later_files;
 mod module_encodings;
 mod outbound;
+mod published_port;
 mod source;
 mod valkey_json;
 

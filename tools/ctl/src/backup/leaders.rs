@@ -41,7 +41,12 @@ impl Leaders {
 
     fn look_again(&mut self) {
         self.clients.clear();
-        for node in self.cluster.nodes() {
+        let (nodes, given) = (self.cluster.nodes(), &self.cluster.target.address);
+        // The given node forwards to leaders that can't be reached from here, as behind a published port.
+        if nodes.iter().any(|node| node.target.address == *given) {
+            self.addresses.fill(given.clone());
+        }
+        for node in nodes {
             for id in node.state.led {
                 self.addresses[usize::from(id)].clone_from(&node.target.address);
             }

@@ -146,7 +146,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Returns the number of keys and the digest of each partition, which only its leader tells.
+    /// Returns the number of keys and the digest of each partition, as its leader has them.
     pub fn digests(&self) -> io::Result<BTreeMap<usize, String>> {
         let lines =
             Vec::from_iter((0..self.probes.len()).map(|it| format!("COTERIE.BACKUP DIGEST {it}")));

@@ -50,7 +50,7 @@ const HELP: &[&str] = &[
     "    all precede it), `unheard` (eventually consistent ones that lack a replica) and `latest`",
     "    (the time of the latest change).",
     "DIGEST <partition>",
-    "    Compute a checksum of a partition that this node leads, over the keys that will not have",
+    "    Have the leader of a partition compute its checksum, over the keys that will not have",
     "    expired at a time in the near future.",
     "    Reply: a map of `time`, `keys` (their number) and, if the user may read all keys,",
     "    `digest`.",

@@ -262,7 +262,7 @@ const BACKUP: &[CommandSpec] = &[
         3,
         Handler::Deferred(super::backup::digest),
         BACKS_UP,
-        "Returns a checksum of a partition that this node leads.",
+        "Returns a checksum of a partition, as its leader has it.",
         &[PARTITION],
     ),
     command(

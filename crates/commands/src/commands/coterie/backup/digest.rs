@@ -2,43 +2,83 @@
 
 use std::io;
 
-use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_protocol::remote::{self, Reply};
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
 
-use super::{Field, NOT_LED, Outcome, aside, partition, reply, vouch};
+use super::{Answer, Field, NOT_LED, Outcome, aside, partition, reply, vouch};
 use crate::commands::acl;
 use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::executor::forward::{self, leaders::by_leader};
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
+use crate::redis_replication::inbound::apply::session;
 use crate::store::Checksum;
 
 /// How far ahead the time of a checksum is at first, in milliseconds.
 const AHEAD_MS: u64 = 1000;
+/// Stands for an error that names a key.
+const UNREADABLE: &str = "ERR A value on disk can't be read";
+/// Most elements in a leader's reply, to which a later version may add fields.
+const ELEMENTS_MAX: usize = 64;
 
 pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
     let (node, id) = (call.node.clone(), partition(call)?);
     // A checksum would confirm guesses of values. An import needs only the number of keys.
     let shows_digest = acl::reads_all_keys(call);
+    let is_forwarded = call.session.origin.forwarded;
     reply(call, async move {
         if vouch(&node, vec![id]).await?.sure.is_empty() {
-            return Err(CommandError::line(NOT_LED));
+            let relayed = match is_forwarded {
+                true => None,
+                false => ask_leader(&node, id, shows_digest).await,
+            };
+            return relayed.unwrap_or(Err(CommandError::line(NOT_LED)));
         }
         aside(move || {
             let walked = walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
             let (time_ms, Sum { keys, checksum, .. }) =
                 walked.map_err(|error| match shows_digest {
                     true => CommandError::err(error),
-                    // The error names a key.
-                    false => CommandError::line("ERR A value on disk can't be read"),
+                    false => CommandError::line(UNREADABLE),
                 })?;
-            let mut fields = vec![
-                ("time", Field::Number(time_ms)),
-                ("keys", Field::Number(keys)),
-            ];
-            fields.extend(shows_digest.then(|| ("digest", Field::Text(checksum.text()))));
-            Ok(fields)
+            answer(time_ms, keys, shows_digest.then(|| checksum.text()))
         })
         .await
     })
+}
+
+fn answer(time_ms: u64, keys: u64, digest: Option<String>) -> Answer {
+    let mut fields = vec![
+        ("time", Field::Number(time_ms)),
+        ("keys", Field::Number(keys)),
+    ];
+    fields.extend(digest.map(|it| ("digest", Field::Text(it))));
+    Ok(fields)
+}
+
+/// Has the leader answer, which the client may be unable to reach; `None` if it does not. The leader knows nothing of the
+/// user, so this node withholds what the user may not see.
+async fn ask_leader(node: &Node, id: PartitionId, shows_digest: bool) -> Option<Answer> {
+    let leader = by_leader(node, &[id]).into_keys().next()??;
+    let peer = node.replication()?.peers.find(leader)?;
+    let request = OwnedRequest::new(&["COTERIE.BACKUP", "DIGEST", &id.0.to_string()]);
+    let reply = forward::ask(node, &peer, session(node), request.request()).await?;
+    let (reply, _) = remote::decode_resp2(&reply, ELEMENTS_MAX).ok()??;
+    if let Reply::Error(line) = reply {
+        return Some(Err(match line.starts_with("ERR") && !shows_digest {
+            true => CommandError::line(UNREADABLE),
+            false => CommandError::Line(line.into()),
+        }));
+    }
+    let number = |name| match remote::field(&reply, name)? {
+        Reply::Integer(number) => Some(number.cast_unsigned()),
+        _ => None,
+    };
+    let Reply::BulkString(digest) = remote::field(&reply, "digest")? else {
+        return None;
+    };
+    let digest = shows_digest.then(|| String::from_utf8_lossy(digest).into_owned());
+    Some(answer(number("time")?, number("keys")?, digest))
 }
 
 /// The keys that a partition has at some time.
