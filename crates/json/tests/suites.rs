@@ -39,6 +39,11 @@ const LENIENT: &[&str] = &[
     "flowing",
     ", -0",
     "whitespace",
+    "invalid plus",
+    "invalid minus space",
+    "invalid double minus",
+    "non-query arg",
+    "result cannot be compared",
 ];
 
 /// Parts of the names of cases in which it selects other values.
@@ -48,6 +53,8 @@ const DIFFERENT: &[&str] = &[
     "min exact index",
     "negative out of bound",
     "between root and",
+    "special nothing",
+    "dot matcher on",
 ];
 
 /// Returns the kind of a case's difference, if `docs/reference/compatibility.md` lists it.
@@ -104,5 +111,5 @@ fn jsonpath_compliance_suite() {
             .or_insert(0) += 1;
     }
     println!("{} cases: {counts:?}", cases.len());
-    assert!(counts["conforming"] >= 457);
+    assert!(counts["conforming"] > 500);
 }
