@@ -61,6 +61,10 @@ class Chart(unittest.TestCase):
     def test_a_default_setting_can_be_taken_away(self) -> None:
         self.assertEqual(set(server()["args"]) - set(server("config.cluster-enabled=null")["args"]), {"--cluster-enabled=no"})
 
+    def test_a_rendering_without_a_cluster_cannot_replace_the_generated_secrets(self) -> None:
+        [secret] = (it for it in render() if it["kind"] == "Secret")
+        self.assertIs(secret["immutable"], True)
+
     def test_passwords_and_users_come_from_the_mounted_secret(self) -> None:
         container = server('auth={"existingSecret": "auth", "users": true}', "serviceMonitor.enabled=true")
         for flag in ("--requirepass-file=/run/auth/password", "--aclfile=/run/auth/users.acl", "--reload-aclfile=yes"):

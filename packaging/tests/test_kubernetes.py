@@ -149,6 +149,7 @@ class Defaults(InNamespace):
             self.helm(*install, "--wait", TIMEOUT)
             self.start_writer(self.secret("coterie", "password"))
             self.helm("test", "coterie", TIMEOUT)
+            self.assertEqual(self.kubectl("get", "secret", "coterie", "--output=jsonpath={.immutable}"), "")
             self.check_zones(3)
             with self.writer.connect(self.node(0).host.address) as connection:
                 self.assertEqual(connection.call("CONFIG", "GET", "maxmemory"), ["maxmemory", str(1536 * 2**20)])

@@ -10,6 +10,10 @@ metadata:
   annotations:
     # Like the volumes, it is still there for a new installation.
     helm.sh/resource-policy: keep
+{{- /* Without a view of the cluster, where even an empty list has fields, each rendering would replace the secrets in use. */}}
+{{- if not (or $kept (lookup "v1" "Secret" .Release.Namespace "")) }}
+immutable: true
+{{- end }}
 data:
   {{- range list "password" "cluster-secret" "metrics-password" }}
   {{ . }}: {{ get $kept . | default (randAlphaNum 43 | b64enc) | quote }}
