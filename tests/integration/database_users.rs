@@ -266,6 +266,8 @@ fn the_console_keeps_the_limit() {
     }
     assert!(run(1).body.contains("own") && ada.text("/api/value?id=aw&db=1").contains("own"));
     assert_eq!(ada.get("/api/slow-log").status, 403);
+    let denied = ada.json("/api/session")["deniedCommands"].to_string();
+    assert!(denied.contains("\"flushall\"") && !denied.contains("\"get\""));
     let everywhere = ada.post("/api/node-command", &json!({"command": ["SLOWLOG", "GET"]}));
     assert_eq!(everywhere.status, 403);
 }

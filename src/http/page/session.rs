@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use coterie_config::acl::{Access, AccessRequest};
 use coterie_executor::executor::Flags;
+use coterie_executor::executor::spec::databases::Reach;
 use coterie_executor::executor::table::{self, Command};
 use coterie_executor::node::ports::PortKind;
 use coterie_executor::node::region::Role;
@@ -46,6 +47,10 @@ impl AccessRequest for Bare {
 
     fn channels(&self) -> (Range<usize>, bool) {
         (0..0, false)
+    }
+
+    fn databases(&self) -> Option<Vec<(usize, u32)>> {
+        (Reach::of(self.0.spec) != Reach::All).then(Vec::new)
     }
 }
 
