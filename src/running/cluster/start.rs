@@ -75,7 +75,8 @@ pub enum ClusterError {
     /// The port for other nodes does not answer, although a server answers clients there, or may.
     #[error(
         "can't join the cluster at {address}: its cluster port, {internal}, does not answer ({error}). Is this a \
-         Coterie node, with the same 'cluster-secret'? Without one, it only talks to nodes on its own machine"
+         Coterie node, with that 'cluster-port' and the same 'cluster-secret'? Without a secret, it only talks to nodes on its own \
+         machine"
     )]
     Silent {
         /// Address that was tried last.
