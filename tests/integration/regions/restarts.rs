@@ -102,6 +102,9 @@ fn a_standby_keeps_the_writes_that_a_restored_primary_lacks() {
 #[test]
 fn a_restored_primary_overwrites_its_standby_only_when_it_is_told_to() {
     let (mut primary, standby) = restored_primary(1);
+    // The questions that the sides keep asking each other are no events.
+    let log = primary.log(0).to_lowercase();
+    assert!(!log.contains("coterie.region peer"), "{log}");
     primary.terminate(0);
     wait_for_error(&standby, "refused");
     primary.restart(0);

@@ -30,7 +30,6 @@ pub fn kind_of(spec: &CommandSpec) -> Option<Kind> {
         | "coterie.node|resume"
         | "coterie.region|abort"
         | "coterie.region|follow"
-        | "coterie.region|peer"
         | "coterie.region|promote"
         | "coterie.region|switchover"
         | "coterie.region|unlink"
