@@ -1,7 +1,7 @@
 //! Notices a start from a copy of the data directory, which may lack writes that other nodes or a standby have.
 //!
-//! Each start replaces the file `ORIGINAL` by one that holds its own time of creation. No copy of a file has that time, and a copy
-//! that overwrites the file has the time of an earlier one. A snapshot of a whole disk goes unnoticed.
+//! Each start replaces the file `ORIGINAL` by one that holds its own time of creation. No copy of the file has that time. A snapshot of
+//! a file system goes unnoticed, and so does a copy from after the last start that overwrites the files in place.
 
 use std::fs::{self, Metadata};
 use std::io::{self, Write};

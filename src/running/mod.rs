@@ -421,9 +421,13 @@ fn open_engine(
     };
     let (engine, summary) = opened.map_err(unrecovered)?;
     let is_restored = is_copy || engine.log().loss() == Some(wal::Loss::Repair);
-    // A full disk must not keep the node from starting.
-    if let Err(error) = note_origin(config, is_restored) {
-        tracing::warn!(%error, "can't record this start: a later one from a copy of the data directory may go unnoticed");
+    match note_origin(config, is_restored) {
+        Ok(()) => {}
+        Err(error) if is_copy => return Err(error.into()),
+        // A full disk must not keep a node from starting on its own data.
+        Err(error) => {
+            tracing::warn!(%error, "can't record this start, so a copy or repair of the data directory may go unnoticed");
+        }
     }
     Ok((engine, summary))
 }

@@ -79,7 +79,9 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
         let Err(error) = link(node, epoch, turn, &mut unused).await;
         node.region_link.set_running(false);
         tracing::debug!(%error, "a link has ended");
-        turn += usize::from(!matches!(error, LinkError::Apply(_)));
+        // A node that has joined a restored primary since would not refuse (S13).
+        let is_restored = error == LinkError::Refused(LinkError::Restored.to_string());
+        turn += usize::from(!is_restored && !matches!(error, LinkError::Apply(_)));
         let has_advanced = node.region_link.status().applied_until_ms > before.applied_until_ms;
         pause = if has_advanced {
             PAUSE_MIN
