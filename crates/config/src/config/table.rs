@@ -192,8 +192,8 @@ parameters! {
         tls_protocols: String = "", Kind::Text, Live;
         /// Use mutual TLS between nodes. All nodes must have the same value, unless those with TLS have tls-optional.
         tls_cluster: bool = "no", Kind::Bool, Settled;
-        /// Host names or IP addresses, one of which the certificate of each node must have. They need not resolve to
-        /// the node. Empty accepts any certificate of the CAs.
+        /// Host names or IP addresses, one of which a node's certificate must have for this one to connect to it. They need
+        /// not resolve to the node. Empty accepts any certificate of the CAs.
         tls_cluster_server_names: Vec<String> = "", Kind::List, Live;
         /// Also accept connections without TLS at all ports that have TLS, and connect without it to nodes that lack it.
         /// Set this only while you turn TLS on or off in a running cluster.
