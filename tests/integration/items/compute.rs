@@ -68,9 +68,9 @@ fn large_integers_are_copied_whole_or_not_stored() {
     let calls = "
         local all = get_item('a').data all[4] = 1 put_item('a', all) return all => [9007199254740993,-123456789012345678,18446744073709551615,1]
         get_item('b') put_item('a', get_item('a').data) => -COMPUTE
-        get_item('b') return get_item('a').data[1] => 9007199254740992
+        get_item('b') return {get_item('a').data[1]} => [9007199254740992]
         return get_item('a').data => [9007199254740993,-123456789012345678,18446744073709551615,1]
-        return 2^53 => 9007199254740992";
+        return {2^53} => [9007199254740992]";
     evaluate(&mut client, "k", calls);
 }
 

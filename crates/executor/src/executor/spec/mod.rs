@@ -1,5 +1,5 @@
 //! Static descriptions of commands. One description drives dispatch, `COMMAND`, `COMMAND DOCS`, the permissions of
-//! users, the hiding of secrets, and routing in a cluster. Nothing else may depend on a command's name.
+//! users, the hiding of secrets, and routing in a cluster. Only `databases` and the audit log go by a command's name.
 
 pub mod categories;
 pub mod databases;
