@@ -80,7 +80,7 @@ class Debian(Processes):
             said = output(root / "usr/bin" / program, "--version")
             self.assertRegex(said, rf"^{program} {version} \(commit \w+, data format \d+, protocol \d+\)")
         self.assertIn("maxmemory", output("zcat", root / "usr/share/man/man1/coterie.1.gz"))
-        self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 7)
+        self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 8)
         for shell in ("bash-completion", "fish", "zsh"):
             [script] = root.glob(f"usr/share/{shell}/*/*coterie-ctl*")
             self.assertIn("drain", script.read_text())
