@@ -161,7 +161,7 @@ fn each_dangerous_command_is_audited_or_known_to_change_nothing_of_the_kind() {
     for spec in all() {
         let family = spec.name.split('|').next().unwrap();
         let mut exempt = NOT_AUDITED.split(' ').chain(REFUSED.split(' '));
-        let is_exempt = exempt.any(|it| it == spec.name || it == family)
+        let is_exempt = exempt.any(|it| [spec.name, family].contains(&it))
             || spec.flags.contains(Flags::INTERNAL);
         assert_eq!(
             kind_of(spec).is_some(),
