@@ -12,7 +12,7 @@ const HISTORY_MAX: usize = 100;
 /// Longer names and commands are cut.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// What an event is about.
+/// The category of an audit event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Leader,

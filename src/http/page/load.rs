@@ -126,7 +126,7 @@ impl Latency {
     }
 }
 
-/// What a histogram has gained between the readings, over all nodes.
+/// The increase of a histogram between the readings, over all nodes.
 struct Growth(BTreeMap<u64, u64>);
 
 impl Growth {

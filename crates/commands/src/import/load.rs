@@ -270,7 +270,7 @@ pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// What some items have besides their keys.
+/// The report and the function libraries of some items, whose keys have been stored.
 #[derive(Default)]
 struct Share {
     report: Report,

@@ -11,7 +11,7 @@ use super::Node;
 use super::latency::{DISK_WAIT, FORWARDING_WAIT, QUORUM_WAIT};
 use crate::histogram::Histogram;
 
-/// What a request spends time on.
+/// A phase in the duration of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     /// Its own work and that of the requests before it, and the waits for locks and threads.
@@ -84,7 +84,7 @@ impl Durations {
     }
 }
 
-/// What one thread has recorded. Cores would contend for shared buckets.
+/// The histograms of one thread. Cores would contend for shared buckets.
 #[derive(Default)]
 struct Shard {
     /// Requests with no other phase than execution. They are the usual ones, and are recorded only here.

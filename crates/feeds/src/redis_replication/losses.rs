@@ -1,4 +1,4 @@
-//! What a snapshot has besides its keys' values, and a migration leaves behind.
+//! Names the module data and other state of a snapshot that a migration leaves behind.
 
 use super::definitions::DICTIONARIES;
 use crate::rdb::file::{Item, NO_EVICT};

@@ -8,7 +8,7 @@ const EXACT_BELOW: u128 = 1 << 53;
 /// The table is outside the limit of Lua's memory.
 const REMEMBERED_MAX: usize = 1 << 16;
 
-/// What a double was read from.
+/// The origin of a double in the JSON that was read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Source {
     Integer(i128),

@@ -95,7 +95,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// What a compute function has a value encoded for.
+/// The purpose for which a compute function encodes a value.
 #[derive(Clone, Copy, PartialEq)]
 pub(in crate::lua) enum Purpose {
     /// It is stored, so no integer may be rounded.
