@@ -22,7 +22,7 @@ async function healthy(page) {
   await sees(page, "figcaption", /Latency of requestsp99 \d/);
   await sees(page, "figcaption", /Mean latency by phaseexecution [1-9].*forwarding \d.*quorum \d.*disk \d/);
   await sees(page, "figcaption", /Replication lag.*\d/);
-  assert.equal(await page.locator(".chart:visible").count(), 6);
+  assert.equal(await page.locator(".chart:visible").count(), 7);
   await checkLook(page, name);
 }
 
@@ -34,7 +34,7 @@ async function graphsByKeyboard(page) {
   }
   await page.keyboard.press("Home");
   await sees(page, ".charts:not(.stale) figcaption", /Memory \d/);
-  await tabTo(page, page.locator(".plot").nth(3));
+  await tabTo(page, page.locator(".plot").nth(4));
   await page.keyboard.press("ArrowLeft");
   await sees(page, ".tooltip", /\d [kMG]B/);
   await page.getByLabel("Graphs of").selectOption("");
