@@ -15,6 +15,8 @@ x-environment: &environment
   # Containers share their host, and pause for longer than the default allows.
   COTERIE_FAILURE_TIMEOUT_MS: "1000"
   COTERIE_API_PORT: "8080"
+  # HTTP libraries turn /items/../flushall into /flushall. Leave this out if clients send commands as paths.
+  COTERIE_API_PATH_COMMANDS: "no"
   COTERIE_HTTP_BIND: "* -::*"
   COTERIE_HTTP_PORT: "9121"
 

@@ -54,6 +54,8 @@ config:
   cluster-enabled: false
   # Pods share their host, and pause for longer than the server's default allows.
   failure-timeout-ms: 1000
+  # HTTP libraries turn /items/../flushall into /flushall. Set this to true if clients send commands as paths.
+  api-path-commands: false
 
 # There is no CPU limit, because throttling pauses a node until the others take it for failed.
 resources:
