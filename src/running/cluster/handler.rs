@@ -77,6 +77,7 @@ impl Dispatch {
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
         super::eviction::register(&self.endpoints, &self.node);
+        super::overfull::register(&self.endpoints, &self.node);
         let _ = self.cluster.set(cluster.clone());
     }
 }

@@ -13,6 +13,7 @@ mod introduction;
 mod layout;
 mod metadata_lease;
 mod namesakes;
+mod overfull;
 pub(crate) mod plane;
 mod ports;
 mod recorded_replies;

@@ -20,6 +20,8 @@ impl DataPlane for Plane {
         Box::pin(async move {
             replication.reached(since).await;
             replication.in_step(partition).await;
+            // The copy has the leader's damage, and the replica that leaves may have the only intact values.
+            replication.repair_partition(partition).await;
             // After this step, nothing would empty a copy of an earlier move that a power loss brings back.
             let log = replication.engine.log();
             log.wait_until_synced(log.appended()).await;

@@ -50,6 +50,9 @@ impl Upkeep {
         self.keep("evicted-coldness", |it| {
             super::eviction::share_coldness(it.cluster.node(), it.replication)
         });
+        self.keep("overfull-replica", |it| {
+            super::overfull::report(it.cluster.node(), it.replication)
+        });
         self.keep("replica-sync", filling::watch_replicas);
         self.keep("layout-log", sharding::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);

@@ -383,4 +383,37 @@ fn a_follower_with_a_full_disk_falls_behind_unless_the_majority_needs_it() {
     wait_for_pauses(2);
     cluster.kill(other);
     assert_eq!(client.run("DEL 2").integer(), Some(1));
+
+    // The leader has room, but stops filling the follower's memory.
+    client.expect_ok("CONFIG SET maxmemory-policy allkeys-lru");
+    wait_until("a refusal", || client.run("SET more data").is_error("OOM"));
+    assert_eq!(client.info("evicted_keys"), 0);
+    (3..40).for_each(|key| assert_eq!(client.run(&format!("DEL {key}")).integer(), Some(1)));
+    wait_until("room", || client.run("SET more data").is_ok());
+}
+
+#[test]
+fn a_move_saves_the_values_that_only_the_leaving_replica_has_intact() {
+    const KEYS: u64 = 2000;
+    let mut cluster = Cluster::start(tiered_cluster(nodes(3, "single")));
+    let leader = cluster.only_leader();
+    let [staying, leaving] = [1, 2].map(|next| (leader + next) % 3);
+    let (mut client, common) = (writer(&cluster, leader), noise(KEYS, 32));
+    let value = |key| [noise(key, 200), common.clone()].concat();
+    let sets = (0..KEYS).map(|key| vec![b"SET".to_vec(), key.to_string().into(), value(key)]);
+    client.pipeline(&Vec::from_iter(sets));
+    at_each(&cluster, spill);
+    for node in [leader, staying] {
+        damage(&cluster.dir(node), &common);
+    }
+    let id = cluster.node_id(leaving);
+    cluster.add();
+    cluster.operate(leader, &["node", "drain", &id]);
+    cluster.kill(leaving);
+    let mut client = cluster.client(leader);
+    for key in 0..KEYS {
+        wait_until("the repair", || {
+            client.run(&format!("GET {key}")).bytes() == Some(&value(key)[..])
+        });
+    }
 }

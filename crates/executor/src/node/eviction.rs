@@ -1,6 +1,6 @@
 //! Keeps a node's data within its share of `maxmemory`.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use super::Node;
 use super::memory::has_statistics;
@@ -27,6 +27,9 @@ pub(super) struct Limits {
     shared_bytes: AtomicU64,
     /// Memory of the data at which another replica is full.
     peers_bytes: AtomicU64,
+    /// Whether a replica that commits need has no room for more data, and the time until which that holds.
+    is_peer_overfull: AtomicBool,
+    peer_overfull_until_ms: AtomicU64,
 }
 
 impl Limits {
@@ -37,6 +40,8 @@ impl Limits {
             headroom_until_ms: 0.into(),
             shared_bytes: UNLIMITED.into(),
             peers_bytes: UNLIMITED.into(),
+            is_peer_overfull: false.into(),
+            peer_overfull_until_ms: 0.into(),
         }
     }
 }
@@ -45,7 +50,9 @@ impl Node {
     /// Returns whether this node or another replica has a `maxmemory`.
     #[inline(always)]
     pub(crate) fn has_memory_limit(&self, config: &Config) -> bool {
-        config.maxmemory > 0 || self.limits.peers_bytes.load(Relaxed) != UNLIMITED
+        config.maxmemory > 0
+            || self.limits.peers_bytes.load(Relaxed) != UNLIMITED
+            || self.limits.is_peer_overfull.load(Relaxed)
     }
 
     /// Returns how much this node's `maxmemory` leaves for the keys.
@@ -57,6 +64,14 @@ impl Node {
     /// Returns the smallest memory limit of the data among the replicas, and the eviction policy; `None` without a limit, and
     /// while the disk tier keeps it.
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
+        if self.limits.is_peer_overfull.load(Relaxed) {
+            // Its values are mostly on its disk, so nothing tells how many evictions would help.
+            return Some(EvictionSettings {
+                limit_bytes: 0,
+                policy: EvictionPolicy::of(MaxmemoryPolicy::Noeviction),
+                samples: 0,
+            });
+        }
         let own = self.own_limit(config, self.limits.headroom_bytes.load(Relaxed));
         let applies = self.has_memory_limit(config) && !self.engine.tiering().keeps_limit();
         applies.then(|| EvictionSettings {
@@ -146,8 +161,17 @@ impl Node {
             shared = evicts.then_some(threshold);
             of_peers = replication.limit_of_peers();
         }
+        let is_peer_overfull = self.now_ms() < self.limits.peer_overfull_until_ms.load(Relaxed);
+        (self.limits.is_peer_overfull).store(is_peer_overfull, Relaxed);
         (self.limits.shared_bytes).store(shared.unwrap_or(UNLIMITED), Relaxed);
         (self.limits.peers_bytes).store(of_peers.unwrap_or(UNLIMITED), Relaxed);
+    }
+
+    /// Refuses writes that add data for some time, for the sake of another replica. Returns whether they were refused already.
+    #[doc(hidden)]
+    pub fn note_overfull_peer(&self, for_ms: u64) -> bool {
+        let now_ms = self.now_ms();
+        now_ms < (self.limits.peer_overfull_until_ms).swap(now_ms + for_ms, Relaxed)
     }
 
     /// Makes room for another leader, as far as this one has colder keys than it had to evict. Blocks.

@@ -117,6 +117,8 @@ pub struct Replication {
     merging: Merging,
     window: outflow::Window,
     transfers: repair::Transfers,
+    /// Lets one repair run at a time, since a peer sends this node one key at a time.
+    repair_turn: tokio::sync::Semaphore,
     consumers: consumers::Consumers,
     /// Told when clients have read at this node what it does not lead.
     used_keys: used_keys::Pending,
@@ -203,6 +205,7 @@ impl Replication {
             merging: Merging::new(partitions),
             window: outflow::Window::default(),
             transfers: repair::Transfers::default(),
+            repair_turn: tokio::sync::Semaphore::new(1),
             consumers: consumers::Consumers::default(),
             used_keys: used_keys::Pending::default(),
             sync_bytes_per_second: AtomicU64::new(0),

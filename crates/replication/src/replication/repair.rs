@@ -55,13 +55,7 @@ pub async fn run(replication: Arc<Replication>) {
         if found == 0 {
             tiering.damage_found().await;
             pause = PAUSE_MIN;
-        } else if repaired > 0 {
-            tracing::info!(
-                keys = repaired,
-                "repaired damaged values from other replicas"
-            );
-            tiering.ask_for_checkpoint();
-        } else if timeout(pause, tiering.damage_found()).await.is_err() {
+        } else if repaired == 0 && timeout(pause, tiering.damage_found()).await.is_err() {
             pause = PAUSE_MAX.min(2 * pause);
         }
     }
@@ -70,18 +64,40 @@ pub async fn run(replication: Arc<Replication>) {
 impl Replication {
     /// Returns how many damaged keys it has found, and how many it has repaired.
     async fn repair_all(&self) -> (usize, usize) {
-        let (store, mut found, mut repaired) = (self.engine.store(), 0, 0);
-        if !store.may_have_stubs() {
-            return (0, 0);
-        }
-        for id in (0..store.layout().count()).map(PartitionId) {
-            let engine = self.engine.clone();
-            for (database, key) in aside(move || engine.damaged_keys(id, KEYS_AT_ONCE)).await {
-                found += 1;
-                repaired += usize::from(self.repair(id, database, &key).await);
-            }
+        let (mut found, mut repaired) = (0, 0);
+        for id in self.engine.store().ids() {
+            let counts = self.repair_some(id).await;
+            (found, repaired) = (found + counts.0, repaired + counts.1);
         }
         (found, repaired)
+    }
+
+    /// Repairs all of a partition that other replicas have intact. A new replica does so before a move removes one of those.
+    #[doc(hidden)]
+    pub async fn repair_partition(&self, id: PartitionId) {
+        while let (_, 1..) = self.repair_some(id).await {}
+    }
+
+    /// Tries up to [`KEYS_AT_ONCE`] keys of a partition. Returns how many it has found, and how many it has repaired.
+    async fn repair_some(&self, id: PartitionId) -> (usize, usize) {
+        if !self.engine.store().may_have_stubs() {
+            return (0, 0);
+        }
+        // The semaphore is never closed.
+        let _turn = self.repair_turn.acquire().await;
+        let engine = self.engine.clone();
+        let (keys, mut repaired) = (
+            aside(move || engine.damaged_keys(id, KEYS_AT_ONCE)).await,
+            0,
+        );
+        for (database, key) in &keys {
+            repaired += usize::from(self.repair(id, *database, key).await);
+        }
+        if repaired > 0 {
+            tracing::info!(partition = %id, keys = repaired, "repaired damaged values from other replicas");
+            self.engine.tiering().ask_for_checkpoint();
+        }
+        (keys.len(), repaired)
     }
 
     /// Asks one replica after the other. Returns whether the key is sound now.

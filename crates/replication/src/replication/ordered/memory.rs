@@ -32,6 +32,12 @@ impl Replication {
             && (is_spared || !store.ids().any(|id| self.ordered.leaders.is_ready(id)))
     }
 
+    /// Returns whether a full disk keeps this node far above its memory limit, and commits need it nevertheless.
+    #[doc(hidden)]
+    pub fn is_overfull_and_needed(&self) -> bool {
+        self.engine.tiering().is_overfull() && !self.may_fall_behind()
+    }
+
     /// Tells others this node's limit for data, or that it has none. Returns from how many bytes on it is this node's
     /// turn to evict. May lock each partition for a moment.
     pub fn share_eviction(&self, limit_bytes: Option<u64>) -> u64 {
