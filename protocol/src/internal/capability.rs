@@ -96,6 +96,8 @@ capabilities! {
     Lexicon = 19,
     /// ACL rules that limit a user to databases.
     DatabaseRules = 19,
+    /// Nodes refuse clients during a restore.
+    Restoring = 19,
 }
 
 impl Capability {

@@ -72,7 +72,7 @@ const ROWS: &[Row] = &[
     ("search_errors_indexing_failures", Gauge, "coterie_search_indexing_failures", "Times that a document could not be indexed, since its index was built; see FT.INFO."),
     ("search_unlinked_vectors", Gauge, "coterie_search_unlinked_vectors", "Vectors that wait to be linked into their graphs; each query compares all of them."),
     ("search_cursors", Gauge, "coterie_search_cursors", "Open cursors of aggregations."),
-    ("loading", Gauge, "redis_loading_dump_file", "Always 0: metrics are served only after the data is loaded."),
+    ("loading", Gauge, "redis_loading_dump_file", "1 while clients are refused because a restore or import is unfinished."),
     ("rdb_changes_since_last_save", Gauge, "redis_rdb_changes_since_last_save", "Changes in the WAL since the last checkpoint."),
     ("rdb_bgsave_in_progress", Gauge, "redis_rdb_bgsave_in_progress", "Whether a checkpoint is running."),
     ("rdb_last_save_time", Gauge, "redis_rdb_last_save_timestamp_seconds", "Unix time of the last checkpoint, or of startup."),

@@ -180,11 +180,86 @@ fn an_interrupted_restore_shows_and_goes_on() {
     Backup::new().refuses("backup", port, "a restore is not finished");
     backup.refuses("restore --generation 1", port, "part of another restore");
 
-    run(client, &["SET stranger 1"]);
+    run(client, &["COTERIE.BACKUP LOADING OFF", "SET stranger 1"]);
     backup.refuses("restore", port, "differs from the backup");
-    assert_eq!(client.call(&["DEL", "stranger"]).integer(), Some(1));
+    run(client, &["COTERIE.BACKUP LOADING OFF", "DEL stranger"]);
     assert_eq!(number(&backup.run("restore", port), "keys"), 10_000);
     assert_eq!(digest(client), digest(&mut original.connect()));
+}
+
+#[test]
+fn clients_are_refused_until_a_restore_is_finished_or_undone() {
+    let (original, mut target, backup) = (filled(), server(), Backup::new());
+    backup.run("backup", original.port());
+    let assert_is_loading = |target: &Server| {
+        let client = &mut target.connect();
+        let script = ["EVAL", "return redis.call('INCR', 'a')", "0"];
+        assert!(client.call(&script).is_error("LOADING"));
+        assert!(
+            client
+                .call(&["MSET", MARK, "1", "a", "1"])
+                .is_error("LOADING")
+        );
+        for line in [
+            "GET a",
+            "SET a 1",
+            "BLPOP a 0",
+            "SCAN 0",
+            "KEYS *",
+            "FT.SEARCH a b",
+        ] {
+            assert!(client.run(line).is_error("LOADING A restore"), "{line}");
+        }
+        client.expect_ok("MULTI");
+        assert!(client.run("INCR a").is_error("LOADING"));
+        assert!(client.run("EXEC").is_error("EXECABORT"));
+        assert!(
+            client
+                .run("INFO persistence")
+                .text()
+                .contains("\nloading:1")
+        );
+    };
+    interrupt(&backup, "restore", target.port(), || {
+        assert_is_loading(&target)
+    });
+    target.kill();
+    target.restart();
+    assert_is_loading(&target);
+    run(&mut target.connect(), &["FLUSHALL", "SET a 1", "DEL a"]);
+
+    interrupt(&backup, "restore", target.port(), || {});
+    assert_is_loading(&target);
+    backup.run("restore", target.port());
+    run(&mut target.connect(), &["SET a 1"]);
+}
+
+#[test]
+fn every_node_refuses_clients_until_a_flush_at_any_of_them() {
+    let cluster = Cluster::start(crate::regions::setup(3));
+    cluster.client(0).expect_ok("COTERIE.BACKUP LOADING ON");
+    for node in 0..3 {
+        for line in ["GET a", "SET a 1", "MGET a b c", "DBSIZE"] {
+            assert!(cluster.client(node).run(line).is_error("LOADING"), "{line}");
+        }
+    }
+    cluster.client(1).expect_ok("FLUSHALL");
+    (0..3).for_each(|node| cluster.client(node).expect_ok("SET a 1"));
+}
+
+#[test]
+fn two_clusters_that_share_a_backup_are_noticed() {
+    let (first, second, target, backup) = (filled(), filled(), server(), Backup::new());
+    backup.run("backup", first.port());
+    backup.run("backup", second.port());
+    let again = backup.command("backup", first.port()).output();
+    let again = again.expect("coterie-ctl runs");
+    assert_eq!(again.status.code(), Some(3));
+    assert!(String::from_utf8_lossy(&again.stderr).contains("two clusters take turns"));
+    backup.refuses("restore", target.port(), "two clusters take turns");
+    backup.run("restore --generation 3", target.port());
+    // After a failback, the first cluster goes on alone.
+    backup.run("backup", first.port());
 }
 
 pub(super) fn sha256(bytes: &[u8]) -> String {

@@ -38,6 +38,14 @@ const LAST_BACKUP: Value = Value {
     stops_if_damaged: false,
 };
 
+const RESTORING: Value = Value {
+    file: "restoring",
+    on: "COTERIE.BACKUP LOADING ON",
+    off: "COTERIE.BACKUP LOADING OFF",
+    is_on: |client| client.run("GET key").is_error("LOADING"),
+    stops_if_damaged: true,
+};
+
 const PLAN: Value = Value {
     file: "following",
     on: "REPLICAOF 127.0.0.1 PEER",
@@ -164,6 +172,11 @@ fn the_catalog_passes_through_all_shapes() {
 #[test]
 fn the_last_backup_passes_through_all_shapes() {
     passes_through_all_shapes(LAST_BACKUP);
+}
+
+#[test]
+fn an_unfinished_restore_passes_through_all_shapes() {
+    passes_through_all_shapes(RESTORING);
 }
 
 #[test]

@@ -20,6 +20,7 @@ use crate::node::agreed::Agreed;
 use crate::node::agreed_value::Registered;
 use crate::node::clients::Client;
 use crate::node::last_backup::LAST_BACKUP;
+use crate::node::restore::RESTORING;
 use crate::node::version::VERSION;
 use crate::redis_replication::inbound::plan::PLAN;
 use crate::regions::control::storage::REGION;
@@ -31,6 +32,7 @@ const VALUES: &[&dyn Registered] = &[
     &LAST_BACKUP,
     &CATALOG,
     &PLAN,
+    &RESTORING,
     &REGION,
     &config::edits::FILE_HISTORY,
 ];

@@ -24,7 +24,7 @@ use super::session::{Session, multi, track_read};
 use super::spec::{Flags, Handler, Parts};
 use super::statistics::{self, Pending};
 use super::table::{self, Command};
-use super::{CommandError, Deferred, blocking, catalog, distributed, offload, working_memory};
+use super::{CommandError, Deferred, blocking, distributed, flush, offload, working_memory};
 use crate::node::Node;
 use crate::node::outstanding::Order;
 
@@ -131,7 +131,7 @@ impl<'c> Context<'c> {
             return Break(self.enqueue(call));
         }
         if matches!(spec.parts, Parts::Cleared { .. })
-            && let Some(reply) = catalog::flush(node, session, spec, request)
+            && let Some(reply) = flush::with_metadata(node, session, spec, request)
         {
             return Break(match session.outstanding.orders_commands() {
                 true => Outcome::Later(Delay::EarlierReplies),

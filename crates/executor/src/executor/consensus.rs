@@ -60,6 +60,19 @@ pub async fn change<T: Clone + Default + PartialEq + Send, E: From<CommandError>
     agree_for_node(node, draft).await?
 }
 
+/// Replaces an agreed value, whatever it was.
+pub async fn set<T: Clone + Default + PartialEq + Send + Sync>(
+    node: &Arc<Node>,
+    agreed: &'static AgreedValue<T>,
+    new: T,
+) -> Result<(), CommandError> {
+    let replace = |value: &mut T| {
+        value.clone_from(&new);
+        Ok(())
+    };
+    change(node, agreed, replace).await.map(drop)
+}
+
 /// The turn of a node that has always been alone to change its files. Their handover to a cluster waits for it.
 pub struct LoneTurn(Arc<Node>);
 

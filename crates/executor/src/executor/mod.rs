@@ -28,6 +28,7 @@ pub mod digest;
 pub mod distributed;
 pub mod entry;
 pub(crate) mod error;
+mod flush;
 pub mod forward;
 pub mod interruption;
 pub mod local;

@@ -43,6 +43,7 @@ pub mod reply_memory;
 #[doc(hidden)]
 pub mod request_latency;
 pub mod resources;
+pub mod restore;
 pub mod route_checks;
 mod settings;
 pub mod sharding;
@@ -223,6 +224,9 @@ pub struct Node {
     is_removed: AtomicBool,
     /// Whether its directory belongs to a cluster that it can't reach, because it was started without ports.
     pub is_detached: AtomicBool,
+    /// Whether clients are kept from the data, because a restore or import is unfinished.
+    #[doc(hidden)]
+    pub is_restoring: AtomicBool,
     clock: Clock,
 }
 
@@ -315,6 +319,7 @@ impl Node {
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),
             is_detached: AtomicBool::new(false),
+            is_restoring: AtomicBool::new(false),
             clock,
         });
         notify::attach(&node);

@@ -22,7 +22,11 @@ pub fn choose(
             return Generation::open(backup, number);
         }
         (None, Some(number)) => return Err(BackupError::NoGeneration(number)),
-        (None, None) => Generation::open(backup, last)?,
+        (None, None) => {
+            let last = Generation::open(backup, last)?;
+            check_unshared(backup, &last)?;
+            last
+        }
     };
     if let Some(other) = largest_of_other_clusters(backup, &numbers, &chosen) {
         let doubt = BackupError::OtherCluster {
@@ -38,6 +42,23 @@ pub fn choose(
         eprintln!("Note that {doubt}.");
     }
     Ok(chosen)
+}
+
+/// Fails if a generation follows one of another cluster, although its own cluster was there before that one.
+pub fn check_unshared(backup: &Location, generation: &Generation) -> Result<(), BackupError> {
+    let numbers = Generation::numbers(backup)?;
+    let earlier = numbers.iter().rev().filter(|it| **it < generation.number());
+    let mut earlier = earlier.filter_map(|number| Generation::open(backup, *number).ok());
+    let is_own = |it: Generation| it.manifest.cluster == generation.manifest.cluster;
+    match earlier.next() {
+        Some(other) if other.is_of_other_cluster(generation) && earlier.any(is_own) => {
+            Err(BackupError::Shared {
+                own: generation.number(),
+                other: other.number(),
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the one with the most keys among the last readable generations of the clusters before the chosen one's.

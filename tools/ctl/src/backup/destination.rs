@@ -232,10 +232,8 @@ impl Destination {
             Some(_) => return Err(BackupError::NotEmpty("part of another restore or import")),
             None => {}
         }
-        for id in self.leaders.cluster.partitions.iter() {
-            if self.look_at(id)?.keys > 0 {
-                return Err(BackupError::NotEmpty("keys"));
-            }
+        if self.has_keys()? {
+            return Err(BackupError::NotEmpty("keys"));
         }
         let libraries = self
             .leaders
@@ -244,6 +242,16 @@ impl Destination {
             true => Ok(false),
             false => Err(BackupError::NotEmpty("function libraries")),
         }
+    }
+
+    /// Returns whether there is a key other than the mark.
+    fn has_keys(&mut self) -> Result<bool, BackupError> {
+        for id in self.layout().iter() {
+            if self.look_at(id)?.keys > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub fn look_at(&mut self, id: PartitionId) -> Result<Found, BackupError> {
@@ -272,14 +280,38 @@ impl Destination {
         })
     }
 
-    /// Marks the target as unfinished.
-    pub fn begin(&mut self, mark: &str) -> Result<(), BackupError> {
+    /// Marks the target as unfinished, and makes it refuse clients. `is_begun` is the result of [`Destination::check_target`].
+    pub fn begin(&mut self, mark: &str, is_begun: bool) -> Result<(), BackupError> {
+        self.set_mark(mark)?;
+        if let Err(error) = self.set_loading("ON")? {
+            eprintln!(
+                "The target can't refuse clients, so keep them away until this command ends: {error}"
+            );
+        }
+        // A client may have written since the check, and its key must not be overwritten.
+        if !is_begun && self.has_keys()? {
+            self.finish()?;
+            return Err(BackupError::NotEmpty("keys"));
+        }
+        Ok(())
+    }
+
+    pub fn set_mark(&mut self, mark: &str) -> Result<(), BackupError> {
         self.with_mark(&["SET", UNFINISHED_RESTORE, mark]).map(drop)
     }
 
-    /// Removes the mark.
+    fn set_loading(&mut self, state: &str) -> Result<Result<Frame, String>, BackupError> {
+        self.attempt(|client| client.call(&["COTERIE.BACKUP", "LOADING", state]))
+    }
+
+    /// Lets clients in, and then removes the mark, without which the command could not be repeated.
     pub fn finish(&mut self) -> Result<(), BackupError> {
-        self.with_mark(&["DEL", UNFINISHED_RESTORE]).map(drop)
+        match self.set_loading("OFF")? {
+            Err(error) if !is_unavailable(&error, "loading") => {
+                Err(ClientError::Refused(error).into())
+            }
+            _ => self.with_mark(&["DEL", UNFINISHED_RESTORE]).map(drop),
+        }
     }
 
     /// Loads one library at a time, since a cluster limits the size of one change.

@@ -68,11 +68,16 @@ pub enum BackupError {
          time before {from} or after {until}, or a whole generation"
     )]
     SplitPeriod { from: String, until: String },
+    #[error(
+        "two clusters take turns in this backup: generation {own} is of one, and generation {other} of the other. Give each \
+         its own directory or prefix, and restore from this one with --generation"
+    )]
+    Shared { own: u32, other: u32 },
     #[error("partition {partition} has no reachable leader; the last error was: {reason}")]
     Unavailable { partition: u16, reason: String },
     #[error(
-        "the cluster has only part of its data: a restore is not finished. Run that again, or abandon it by \
-         deleting the key {UNFINISHED_RESTORE}"
+        "the cluster has only part of its data: a restore is not finished. Run that again, or abandon it with \
+         COTERIE.BACKUP LOADING OFF and DEL {UNFINISHED_RESTORE}"
     )]
     Restoring,
     #[error(

@@ -140,8 +140,12 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
              only it has."
         );
     }
+    let unshared = choice::check_unshared(&backup, &added);
+    if let Err(error) = &unshared {
+        eprintln!("The backup is written, but {error}.");
+    }
     Ok(exit_code(
-        unheard == 0 && expired.is_ok() && !added.manifest.has_oversized,
+        unheard == 0 && expired.is_ok() && unshared.is_ok() && !added.manifest.has_oversized,
     ))
 }
 

@@ -115,7 +115,7 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
         mark,
     };
     let restored = with_headroom(target, || {
-        restore.destination.begin(&restore.mark)?;
+        restore.destination.begin(&restore.mark, is_begun)?;
         let filled = restore.fill(&metadata, settings.unwrap_or_default(), &mut users);
         filled.map_err(|error| BackupError::RestoreGivenUp(error.into()))
     })?;
@@ -217,7 +217,7 @@ impl Restore<'_> {
         })?;
         self.destination.flush()?;
         // A cache would evict the mark first, as its oldest key.
-        self.destination.begin(&self.mark)
+        self.destination.set_mark(&self.mark)
     }
 
     /// Compares each partition of the target with the keys of the backup that belong there. Returns how many it has, and

@@ -129,10 +129,11 @@ fn import(path: &Path, arguments: &Arguments) -> Result<(Contents, u64), Failure
     let mut destination =
         Destination::find(&arguments.question.target).map_err(BackupError::from)?;
     let mark = mark_of(&source);
-    let is_begun = destination.check_target(&mark).map_err(|it| match it {
+    let for_import = |error| match error {
         BackupError::NotEmpty(what) => Failure::NotEmpty(what),
         other => other.into(),
-    })?;
+    };
+    let is_begun = destination.check_target(&mark).map_err(for_import)?;
     let accepted = Accepted {
         unsupported: arguments.skip,
         cut_off: arguments.truncated,
@@ -162,7 +163,7 @@ fn import(path: &Path, arguments: &Arguments) -> Result<(Contents, u64), Failure
     if is_begun {
         eprintln!("Resuming an unfinished import.");
     }
-    destination.begin(&mark)?;
+    destination.begin(&mark, is_begun).map_err(for_import)?;
     let keys = fill(&mut destination, &mut contents, arguments);
     Ok((contents, keys.map_err(|it| Failure::GivenUp(it.into()))?))
 }

@@ -4,6 +4,7 @@ mod base;
 mod digest;
 mod done;
 mod indexes;
+mod loading;
 mod metadata;
 
 use std::sync::Arc;
@@ -30,6 +31,7 @@ pub use base::{base, snapshot};
 pub use digest::digest;
 pub use done::done;
 pub use indexes::indexes;
+pub use loading::loading;
 pub use metadata::metadata;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
@@ -76,6 +78,10 @@ const HELP: &[&str] = &[
     "LOAD <file>",
     "    Store the keys of a small RDB file, given as its contents, replacing existing ones. This",
     "    needs a standalone server and a user without restrictions.",
+    "    Reply: OK.",
+    "LOADING ON|OFF",
+    "    Make all nodes answer commands on data with LOADING, except RESTORE and flushes, until",
+    "    OFF or FLUSHALL. This needs the permission to write all keys.",
     "    Reply: OK.",
     "LOG <from> <until> <partitions>",
     "    Prepare the next changes between two WAL offsets for READ. The last argument has a 0 or",

@@ -274,6 +274,14 @@ const BACKUP: &[CommandSpec] = &[
         &[Argument::new("seconds", "integer")],
     ),
     command(
+        "coterie.backup|loading",
+        3,
+        Handler::Deferred(super::backup::loading),
+        BACKS_UP,
+        "Keeps clients from the data during a restore.",
+        &[Argument::new("on-or-off", "string")],
+    ),
+    command(
         "coterie.backup|done",
         3,
         Handler::Deferred(super::backup::done),

@@ -48,7 +48,7 @@ fn checkpoints(node: &Node, data: &dyn View, status: &CheckpointStatus) -> Vec<F
     let saved = statistics.changes_saved.load(Relaxed);
     let unsaved = crate::node::checkpoints::changes(node).saturating_sub(saved);
     vec![
-        Field::new("loading", Value::flag(false)),
+        Field::new("loading", Value::flag(node.is_restoring.load(Relaxed))),
         Field::new("async_loading", Value::flag(false)),
         Field::new("current_save_keys_processed", Value::count(processed)),
         Field::new("current_save_keys_total", Value::count(total)),

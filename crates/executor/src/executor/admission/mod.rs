@@ -7,8 +7,11 @@ pub mod permissions;
 pub mod region;
 mod replica;
 pub mod resources;
+mod restore;
 pub(crate) mod seal;
 mod state;
+
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{OwnedRequest, Request};
@@ -135,6 +138,9 @@ fn check(
     }
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;
+    if node.is_restoring.load(Relaxed) {
+        restore::check(spec, request)?;
+    }
     if flags.contains(Flags::WRITE) && node.region.refuses_writes(batch.moment.now_ms) {
         region::check_write(node, &session.origin, flags, source).map_err(seal::stopping)?;
     }

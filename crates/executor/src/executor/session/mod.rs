@@ -109,7 +109,7 @@ pub struct RequestState {
     pub partitions: Option<Arc<[PartitionId]>>,
     /// Databases that a `FLUSHALL` leaves alone, because other nodes clear them.
     pub spared: Databases,
-    /// Whether it is a flush whose caller drops the indexes.
+    /// Whether it is a flush whose caller changes the metadata.
     pub keeps_indexes: bool,
     /// Messages that `EXEC` publishes once another node has executed the rest of the transaction; `None` otherwise.
     pub messages: Option<Vec<Message>>,

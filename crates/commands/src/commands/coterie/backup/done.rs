@@ -1,7 +1,7 @@
 //! `COTERIE.BACKUP DONE`: records the time of the last good backup, for monitoring.
 
 use super::{Field, Outcome, number, reply};
-use crate::executor::{CommandResult, Control, consensus};
+use crate::executor::{Control, consensus};
 use crate::node::last_backup::LAST_BACKUP;
 
 pub fn done(call: &mut Control<'_, '_>) -> Outcome {
@@ -9,11 +9,7 @@ pub fn done(call: &mut Control<'_, '_>) -> Outcome {
     // A time in the future would silence the alert.
     let time_ms = number(call, 2)?.min(node.now_ms());
     reply(call, async move {
-        let record = |last_ms: &mut u64| -> CommandResult {
-            *last_ms = time_ms;
-            Ok(())
-        };
-        consensus::change(&node, &LAST_BACKUP, record).await?;
+        consensus::set(&node, &LAST_BACKUP, time_ms).await?;
         Ok(vec![("time", Field::Number(time_ms))])
     })
 }

@@ -1,0 +1,24 @@
+//! `COTERIE.BACKUP LOADING`: keeps clients from the data during a restore or import, and lets them in again.
+
+use coterie_protocol::internal::Capability;
+
+use super::Outcome;
+use crate::commands::acl;
+use crate::executor::{CommandError, Control, consensus};
+use crate::node::restore::RESTORING;
+
+pub fn loading(call: &mut Control<'_, '_>) -> Outcome {
+    acl::admit_restore(call)?;
+    let is_on = match &call.request.arg(2).to_ascii_lowercase()[..] {
+        b"on" => true,
+        b"off" => false,
+        _ => return Err(CommandError::Syntax),
+    };
+    if is_on && !call.node.may_write(Capability::Restoring) {
+        return Err(CommandError::err(
+            "Older nodes would go on serving clients. Finalize the upgrade first",
+        ));
+    }
+    let node = call.node.clone();
+    Ok(call.defer_ok(async move { consensus::set(&node, &RESTORING, is_on).await }))
+}

@@ -1,0 +1,31 @@
+//! Keeps clients from the data of an unfinished restore or import, and admits the commands that finish or undo it.
+
+use coterie_protocol::Request;
+
+use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::executor::spec::{Categories, CommandSpec, Flags};
+use crate::executor::{CommandError, CommandResult};
+
+const LOADING: CommandError = CommandError::line(
+    "LOADING A restore or import has not finished. If it was interrupted, run it again, or undo it with FLUSHALL",
+);
+
+/// Checks a command while a restore is unfinished. `EXEC` and scripts pass, since each of their commands is checked.
+#[cold]
+pub(super) fn check(spec: &CommandSpec, request: Request<'_>) -> CommandResult {
+    let (flags, mut keys) = (spec.flags, spec.keys.of(request));
+    let is_allowed = if flags.contains(Flags::INTERNAL) {
+        true
+    } else if flags.contains(Flags::WRITE) {
+        // These are `RESTORE` and its like. Writes without keys are flushes, or concern libraries.
+        let administers = Categories::KEYSPACE | Categories::DANGEROUS;
+        spec.categories.contains(administers) || spec.uses_search_metadata() || keys.all(is_marker)
+    } else {
+        !flags.contains(Flags::READONLY) || keys.len() > 0 && keys.all(is_marker)
+    };
+    is_allowed.then_some(()).ok_or(LOADING)
+}
+
+fn is_marker(key: &[u8]) -> bool {
+    key == UNFINISHED_RESTORE.as_bytes()
+}
