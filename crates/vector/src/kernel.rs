@@ -164,7 +164,7 @@ fn differing_bits_portable(a: &[u8], b: &[u8]) -> u32 {
 
 /// Asks the processor to load the first cache lines of a slice.
 #[inline]
-pub(crate) fn prefetch<T>(items: &[T], lines: usize) {
+pub fn prefetch<T>(items: &[T], lines: usize) {
     #[cfg(target_arch = "x86_64")]
     for line in 0..size_of_val(items).div_ceil(64).min(lines) {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};

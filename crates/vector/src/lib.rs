@@ -23,6 +23,7 @@ pub use element::Element;
 pub use encoding::DecodeError;
 pub use graph::{Layers, LinkAllocations, Node};
 pub use index::{Algorithm, Filter, Hnsw, Index, Neighbor, ParameterError, Query, Step, Stopped};
+pub use kernel::prefetch;
 pub use points::{Occupant, Plan, Point, PointGraph};
 pub use projection::Projection;
 pub use quantizer::{Code, Quantization, Quantizer, blob, floats};

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_vector::prefetch;
+
 /// A block is the unit of growth and of compaction, so neither takes long.
 const BLOCK_ENTRIES: usize = 1024;
 const BLOCK_OCCURRENCES: usize = 1 << 16;
@@ -300,11 +302,40 @@ impl Postings {
     /// Returns the entries with some numbers.
     #[inline]
     pub fn within(&self, numbers: Numbers) -> impl Iterator<Item = Run<'_>> + Clone {
+        self.blocks(&numbers)
+            .map(move |block| block.within(&numbers))
+    }
+
+    /// The same, but with all entries of a block that is mostly within them. Scanning those takes less time than the cut.
+    #[inline]
+    pub fn around(&self, numbers: Numbers) -> impl Iterator<Item = Run<'_>> {
+        self.blocks(&numbers).map(move |block| {
+            let common = numbers
+                .end
+                .min(block.last)
+                .saturating_sub(numbers.start.max(block.base));
+            block.within(match 2 * common >= block.last - block.base {
+                true => &EVERY_NUMBER,
+                false => &numbers,
+            })
+        })
+    }
+
+    #[inline]
+    fn blocks<'a>(
+        &'a self,
+        numbers: &Numbers,
+    ) -> impl Iterator<Item = &'a Block> + Clone + use<'a> {
         let first = (self.sealed).partition_point(|block| block.last < numbers.start);
         let (blocks, end) = (self.sealed[first..].iter().map(|it| &**it), numbers.end);
-        (blocks.chain(&self.last))
-            .take_while(move |block| block.base < end)
-            .map(move |block| block.within(&numbers))
+        (blocks.chain(&self.last)).take_while(move |block| block.base < end)
+    }
+
+    /// Begins to load the list, so that the cache misses of a query's lists overlap. Most have only one block.
+    pub fn prefetch(&self) {
+        const LINES: usize = 8;
+        prefetch(&self.sealed, 1);
+        self.last.iter().for_each(|it| prefetch(&it.entries, LINES));
     }
 
     pub fn cursor(&self) -> Cursor<'_> {

@@ -83,7 +83,7 @@ impl<'a> Candidates<'a> {
             return Ok(());
         }
         let mut at = 0;
-        for run in term.postings.within(numbers_of(self.matches)) {
+        for run in term.postings.around(numbers_of(self.matches)) {
             for (number, occurrences) in run.select(|it| self.filter.may_have(it)) {
                 let rest = self.matches[at..].iter();
                 at += rest.take_while(|found| found.number < number).count();

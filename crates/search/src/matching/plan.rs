@@ -216,7 +216,8 @@ impl<'a> Planner<'a> {
     fn word(&self, text: &[u8], fields: &Fields, stemmed: bool, weight: f64) -> Plan<'a> {
         let (dictionary, definition) = (&self.index.dictionary, self.index.definition());
         let exact = dictionary.get(Space::Words, text);
-        let list = |term, fields: &Fields, rarity| {
+        let list = |term: &'a Term, fields: &Fields, rarity| {
+            term.postings.prefetch();
             Plan::Word(Word {
                 term,
                 fields: fields.clone(),
@@ -244,8 +245,10 @@ impl<'a> Planner<'a> {
         let shared = self
             .scoring
             .rarity(inflections.clone().map(|term| term.live as usize).sum());
-        let is_inflected = self.scoring.scorer != Scorer::DisMax
-            && inflections.clone().any(|term| term.text() == text);
+        // The text of a term is a cache miss away.
+        let is_exact = |term: &Term| exact.is_some_and(|it| std::ptr::eq(it, term));
+        let is_inflected =
+            self.scoring.scorer != Scorer::DisMax && inflections.clone().any(is_exact);
         let mut lists = Vec::new();
         lists.extend(exact.map(|term| {
             list(
@@ -256,7 +259,7 @@ impl<'a> Planner<'a> {
         }));
         lists.extend(
             inflections
-                .filter(|term| term.text() != text)
+                .filter(|term| !is_exact(term))
                 .map(|term| list(term, &narrowed, shared)),
         );
         if *stem != *text {
