@@ -77,12 +77,12 @@ impl Report for Facts {
         facts.settings = Some(settings.collect());
         facts.sources = Some(sources::all(node));
         facts.lets_anyone_in = Some(user.is_on && user.no_password);
-        facts.is_restoring = is_restoring(node);
+        facts.is_restoring = has_restore_marker(node);
         facts
     }
 }
 
-fn is_restoring(node: &Node) -> bool {
+fn has_restore_marker(node: &Node) -> bool {
     let (store, key) = (node.engine.store(), UNFINISHED_RESTORE.as_bytes());
     let home = store.partition_of(key);
     let leads = node

@@ -206,12 +206,14 @@ fn clients_are_refused_until_a_restore_is_finished_or_undone() {
             "BLPOP a 0",
             "SCAN 0",
             "KEYS *",
+            "SYNC",
             "FT.SEARCH a b",
         ] {
             assert!(client.run(line).is_error("LOADING A restore"), "{line}");
         }
         client.expect_ok("MULTI");
         assert!(client.run("INCR a").is_error("LOADING"));
+        assert!(client.run("FLUSHALL").is_error("LOADING"));
         assert!(client.run("EXEC").is_error("EXECABORT"));
         assert!(
             client
@@ -243,6 +245,14 @@ fn every_node_refuses_clients_until_a_flush_at_any_of_them() {
             assert!(cluster.client(node).run(line).is_error("LOADING"), "{line}");
         }
     }
+    let port = cluster.address(0).port();
+    Backup::new().refuses("backup", port, "a restore is not finished");
+    let doctor = Cluster::ctl_command()
+        .args(["doctor", "--json", "-a", &format!("127.0.0.1:{port}")])
+        .output();
+    assert!(
+        String::from_utf8_lossy(&doctor.expect("a report").stdout).contains("unfinished-restore")
+    );
     cluster.client(1).expect_ok("FLUSHALL");
     (0..3).for_each(|node| cluster.client(node).expect_ok("SET a 1"));
 }

@@ -116,6 +116,52 @@ fn a_restored_primary_overwrites_its_standby_only_when_it_is_told_to() {
 }
 
 #[test]
+fn without_automatic_resync_a_standby_that_fell_behind_keeps_its_copy() {
+    let (primary, mut standby) = (side(1), side(1));
+    let mut writer = client(&primary);
+    writer.expect_ok("CONFIG SET region-auto-resync no");
+    writer.expect_ok("SET older 1");
+    follow(&standby, &primary);
+    standby.kill(0);
+    writer.expect_ok("CONFIG SET change-log-size 0");
+    for number in 0..80 {
+        writer.run(&format!("SETRANGE key:{number} 100000 x"));
+    }
+    writer.expect_ok("CONFIG SET change-log-size 1gb");
+    standby.restart(0);
+    wait_for_error(&standby, "set region-auto-resync yes");
+    assert_eq!(client(&standby).run("GET older").text(), "1");
+
+    writer.expect_ok("CONFIG SET region-auto-resync yes");
+    caught_up(&primary);
+    assert_same(&primary, &standby);
+}
+
+#[test]
+fn a_standby_refuses_clients_while_its_primary_is_being_restored() {
+    for nodes in [1, 3] {
+        let (primary, standby) = (side(1), side(nodes));
+        follow(&standby, &primary);
+        let mut writer = client(&primary);
+        writer.expect_ok("SET key 1");
+        let payload = writer.run("DUMP key");
+        writer.expect_ok("COTERIE.BACKUP LOADING ON");
+        wait_until("a refusal", || {
+            client(&standby)
+                .run("GET key")
+                .is_error("LOADING A restore")
+        });
+        let restore = [b"RESTORE", &b"copy"[..], b"0", payload.bytes().unwrap()];
+        assert!(writer.call(&restore).is_ok());
+        caught_up(&primary);
+        writer.expect_ok("COTERIE.BACKUP LOADING OFF");
+        wait_until("the end", || {
+            client(&standby).run("GET copy").bytes() == Some(b"1")
+        });
+    }
+}
+
+#[test]
 fn a_server_that_has_only_moved_its_directory_keeps_its_standby() {
     let (mut primary, standby) = (side(1), side(1));
     follow(&standby, &primary);

@@ -169,7 +169,7 @@ fn checkpoints(name: &str, facts: &Facts) -> Option<Finding> {
 }
 
 fn restore(name: &str, facts: &Facts) -> Option<Finding> {
-    facts.is_restoring.then(|| {
+    (facts.is_restoring || facts.server.number("loading") == 1).then(|| {
         Warning.of(
             "unfinished-restore",
             format!("{name} has an unfinished restore, so keys may be missing."),

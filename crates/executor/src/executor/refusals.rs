@@ -17,6 +17,7 @@ const REFUSALS: &[&str] = &[
     "CLUSTERDOWN The key is locked by a transaction",
     "CLUSTERDOWN This member of a cluster",
     "CLUSTERDOWN This node was removed",
+    "LOADING A restore or import",
     "LOADING The copy from the primary region",
     "LOADING The full sync from the source",
     "MISCONF Errors writing to the write-ahead log",

@@ -143,8 +143,8 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
             let key = UNFINISHED_RESTORE.as_bytes();
             let home = store.partition_of(key);
             let partition = store.lock_for(home, DatabaseId::DEFAULT);
-            let is_restoring =
-                led.contains(&home) && partition.find(DatabaseId::DEFAULT, key, 0).is_some();
+            let is_restoring = node.is_restoring.load(Relaxed)
+                || led.contains(&home) && partition.find(DatabaseId::DEFAULT, key, 0).is_some();
             drop(partition);
             let config = node.config.load();
             let settings = changed_settings(&config).into_iter();

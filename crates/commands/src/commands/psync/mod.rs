@@ -9,6 +9,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::acl;
 use crate::executor::admission::region::check_complete;
+use crate::executor::admission::restore::check_finished;
 use crate::executor::session::ReplyMode;
 use crate::executor::session::replica::{Handshake, Server};
 use crate::executor::{CommandError, CommandResult, Control};
@@ -148,6 +149,7 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
         _ => acl::admit_replica(call)?,
     }
     check_complete(call.node)?;
+    check_finished(call.node)?;
     let client = call.session.origin.client.clone();
     let handshake = call.session.handshake.get_or_insert_default();
     if handshake.replica.is_some() {

@@ -3,20 +3,23 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::Capability;
 
 use crate::acl::Dialect;
 use crate::acl::file::Users;
 use crate::aside::try_aside;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
 use crate::commands::{acl, config, functions};
-use crate::executor::consensus::{Drafted, LoneTurn, agree_for_node, refusal};
+use crate::executor::consensus::{Drafted, LoneTurn, agree_for_node, change, refusal};
 use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::Proposal;
 use crate::node::indexes::SearchMetadata;
+use crate::node::restore::RESTORING;
 use crate::regions::control::metadata::{Metadata, Policies};
 use crate::regions::control::{Refusal, catch_up, users};
 use crate::topology::Entries;
@@ -32,6 +35,7 @@ pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError
 async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> CommandResult {
     let search = SearchMetadata::new(take(&mut metadata.indexes), take(&mut metadata.lexicon));
     adopt_indexes(&node, epoch, search).await?;
+    adopt_restoring(&node, epoch, metadata.is_restoring).await?;
     let (policies, own) = (metadata.policies.take(), node.clone());
     let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
@@ -55,6 +59,17 @@ async fn adopt_indexes(node: &Arc<Node>, epoch: u64, wanted: SearchMetadata) -> 
         check_epoch(node, epoch)
     })
     .await
+}
+
+async fn adopt_restoring(node: &Arc<Node>, epoch: u64, wanted: bool) -> CommandResult {
+    if node.is_restoring.load(Relaxed) == wanted || !node.may_write(Capability::Restoring) {
+        return Ok(());
+    }
+    let edit = |present: &mut bool| {
+        *present = wanted;
+        check_epoch(node, epoch)
+    };
+    change(node, &RESTORING, edit).await.map(drop)
 }
 
 /// Checks that the role has not changed since the metadata was asked for.

@@ -7,7 +7,7 @@ pub mod permissions;
 pub mod region;
 mod replica;
 pub mod resources;
-mod restore;
+pub mod restore;
 pub(crate) mod seal;
 mod state;
 
@@ -139,7 +139,8 @@ fn check(
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;
     if node.is_restoring.load(Relaxed) {
-        restore::check(spec, request)?;
+        let is_nested = multi::is_queued(session, spec) || matches!(source, Source::Script);
+        restore::check(spec, request, is_nested)?;
     }
     if flags.contains(Flags::WRITE) && node.region.refuses_writes(batch.moment.now_ms) {
         region::check_write(node, &session.origin, flags, source).map_err(seal::stopping)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::DatabaseId;
@@ -37,6 +38,9 @@ pub struct Metadata {
     /// Likewise.
     #[serde(deserialize_with = "empty_if_absent")]
     pub lexicon: Lexicon,
+    /// Whether the data is that of an unfinished restore. Likewise.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub is_restoring: bool,
 }
 
 fn empty_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
@@ -115,6 +119,7 @@ impl Metadata {
             Catalog::clone(&search.catalog),
             Lexicon::clone(&search.lexicon),
         );
+        let is_restoring = node.is_restoring.load(Relaxed);
         let all = (
             &node.run_id,
             &users,
@@ -122,11 +127,13 @@ impl Metadata {
             &policies,
             &indexes,
             &lexicon,
+            is_restoring,
         );
         Metadata {
             fingerprint: Sha256::digest(encode(&all)).into(),
             indexes,
             lexicon,
+            is_restoring,
             users,
             libraries: BTreeMap::new(),
             policies,

@@ -21,10 +21,15 @@ pub fn note_restored(directory: &Path, now_ms: u64) -> io::Result<()> {
     durable::replace(&file(directory), text.as_bytes(), Readers::Usual).map(drop)
 }
 
+/// Returns whether a standby has a complete copy.
+pub(super) fn is_complete(hello: &Hello) -> bool {
+    let copied = hello.cursor.iter().filter(|(_, it)| it.snapshot.is_none());
+    hello.rewind.is_none() && copied.count() >= usize::from(hello.cursor.partitions())
+}
+
 /// Returns whether a standby has a complete copy from before such a start of this node.
 pub(super) async fn may_be_ahead(node: &Node, hello: &Hello) -> bool {
-    let copied = hello.cursor.iter().filter(|(_, it)| it.snapshot.is_none());
-    if hello.rewind.is_some() || copied.count() < usize::from(hello.cursor.partitions()) {
+    if !is_complete(hello) {
         return false;
     }
     let path = file(&node.config.load().dir);
