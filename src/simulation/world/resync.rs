@@ -71,6 +71,8 @@ impl World {
         let sent = || replication.ordered.resyncs.bytes.load(Relaxed);
         let before = sent();
         self.machines[former].down_until = 0;
+        // Otherwise all batches may arrive within the step that sends them.
+        self.network.delay = 2;
         self.pass_until(|| sent() > before)?;
         drop(replication);
         // Lets the batches pile up.
