@@ -64,6 +64,19 @@ fn a_follower_forwards_a_read_that_meets_an_intent() {
 }
 
 #[test]
+fn a_follower_reads_no_key_that_a_transaction_has_locked_at_the_leader() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            World::of(3, 4, 1, DEFAULT_TIMEOUT)
+                .in_layout(Layout::Sharded)
+                .run_reads_past_active_intents()
+        })
+    };
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::ReadsPastActiveIntents, 0, &["stale"]);
+}
+
+#[test]
 fn a_pipeline_reads_its_own_writes() {
     let run: Run = |seed, flaw| in_a_layout(seed, flaw, World::run_read_of_own_write);
     sweep(run, few_seeds());

@@ -87,6 +87,37 @@ impl World {
         self.finish()
     }
 
+    /// A link stalls at each moment of a `COPY`, which then has unlocked its source, but not yet logged its destination (F6).
+    pub fn run_reads_past_active_intents(mut self) -> Verdict {
+        self.roles()?;
+        let pairs = [
+            ("x{a}", "y{b}"),
+            ("x{b}", "y{c}"),
+            ("x{c}", "y{d}"),
+            ("x{d}", "y{a}"),
+        ];
+        for (from, to) in pairs {
+            for (round, (stalled, reader)) in [(1, 2), (2, 1)].repeat(16).into_iter().enumerate() {
+                self.ask_pipeline(reader, &format!("SET {from} old;SET {to} none"))?;
+                self.send_command(0, &format!("COPY {from} {to} REPLACE"));
+                self.pass(round as Ms / 2)?;
+                self.network.path(0, stalled).cut_until = self.now + 40;
+                self.pass(3)?;
+                self.ask_pipeline(reader, &format!("SET {from} new"))?;
+                let first = self.ask_pipeline(reader, &format!("GET {to}"))?;
+                self.pass(80)?;
+                if first == ["none"] && self.ask_pipeline(reader, &format!("GET {to}"))? == ["old"]
+                {
+                    return Err(
+                        "stale: a read misses a copy that precedes an acknowledged write"
+                            .to_owned(),
+                    );
+                }
+            }
+        }
+        self.finish()
+    }
+
     /// One follower's clock is ahead of the leader's, and the other's is behind (F3).
     pub fn run_expiry_at_followers(mut self) -> Verdict {
         let [leader, fast, slow] = self.roles()?;

@@ -122,6 +122,8 @@ pub enum Flaw {
     ReadsPastIntents,
     /// F5: a read keeps its read index past a forwarded write of its connection.
     OvertakesOwnWrite,
+    /// F6: a leader lets followers read a partition in which a transaction has an active intent.
+    ReadsPastActiveIntents,
     /// E1: a leader replies early although the quorum needs a third replica.
     RepliesWithoutQuorum,
     /// E2: an early reply is sent before its change.

@@ -23,6 +23,7 @@ mod group;
 #[cfg(test)]
 mod group_tests;
 pub mod history;
+mod key_locks;
 pub mod loads;
 pub mod long_commands;
 mod modes;
@@ -227,6 +228,7 @@ pub struct Engine {
     peers_copy_keys: AtomicBool,
     /// Shared with each full resynchronization that this node sends.
     fillings: Arc<()>,
+    unlogged_locks: key_locks::UnloggedLocks,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.

@@ -188,6 +188,7 @@ pub(super) fn open(
         peers_read_modules: true.into(),
         peers_copy_keys: Default::default(),
         fillings: Default::default(),
+        unlogged_locks: super::key_locks::UnloggedLocks::new(options.partitions),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,
         claimed_bytes: Default::default(),

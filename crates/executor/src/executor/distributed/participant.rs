@@ -167,6 +167,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
     let (database, anchor) = (call.database, call.request.arg(2));
     let partition = call.node.engine.store().partition_of(anchor);
     call.node.distributed.has_intents[partition.index()].store(true, Relaxed);
+    call.node.engine.note_active_intent(partition);
     let intent = intents(call)?.all.entry(id).or_insert_with(|| Intent {
         owner: step.owner,
         database,

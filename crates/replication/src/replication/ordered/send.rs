@@ -125,6 +125,7 @@ async fn open(
         paused_until: None,
         read_request: 0,
         read_index_at: None,
+        read_index_locked: Vec::new(),
         delay: Delay::default(),
         dormancy: None,
         followed: None,
@@ -169,6 +170,8 @@ struct Sending<'a> {
     read_request: u64,
     /// Until it is answered: how far the log has to be sent first.
     read_index_at: Option<LogOffset>,
+    /// The partitions that had active intents when it was taken up.
+    read_index_locked: Vec<PartitionId>,
     delay: Delay,
     dormancy: Option<Dormancy>,
     /// A partition in which the peer followed this node at the last check, and is likely to at the next.
@@ -261,8 +264,11 @@ impl Sending<'_> {
         let latest = self.peer.ordered.read_request.load(Acquire);
         if self.read_index_at.is_none() && latest > self.read_request {
             self.read_request = latest;
-            // No client has seen more, since no other replica can have it.
-            self.read_index_at = Some(sendable(self.replication.engine.log()));
+            let engine = &self.replication.engine;
+            let (locked, unlocked_at) = engine.with_active_intents();
+            // No client has seen more, since no other replica can have it. But a transaction counts from before it is logged (F6).
+            self.read_index_at = Some(sendable(engine.log()).max(unlocked_at));
+            self.read_index_locked = locked;
         }
         // Before it is caught up, the peer may not know that it has missed changes.
         self.sent_before.is_none() && self.read_index_at.is_some_and(|at| at <= sent)
@@ -270,7 +276,8 @@ impl Sending<'_> {
 
     async fn send_read_index(&mut self, sent: LogOffset) -> Result<(), Ended> {
         let (mut index, mut body) = (Vec::new(), Vec::new());
-        (self.replication).put_read_index((self.peer, self.read_request), sent, &mut index);
+        let (request, locked) = ((&**self.peer, self.read_request), &self.read_index_locked);
+        (self.replication).put_read_index(request, sent, locked, &mut index);
         // Read afterwards, so that the peer has at least the topology of the answer.
         wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
         body.append(&mut index);

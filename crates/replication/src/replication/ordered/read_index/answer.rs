@@ -22,11 +22,12 @@ impl Replication {
         }
     }
 
-    /// Appends the answer for a follower that was sent the log up to `sent`.
+    /// Appends the answer for a follower that was sent the log up to `sent`. It permits no reads of `locked` partitions (F6).
     pub(in crate::replication::ordered) fn put_read_index(
         &self,
         (follower, number): (&Peer, u64),
         sent: LogOffset,
+        locked: &[PartitionId],
         out: &mut Vec<u8>,
     ) {
         // Before the terms are checked: a replica that follows another leader acknowledges too, but ends the term first.
@@ -35,6 +36,7 @@ impl Replication {
         let mut runs: Vec<(PartitionId, Option<Permit>)> = Vec::new();
         for (partition, route) in routes.partitions() {
             let permit = self.permit((partition, route), (follower, sent), &acknowledged, now_ns);
+            let permit = permit.filter(|_| locked.binary_search(&partition).is_err());
             runs.pop_if(|(_, last)| *last == permit);
             runs.push((partition, permit));
         }
