@@ -53,11 +53,14 @@ impl Evaluator<'_> {
             Plan::Listed(matches) => self.copy(matches)?,
             Plan::And(children, proximity) => {
                 let (mut order, lists) = by_size(children);
+                // The words whose lists are the candidates drop few, so only the final matches get their scores.
+                let last = order.pop_if(|_| lists.is_some());
                 let mut matches = match lists {
                     Some(lists) => self.collect(&lists)?,
                     None => self.collect(order.remove(0))?,
                 };
                 self.retain_all(&order, children, *proximity, &mut matches)?;
+                last.map_or(Ok(()), |words| self.retain(words, &mut matches))?;
                 matches
             }
             Plan::Or(children) => self.union(children)?,
@@ -334,7 +337,8 @@ impl Evaluator<'_> {
     pub fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<usize> {
         self.meter.reserve(matches.len() * CANDIDATE_BYTES)?;
         let candidates = Candidates::new(matches, self.span.count);
-        let (mut sums, mut hits, mut entries) = (vec![None; matches.len()], Vec::new(), 0);
+        let (mut sums, mut entries) = (vec![None; matches.len()], 0);
+        let mut hits = Vec::with_capacity(matches.len());
         for word in words {
             candidates.intersect(word.term, |at, occurrences| {
                 hits.extend(self.frequency(word, occurrences).map(|it| (at, it)));

@@ -55,7 +55,10 @@ pub(super) struct Candidates<'a> {
 impl<'a> Candidates<'a> {
     /// There must be a match.
     pub fn new(matches: &'a [Match], spans: usize) -> Self {
-        let mut filter = BloomFilter::new(matches.len());
+        // With a bit for each number of their range, it is exact.
+        let numbers = numbers_of(matches);
+        let exact = (numbers.end - numbers.start) / 128 + 1;
+        let mut filter = BloomFilter::new(matches.len().min(exact as usize));
         for found in matches {
             filter.insert(found.number);
         }
