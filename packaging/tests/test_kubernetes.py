@@ -301,10 +301,11 @@ class Options(InNamespace):
 
         with self.step("scrape, use the API port, and back up"):
             self.scrape()
-            url = "https://coterie:8080/get/key:0"
-            curl = ["curl", "--silent", "--fail", "--user", "default:a $(password)", "--cacert", "/run/tls/ca.crt"]
+            url, pod = "https://coterie:8080/", self.node(0).containers["coterie"]
+            curl = ["curl", "--silent", "--user", "default:a $(password)", "--cacert", "/run/tls/ca.crt"]
             curl += ["--cert", "/run/tls/tls.crt", "--key", "/run/tls/tls.key"]
-            self.assertIn("key:0", self.node(0).containers["coterie"].execute(*curl, url).stdout)
+            self.assertIn('"result":"key:0"', pod.execute(*curl, url, "--data", '["GET","key:0"]').stdout)
+            self.assertIn("api-path-commands", pod.execute(*curl, url + "flushall", "--request", "POST").stdout)
             written = len(self.writer.acknowledged)
             self.assertGreaterEqual(json.loads(self.run_backup().log("backup").read_text().splitlines()[-1])["keys"], written)
 
