@@ -43,8 +43,11 @@ fn the_first_request_waits_no_longer_than_in_a_busy_cluster() {
         (Fault::Cut, 300),
         (Fault::Reject, 300),
     ];
+    // The client's node shares a partition with the leader, but none with that leader's followers.
+    const DISTANT_FOLLOWERS: u64 = 1044;
     for (seed, (fault, limit)) in few_seeds()
         .step_by(3)
+        .chain([DISTANT_FOLLOWERS])
         .flat_map(|seed| WAITS.map(|wait| (seed, wait)))
     {
         let verdict = simulate(seed, None, move || {

@@ -21,14 +21,15 @@ impl Replication {
         }
     }
 
-    /// Returns the followers of other leaders that owe this node a reply, and have missed a ping. They may be idle, and would notice that too late.
-    pub(super) fn followers_of_silent(&self, neighbors: NodeSet) -> NodeSet {
+    /// Returns the followers of leaders that owe this node a reply, and have missed a ping. They may be idle, and would notice
+    /// that too late. Even a neighbor can have followers that share no partition with this node.
+    pub(super) fn followers_of_silent(&self) -> NodeSet {
         let (routes, peers) = (self.routes(), self.peers.all());
         let limit = PROMPT_WITHIN + self.transport.round_trips(1) + self.transport.tolerance();
         let is_silent = |peer: &Peer| {
             (peer.link()).is_some_and(|it| it.silent_for() > Some(limit) && it.has_calls())
         };
-        let silent = (peers.iter()).filter(|it| it.bit() & neighbors == 0 && is_silent(it));
+        let silent = peers.iter().filter(|it| is_silent(it));
         let led = silent.flat_map(|peer| {
             (routes.partitions()).filter(move |(id, _)| self.is_leader(*id, peer))
         });

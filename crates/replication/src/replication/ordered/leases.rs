@@ -210,7 +210,7 @@ impl Replication {
         let message = self.renewal(asked, health, report, false);
         let late_after = (LEASE_NS + self.lease_extension()) * 3 / 4;
         let (neighbors, peers) = (self.neighbors(), self.peers.all());
-        let asked_of = (neighbors | self.followers_of_silent(neighbors)) & !OWN;
+        let asked_of = (neighbors | self.followers_of_silent()) & !OWN;
         for peer in peers.iter().filter(|it| it.bit() & asked_of != 0) {
             let sent = self.transport.send_datagram(peer.id, &message);
             let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > late_after;
