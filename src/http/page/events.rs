@@ -29,9 +29,26 @@ pub struct Event {
     pub text: String,
     /// Whether partitions got a new leader, or the region another role.
     pub is_failover: bool,
+    /// Whether only another member has noticed it so far.
+    #[serde(skip)]
+    is_copied: bool,
 }
 
 impl Event {
+    pub fn new(at_ms: u64, text: String, is_failover: bool) -> Event {
+        Event {
+            at_ms,
+            text,
+            is_failover,
+            is_copied: false,
+        }
+    }
+
+    /// Returns whether another member's event is about the same change.
+    fn is_same_change(&self, other: &Event) -> bool {
+        self.text == other.text && self.at_ms.abs_diff(other.at_ms) <= NOTICED_WITHIN_MS
+    }
+
     /// Names the node that has noticed it, where the text speaks of that.
     pub fn for_others(&self, address: &str) -> Event {
         let mut event = self.clone();
@@ -42,12 +59,20 @@ impl Event {
     }
 }
 
+/// Adds an event that this node has noticed, unless it was already copied from another member, and keeps the latest.
+pub fn add(own: &mut VecDeque<Event>, event: Event, limit: usize) {
+    let mut copies = own.iter_mut().filter(|it| it.is_copied);
+    match copies.find(|it| it.is_same_change(&event)) {
+        Some(copy) => copy.is_copied = false,
+        None => own.push_back(event),
+    }
+    own.drain(..own.len().saturating_sub(limit));
+}
+
 /// Adds the events of another member, except those that both have noticed, and keeps the latest.
 pub fn merge(own: &mut VecDeque<Event>, mut others: Vec<Event>, limit: usize) {
-    others.retain(|other| {
-        let is_near = |it: &Event| it.at_ms.abs_diff(other.at_ms) <= NOTICED_WITHIN_MS;
-        !own.iter().any(|it| it.text == other.text && is_near(it))
-    });
+    others.retain(|other| !own.iter().any(|it| it.is_same_change(other)));
+    others.iter_mut().for_each(|it| it.is_copied = true);
     own.extend(others);
     own.make_contiguous().sort_by_key(|it| it.at_ms);
     own.drain(..own.len().saturating_sub(limit));
@@ -188,4 +213,21 @@ pub async fn events(
     Ok(Json(
         site.history.lock().events.iter().rev().cloned().collect(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_listed_once_whichever_member_notices_it_first() {
+        let backup = |at_ms| Event::new(at_ms, "A backup was completed.".to_owned(), false);
+        let mut events = VecDeque::new();
+        merge(&mut events, vec![backup(1000)], 10);
+        add(&mut events, backup(1300), 10);
+        assert_eq!(events.len(), 1);
+        add(&mut events, backup(3300), 10);
+        merge(&mut events, vec![backup(1000), backup(5000)], 10);
+        assert_eq!(events.len(), 2, "this node has seen two backups");
+    }
 }

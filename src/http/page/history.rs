@@ -10,7 +10,7 @@ use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::NodeId;
 
 use super::backfill::backfill;
-use super::events::{Event, Observer};
+use super::events::{self, Event, Observer};
 use super::graphs::{Graphs, Values};
 use super::load::{Latency, Reading, Sample, rate};
 use super::nodes::{Figures, Status, Statuses, lag_bytes};
@@ -53,8 +53,8 @@ impl History {
                 Sample::of_cluster(&all, at_ms),
                 Vec::from_iter(members.keys()),
             );
-            push(&mut self.own_load, Sample::of_node(own, at_ms), SAMPLES_MAX);
-            push(&mut self.cluster_load, load, SAMPLES_MAX);
+            push(&mut self.own_load, Sample::of_node(own, at_ms));
+            push(&mut self.cluster_load, load);
             (self.cluster_graphs).add(at_ms, values(load, &all, &statuses, &ids));
         }
         self.node_graphs.retain(|id, _| members.contains_key(id));
@@ -110,11 +110,11 @@ fn values(
     ]
 }
 
-fn push<T>(latest: &mut VecDeque<T>, item: T, limit: usize) {
-    if latest.len() == limit {
+fn push(latest: &mut VecDeque<Sample>, sample: Sample) {
+    if latest.len() == SAMPLES_MAX {
         latest.pop_front();
     }
-    latest.push_back(item);
+    latest.push_back(sample);
 }
 
 /// Takes samples for ever, and gets the earlier ones from another member.
@@ -142,12 +142,8 @@ async fn take_samples(site: &Site) {
             history.add_load(&view, statuses, at_ms);
             let others = events.into_iter().map(|it| (it, false));
             for (text, is_failover) in others.chain(failovers.map(|it| (it, true))) {
-                let event = Event {
-                    at_ms,
-                    text,
-                    is_failover,
-                };
-                push(&mut history.events, event, EVENTS_MAX);
+                let event = Event::new(at_ms, text, is_failover);
+                events::add(&mut history.events, event, EVENTS_MAX);
             }
         }
         tokio::time::sleep(INTERVAL).await;

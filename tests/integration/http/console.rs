@@ -206,7 +206,8 @@ fn a_restarted_node_has_the_earlier_graphs_and_events() {
     };
     let members = [String::new(), format!("&node={}", cluster.node_id(2))];
     cluster.client(0).run("COTERIE.BACKUP DONE 9999999999999");
-    let has_backup = |node: usize| sites[node].get("/api/events").body.contains("A backup was");
+    let has_event = |node: usize, text: &str| sites[node].get("/api/events").body.contains(text);
+    let has_backup = |node: usize| has_event(node, "A backup was");
     wait_until("all have points, and have noticed the backup", || {
         (0..3).all(|node| has_backup(node) && members.iter().all(|it| graphs(node, it).is_some()))
     });
@@ -223,7 +224,7 @@ fn a_restarted_node_has_the_earlier_graphs_and_events() {
     cluster.restart(2);
     wait_until("the history is back", || {
         let is_back = |it: &String| graphs(2, it).is_some_and(|first| first < killed_ms);
-        has_backup(2) && members.iter().all(is_back)
+        has_backup(2) && has_event(2, "This node started") && members.iter().all(is_back)
     });
     let events = sites[2].text("/api/events");
     assert_eq!(events.matches("A backup was").count(), 1, "{events}");
