@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&OVERFULL, node, |node, peer, ()| async move {
-        if !node.note_overfull_peer(REFUSED_FOR.as_millis() as u64) {
+        if !node.note_overfull_peer(REFUSED_FOR) {
             tracing::warn!(peer = %peer.node(), "writes that add data are refused, because the disk and the memory of a needed replica are full");
         }
         Some(())

@@ -1,9 +1,11 @@
 //! Keeps a node's data within its share of `maxmemory`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use super::Node;
 use super::memory::has_statistics;
+use crate::clock::now_ns;
 use crate::config::{Config, MaxmemoryPolicy};
 use crate::engine::tiering::TierSettings;
 use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
@@ -16,20 +18,34 @@ const PROCESS_BYTES: u64 = 7680 << 10;
 const PARTITION_BYTES: u64 = 3 << 10;
 const WORKER_BYTES: u64 = 256 << 10;
 
+/// The end of a state, by the monotonic clock, so that setting the system's clock back does not prolong it.
+#[derive(Default)]
+struct Deadline(AtomicU64);
+
+impl Deadline {
+    fn set_in(&self, time: Duration) {
+        self.0.store(now_ns() + time.as_nanos() as u64, Relaxed);
+    }
+
+    fn is_ahead(&self) -> bool {
+        now_ns() < self.0.load(Relaxed)
+    }
+}
+
 /// The figures that turn `maxmemory` into the limit of the data.
 pub(super) struct Limits {
     /// The reserve and the share of the indexes; updated while `maxmemory` is set.
     overhead_bytes: AtomicU64,
     /// Memory beyond `maxmemory` that a restore may use, and the time until which it may.
     headroom_bytes: AtomicU64,
-    headroom_until_ms: AtomicU64,
+    headroom_until: Deadline,
     /// Memory of the data from which on this node evicts for the sake of other replicas.
     shared_bytes: AtomicU64,
     /// Memory of the data at which another replica is full.
     peers_bytes: AtomicU64,
     /// Whether a replica that commits need has no room for more data, and the time until which that holds.
     is_peer_overfull: AtomicBool,
-    peer_overfull_until_ms: AtomicU64,
+    peer_overfull_until: Deadline,
 }
 
 impl Limits {
@@ -37,11 +53,11 @@ impl Limits {
         Limits {
             overhead_bytes: 0.into(),
             headroom_bytes: 0.into(),
-            headroom_until_ms: 0.into(),
+            headroom_until: Deadline::default(),
             shared_bytes: UNLIMITED.into(),
             peers_bytes: UNLIMITED.into(),
             is_peer_overfull: false.into(),
-            peer_overfull_until_ms: 0.into(),
+            peer_overfull_until: Deadline::default(),
         }
     }
 }
@@ -87,11 +103,11 @@ impl Node {
         })
     }
 
-    /// Lets the data exceed `maxmemory` a little until a time. Otherwise what has filled a server would not fit into an equal
+    /// Lets the data exceed `maxmemory` a little for some time. Otherwise what has filled a server would not fit into an equal
     /// one, beside the buffers of its restore.
     #[doc(hidden)]
-    pub fn grant_headroom(&self, until_ms: u64) {
-        self.limits.headroom_until_ms.store(until_ms, Relaxed);
+    pub fn grant_headroom(&self, time: Duration) {
+        self.limits.headroom_until.set_in(time);
         self.update_headroom(&self.config.load());
     }
 
@@ -99,7 +115,7 @@ impl Node {
     #[doc(hidden)]
     pub fn update_headroom(&self, config: &Config) {
         const BUFFER_BYTES: u64 = 8 << 20;
-        let bytes = match self.now_ms() < self.limits.headroom_until_ms.load(Relaxed) {
+        let bytes = match self.limits.headroom_until.is_ahead() {
             true => (config.maxmemory / 10).max(BUFFER_BYTES.min(config.maxmemory)),
             false => 0,
         };
@@ -161,7 +177,7 @@ impl Node {
             shared = evicts.then_some(threshold);
             of_peers = replication.limit_of_peers();
         }
-        let is_peer_overfull = self.now_ms() < self.limits.peer_overfull_until_ms.load(Relaxed);
+        let is_peer_overfull = self.limits.peer_overfull_until.is_ahead();
         (self.limits.is_peer_overfull).store(is_peer_overfull, Relaxed);
         (self.limits.shared_bytes).store(shared.unwrap_or(UNLIMITED), Relaxed);
         (self.limits.peers_bytes).store(of_peers.unwrap_or(UNLIMITED), Relaxed);
@@ -169,9 +185,10 @@ impl Node {
 
     /// Refuses writes that add data for some time, for the sake of another replica. Returns whether they were refused already.
     #[doc(hidden)]
-    pub fn note_overfull_peer(&self, for_ms: u64) -> bool {
-        let now_ms = self.now_ms();
-        now_ms < (self.limits.peer_overfull_until_ms).swap(now_ms + for_ms, Relaxed)
+    pub fn note_overfull_peer(&self, time: Duration) -> bool {
+        let was_refusing = self.limits.peer_overfull_until.is_ahead();
+        self.limits.peer_overfull_until.set_in(time);
+        was_refusing
     }
 
     /// Makes room for another leader, as far as this one has colder keys than it had to evict. Blocks.

@@ -218,8 +218,8 @@ pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
 pub fn headroom(call: &mut Control<'_, '_>) -> CommandResult {
     const SECONDS_MAX: u64 = 60;
     acl::admit_restore(call)?;
-    let until_ms = call.node.now_ms() + number(call, 2)?.min(SECONDS_MAX) * 1000;
-    call.node.grant_headroom(until_ms);
+    let time = Duration::from_secs(number(call, 2)?.min(SECONDS_MAX));
+    call.node.grant_headroom(time);
     call.reply.ok();
     Ok(())
 }
