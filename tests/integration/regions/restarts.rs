@@ -73,20 +73,26 @@ fn a_linked_server_restarts_with_join_only_if_it_has_created_its_cluster() {
 fn restored_primary(nodes: usize) -> (Cluster, Cluster) {
     let (mut primary, standby) = (side(nodes), side(1));
     follow(&standby, &primary);
-    (0..nodes).for_each(|node| primary.terminate(node));
-    let copies = Vec::from_iter((0..nodes).map(|node| primary.snapshot_disk(node)));
-    let restart = |primary: &mut Cluster| {
-        (0..nodes).for_each(|node| primary.restart(node));
-        (0..nodes).for_each(|node| primary.wait_until_healthy(node));
-    };
-    restart(&mut primary);
-    client(&primary).expect_ok("SET newer 1");
-    caught_up(&primary);
-    (0..nodes).for_each(|node| primary.kill(node));
-    copies.into_iter().for_each(|put_back| put_back());
-    restart(&mut primary);
+    lose_last_write(&mut primary, nodes);
+    restart_all(&mut primary, nodes);
     wait_for_error(&standby, "delete the file RESTORED");
     (primary, standby)
+}
+
+/// Sets the key `newer`, kills the nodes, and replaces their directories with copies from before.
+fn lose_last_write(primary: &mut Cluster, nodes: usize) {
+    (0..nodes).for_each(|node| primary.terminate(node));
+    let copies = Vec::from_iter((0..nodes).map(|node| primary.snapshot_disk(node)));
+    restart_all(primary, nodes);
+    client(primary).expect_ok("SET newer 1");
+    caught_up(primary);
+    (0..nodes).for_each(|node| primary.kill(node));
+    copies.into_iter().for_each(|put_back| put_back());
+}
+
+fn restart_all(cluster: &mut Cluster, nodes: usize) {
+    (0..nodes).for_each(|node| cluster.restart(node));
+    (0..nodes).for_each(|node| cluster.wait_until_healthy(node));
 }
 
 #[test]
@@ -135,6 +141,20 @@ fn without_automatic_resync_a_standby_that_fell_behind_keeps_its_copy() {
     writer.expect_ok("CONFIG SET region-auto-resync yes");
     caught_up(&primary);
     assert_same(&primary, &standby);
+}
+
+#[test]
+fn without_automatic_resync_a_standby_keeps_the_writes_that_a_disk_snapshot_lacks() {
+    let mut primary = Cluster::start(setup(1).flag("region-auto-resync", "no"));
+    let standby = side(1);
+    follow(&standby, &primary);
+    lose_last_write(&mut primary, 1);
+    primary.hide_copy(0);
+    restart_all(&mut primary, 1);
+    wait_for_error(&standby, "set region-auto-resync yes");
+    primary.kill(0);
+    standby.operate(0, &["region", "promote"]);
+    assert_eq!(client(&standby).run("GET newer").text(), "1");
 }
 
 #[test]
