@@ -37,17 +37,18 @@ fn leases_are_renewed_for_older_peers() {
 #[test]
 fn the_first_request_waits_no_longer_than_in_a_busy_cluster() {
     const WAITS: [(Fault, Ms); 5] = [
-        (Fault::Stop, 20),
+        // The handover's two syncs, and one pause before a retry.
+        (Fault::Stop, 30),
         (Fault::Kill, 100),
         (Fault::Freeze, 300),
         (Fault::Cut, 300),
         (Fault::Reject, 300),
     ];
-    // The client's node shares a partition with the leader, but none with that leader's followers.
-    const DISTANT_FOLLOWERS: u64 = 1044;
+    // The client's node shares no partition with the leader's followers: first as the leader's neighbor, then without any data.
+    const DISTANT_FOLLOWERS: [u64; 2] = [1044, 1278];
     for (seed, (fault, limit)) in few_seeds()
         .step_by(3)
-        .chain([DISTANT_FOLLOWERS])
+        .chain(DISTANT_FOLLOWERS)
         .flat_map(|seed| WAITS.map(|wait| (seed, wait)))
     {
         let verdict = simulate(seed, None, move || {

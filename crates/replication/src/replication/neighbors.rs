@@ -21,8 +21,8 @@ impl Replication {
         }
     }
 
-    /// Returns the followers of leaders that owe this node a reply, and have missed a ping. They may be idle, and would notice
-    /// that too late. Even a neighbor can have followers that share no partition with this node.
+    /// Returns the followers of leaders that owe this node a reply and have missed a ping, without this node's neighbors. They
+    /// may be idle, and would notice that too late. A neighbor can have such followers, too.
     pub(super) fn followers_of_silent(&self) -> NodeSet {
         let (routes, peers) = (self.routes(), self.peers.all());
         let limit = PROMPT_WITHIN + self.transport.round_trips(1) + self.transport.tolerance();
@@ -33,7 +33,7 @@ impl Replication {
         let led = silent.flat_map(|peer| {
             (routes.partitions()).filter(move |(id, _)| self.is_leader(*id, peer))
         });
-        led.fold(0, |all, (_, route)| all | route.all_holders())
+        led.fold(0, |all, (_, route)| all | route.all_holders()) & !routes.neighbors
     }
 
     /// Sets whether this node has to notice even the short pauses of nodes that share no partition with it. To be repeated

@@ -121,9 +121,11 @@ pub async fn renew(replication: Arc<Replication>) {
             replication.count_leases();
         }
         let is_first = leases.asking_since.lock().is_none();
-        if leads || is_first || is_wanted || is_news || tick.is_multiple_of(SELDOM_TICKS) {
+        let to_wake = replication.followers_of_silent();
+        let is_urgent = is_first || is_wanted || is_news || to_wake != 0;
+        if leads || is_urgent || tick.is_multiple_of(SELDOM_TICKS) {
             let since = *leases.asking_since.lock().get_or_insert_with(now_ns);
-            replication.ask_for_leases(health, report);
+            replication.ask_for_leases(to_wake, health, report);
             replication.give_up_unheard(since);
         }
     }
@@ -205,12 +207,13 @@ impl Replication {
         }
     }
 
-    fn ask_for_leases(&self, health: Health, report: TopologyReport) {
+    /// Asks the neighbors, and some other nodes in order to wake them.
+    fn ask_for_leases(&self, to_wake: NodeSet, health: Health, report: TopologyReport) {
         let asked = now_ns();
         let message = self.renewal(asked, health, report, false);
         let late_after = (LEASE_NS + self.lease_extension()) * 3 / 4;
         let (neighbors, peers) = (self.neighbors(), self.peers.all());
-        let asked_of = (neighbors | self.followers_of_silent()) & !OWN;
+        let asked_of = (neighbors | to_wake) & !OWN;
         for peer in peers.iter().filter(|it| it.bit() & asked_of != 0) {
             let sent = self.transport.send_datagram(peer.id, &message);
             let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > late_after;
