@@ -59,7 +59,7 @@ pub async fn backfill(node: &Node) {
         rounds += usize::from(!others.is_empty());
         let oldest = oldest(node, &view, &others).await;
         if let Some((since_ms, source)) = oldest.filter(|it| it.0 < started_ms) {
-            copy(node, &view, source, since_ms).await;
+            copy(node, &view, (source, since_ms), started_ms).await;
         }
     }
 }
@@ -74,10 +74,16 @@ async fn oldest(node: &Node, view: &ClusterView, others: &[NodeId]) -> Option<(u
 }
 
 /// Stops at the first call that fails. A repetition adds nothing twice.
-async fn copy(node: &Node, view: &ClusterView, source: NodeId, since_ms: u64) -> Option<()> {
+async fn copy(
+    node: &Node,
+    view: &ClusterView,
+    (source, since_ms): (NodeId, u64),
+    started_ms: u64,
+) -> Option<()> {
     let history = History::of(node);
     let earlier = ask(node, view, source, &EVENTS, &(), async { None }).await;
-    events::merge(&mut history.lock().events, earlier?.ok()?, EVENTS_MAX);
+    let earlier = earlier?.ok()?;
+    events::merge(&mut history.lock().events, earlier, started_ms, EVENTS_MAX);
     if history.lock().since_ms.is_some_and(|it| it <= since_ms) {
         return Some(());
     }

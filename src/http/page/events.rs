@@ -29,9 +29,9 @@ pub struct Event {
     pub text: String,
     /// Whether partitions got a new leader, or the region another role.
     pub is_failover: bool,
-    /// Whether only another member has noticed it so far.
+    /// Whether it was copied from another member, and this node may yet notice it.
     #[serde(skip)]
-    is_copied: bool,
+    is_expected: bool,
 }
 
 impl Event {
@@ -40,7 +40,7 @@ impl Event {
             at_ms,
             text,
             is_failover,
-            is_copied: false,
+            is_expected: false,
         }
     }
 
@@ -61,18 +61,20 @@ impl Event {
 
 /// Adds an event that this node has noticed, unless it was already copied from another member, and keeps the latest.
 pub fn add(own: &mut VecDeque<Event>, event: Event, limit: usize) {
-    let mut copies = own.iter_mut().filter(|it| it.is_copied);
+    let mut copies = own.iter_mut().filter(|it| it.is_expected);
     match copies.find(|it| it.is_same_change(&event)) {
-        Some(copy) => copy.is_copied = false,
+        Some(copy) => copy.is_expected = false,
         None => own.push_back(event),
     }
     own.drain(..own.len().saturating_sub(limit));
 }
 
 /// Adds the events of another member, except those that both have noticed, and keeps the latest.
-pub fn merge(own: &mut VecDeque<Event>, mut others: Vec<Event>, limit: usize) {
+pub fn merge(own: &mut VecDeque<Event>, mut others: Vec<Event>, started_ms: u64, limit: usize) {
     others.retain(|other| !own.iter().any(|it| it.is_same_change(other)));
-    others.iter_mut().for_each(|it| it.is_copied = true);
+    others
+        .iter_mut()
+        .for_each(|it| it.is_expected = it.at_ms >= started_ms);
     own.extend(others);
     own.make_contiguous().sort_by_key(|it| it.at_ms);
     own.drain(..own.len().saturating_sub(limit));
@@ -223,11 +225,16 @@ mod tests {
     fn a_change_is_listed_once_whichever_member_notices_it_first() {
         let backup = |at_ms| Event::new(at_ms, "A backup was completed.".to_owned(), false);
         let mut events = VecDeque::new();
-        merge(&mut events, vec![backup(1000)], 10);
+        merge(&mut events, vec![backup(1000)], 500, 10);
         add(&mut events, backup(1300), 10);
         assert_eq!(events.len(), 1);
         add(&mut events, backup(3300), 10);
-        merge(&mut events, vec![backup(1000), backup(5000)], 10);
+        merge(&mut events, vec![backup(1000), backup(5000)], 500, 10);
         assert_eq!(events.len(), 2, "this node has seen two backups");
+
+        events.clear();
+        merge(&mut events, vec![backup(1000)], 2000, 10);
+        add(&mut events, backup(4000), 10);
+        assert_eq!(events.len(), 2, "the first was before this node's start");
     }
 }
