@@ -77,6 +77,24 @@ fn a_follower_reads_no_key_that_a_transaction_has_locked_at_the_leader() {
 }
 
 #[test]
+fn a_read_of_several_keys_misses_no_transaction_that_began_after_its_read_index() {
+    fn run_in(layout: Layout, seed: u64, flaw: Option<Flaw>) -> Verdict {
+        simulate(seed, flaw, move || {
+            let world = World::of(3, 4, 1, DEFAULT_TIMEOUT);
+            world.in_layout(layout).run_reads_past_later_intents()
+        })
+    }
+    let runs: [Run; 2] = [
+        |seed, flaw| run_in(Layout::Sharded, seed, flaw),
+        |seed, flaw| run_in(Layout::Single, seed, flaw),
+    ];
+    for (run, known) in runs.into_iter().zip([0, 1]) {
+        sweep(run, few_seeds());
+        is_found_by(run, Flaw::ReadsPastLaterIntents, known, &["torn"]);
+    }
+}
+
+#[test]
 fn a_pipeline_reads_its_own_writes() {
     let run: Run = |seed, flaw| in_a_layout(seed, flaw, World::run_read_of_own_write);
     sweep(run, few_seeds());

@@ -4,13 +4,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{Pipeline, execute};
+use coterie_executor::executor::{Pipeline, distributed, execute};
+use coterie_executor::node::pause::PauseMode;
 use coterie_protocol::{OwnedRequest, Quorum};
 
 use super::series::text_of;
 use super::{Call, Ms, World};
 
 type Verdict = Result<Vec<Call>, String>;
+/// The replies to a pipeline, once all have come.
+type Answer = Arc<OnceLock<Vec<String>>>;
 
 impl World {
     /// Each follower reads what the leader has just acknowledged, without forwarding.
@@ -118,6 +121,59 @@ impl World {
         self.finish()
     }
 
+    /// A read of two keys gets its index, and is executed only after such a `COPY` has stalled and one key was written (F7).
+    pub fn run_reads_past_later_intents(mut self) -> Verdict {
+        let [leader, coordinator, reader] = self.roles()?;
+        let (to, other) = ("y{a}", "z{a}");
+        for from in ["x{b}", "x{c}", "x{d}"] {
+            let engine = &self.running(coordinator).node.engine;
+            let writer = match engine.copy_of(self.partition_of(from)).leads() {
+                true => coordinator,
+                false => leader,
+            };
+            for round in 0..28 {
+                self.ask_pipeline(reader, &format!("SET {from} old;DEL {to} {other}"))?;
+                let read = format!("EXISTS {to} {other} {other}");
+                let answer = self.send_late_read((leader, reader), &read)?;
+                self.send_distributed(coordinator, &["COPY", from, to]);
+                self.pass(round / 2)?;
+                self.network.path(coordinator, leader).cut_until = self.now + 70;
+                self.pass(3)?;
+                self.ask_pipeline(writer, &format!("SET {from} new"))?;
+                self.ask_pipeline(leader, &format!("SET {other} new"))?;
+                self.pass(100)?;
+                let has_only_other = answer.get().is_some_and(|it| *it == ["2"]);
+                if has_only_other && self.ask_pipeline(reader, &format!("GET {to}"))? == ["old"] {
+                    return Err("torn: a read sees a write, but not an earlier copy".to_owned());
+                }
+            }
+        }
+        self.finish()
+    }
+
+    /// Sends a read to a follower, and pauses that follower's clients while the leader's answer is under way.
+    fn send_late_read(
+        &mut self,
+        (leader, follower): (usize, usize),
+        read: &str,
+    ) -> Result<Answer, String> {
+        self.network.path(leader, follower).cut_until = self.now + 3;
+        let answer = self.send_pipeline(follower, None, read);
+        self.pass(2)?;
+        let node = &self.running(follower).node;
+        (node.pause).start(node.now_ms() + 60, PauseMode::All, node.now_ms());
+        self.pass(4).map(|()| answer)
+    }
+
+    /// Begins a distributed transaction even in the single layout, as a node does that has not yet learned of it.
+    fn send_distributed(&mut self, machine: usize, words: &[&str]) {
+        let request = OwnedRequest::new(words);
+        self.send_client(machine, |it| async move {
+            let origin = Origin::of_caller(&it.node, "");
+            distributed::execute(&it.node, &origin, request.request(), None).await;
+        });
+    }
+
     /// One follower's clock is ahead of the leader's, and the other's is behind (F3).
     pub fn run_expiry_at_followers(mut self) -> Verdict {
         let [leader, fast, slow] = self.roles()?;
@@ -173,6 +229,12 @@ impl World {
         level: Option<Quorum>,
         commands: &str,
     ) -> Result<Vec<String>, String> {
+        let answer = self.send_pipeline(machine, level, commands);
+        self.pass_until(|| answer.get().is_some())?;
+        Ok(answer.get().cloned().unwrap_or_default())
+    }
+
+    fn send_pipeline(&mut self, machine: usize, level: Option<Quorum>, commands: &str) -> Answer {
         let request = |line: &str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
         let requests = Vec::from_iter(commands.split(';').map(request));
         let answer = Arc::new(OnceLock::new());
@@ -183,7 +245,6 @@ impl World {
             let replies = execute(&it.node, &mut session, Pipeline::new(requests)).await;
             place.get_or_init(|| Vec::from_iter(replies.iter().map(|it| text_of(&it.value()))));
         });
-        self.pass_until(|| answer.get().is_some())?;
-        Ok(answer.get().cloned().unwrap_or_default())
+        answer
     }
 }

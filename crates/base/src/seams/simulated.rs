@@ -124,6 +124,8 @@ pub enum Flaw {
     OvertakesOwnWrite,
     /// F6: a leader lets followers read a partition in which a transaction has an active intent.
     ReadsPastActiveIntents,
+    /// F7: a follower reads several keys, one of which a transaction has locked since the read index.
+    ReadsPastLaterIntents,
     /// E1: a leader replies early although the quorum needs a third replica.
     RepliesWithoutQuorum,
     /// E2: an early reply is sent before its change.

@@ -168,6 +168,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
     let partition = call.node.engine.store().partition_of(anchor);
     call.node.distributed.has_intents[partition.index()].store(true, Relaxed);
     call.node.engine.note_active_intent(partition);
+    let is_held = holds_locks_until_prepared(call);
     let intent = intents(call)?.all.entry(id).or_insert_with(|| Intent {
         owner: step.owner,
         database,
@@ -192,7 +193,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
         added_bytes = append(intent, done.changes);
         intent.events.extend(done.events);
     }
-    let (has_changes, node) = (must_commit(intent), call.node);
+    let (has_changes, node) = (must_commit(intent) || is_held, call.node);
     intents(call)?.reserve(id, node.engine.working_memory(), staged_bytes);
     Ok(Stepped::Done {
         token: next,
@@ -205,6 +206,13 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
 /// A write can leave its key as it was and still cause events, as `HSETEX` with a past time does. A release would drop those.
 fn must_commit(intent: &Intent) -> bool {
     !intent.changes.is_empty() || (intent.events.iter()).any(|it| it.class != EventClasses::EXPIRED)
+}
+
+/// Returns whether a participant votes like one with changes in any case. The followers of a group read several keys together,
+/// and must know of all locks before any is released (F7). On a standby, no transaction has changes that they could miss.
+fn holds_locks_until_prepared(call: &Call<'_, '_>) -> bool {
+    crate::seams::plant!(ReadsPastLaterIntents, return false);
+    call.transaction.group().is_some() && !call.node.region.is_read_only()
 }
 
 /// Returns the size of an intent with further changes, unless that exceeds the whole pool. A step has found room for its

@@ -1,4 +1,4 @@
-//! Answers reads at a follower. `docs/internals/follower-reads.md` has the rules F1 to F5.
+//! Answers reads at a follower. `docs/internals/follower-reads.md` has the rules F1 to F7.
 
 use std::sync::Arc;
 
@@ -146,6 +146,7 @@ pub(super) fn route(
     let mut partitions = spec.keys.of(request).map(|key| store.partition_of(key));
     let (partition, database) = (partitions.next()?, session.origin.database);
     let term = replication.ordered.leaders.term(partition);
+    let is_one_key = has_no_more_keys(partitions);
     let is_wanted = term != Term::ZERO
         && Some(term.leader()) != replication.actor()
         && request.len() <= ARGUMENTS_MAX
@@ -153,8 +154,7 @@ pub(super) fn route(
         && !accepts_stale(routes, session)
         && routes.route(partition).is_local(&routes.policy(database))
         && (!store.is_merging() || replication.half_of(partition, database) == Half::Ordered)
-        && (term.is_grouped() && routes.is_one_keyspace(database)
-            || partitions.all(|it| it == partition));
+        && (is_one_key || term.is_grouped() && routes.is_one_keyspace(database));
     if !is_wanted {
         return None;
     }
@@ -179,7 +179,18 @@ pub(super) fn route(
         follower: Some(Freshness::Linearizable),
         ..Levels::default()
     };
-    has_index(batch, ticket, partition).then_some(Routed::Here(Some((partition, levels))))
+    // The group may have ended while this node has waited for the index.
+    let permit = || batch.read_index.as_ref()?.permit(partition);
+    let is_permitted =
+        has_index(batch, ticket, partition) && (is_one_key || permit()?.term == term);
+    is_permitted.then_some(Routed::Here(Some((partition, levels))))
+}
+
+/// Returns whether a read has no key after its first. Outside a group, only the leader reads several together (F7).
+#[inline]
+fn has_no_more_keys(mut others: impl Iterator<Item = PartitionId>) -> bool {
+    crate::seams::plant!(ReadsPastLaterIntents, return true);
+    others.next().is_none()
 }
 
 /// Returns whether a batch has the read index for a partition.

@@ -1,4 +1,4 @@
-//! Lets a follower answer a linearizable read of all partitions, by the rules F1 to F5 of its reads of keys.
+//! Lets a follower answer a linearizable read of all partitions, by the rules F1 to F7 of its reads of keys.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
