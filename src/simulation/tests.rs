@@ -337,7 +337,7 @@ fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
         Flaw::ForgetsOperation,
-        2,
+        3,
         &["surplus: ledger"],
     );
 }
@@ -345,7 +345,7 @@ fn transactions_reveal_injected_bugs() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 30, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 19, &["forgotten"]);
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn planted_worse_copy_leads() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, 8, &["lost", "unequal"]);
+    is_found(Flaw::StartWithoutChanges, 1, &["lost", "unequal"]);
 }
 
 #[test]
@@ -369,7 +369,7 @@ fn planted_counts_copy_apart() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, 6, &["lost", "miscounted"]);
+    is_found(Flaw::IgnoresHigherTerm, 18, &["lost", "miscounted"]);
 }
 
 #[test]
@@ -397,7 +397,7 @@ fn planted_promises_during_lease() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_forgets_operation() {
-    is_found(Flaw::ForgetsOperation, 4, &["surplus"]);
+    is_found(Flaw::ForgetsOperation, 1, &["surplus"]);
 }
 
 #[test]
@@ -411,7 +411,7 @@ fn planted_hides_lost_tail() {
 fn planted_takes_crash_for_old_version() {
     is_found(
         Flaw::TakesCrashForOldVersion,
-        127,
+        11,
         &["lost", "unequal", "stuck"],
     );
 }

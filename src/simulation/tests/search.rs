@@ -105,21 +105,21 @@ fn injected_bugs_are_found() {
     let bugs: [(Run, Flaw, u64, &str); _] = [
         (random_faults, Flaw::SkipsMarks, 0, "stale"),
         (lost_writes, Flaw::FindsUncommitted, 0, "diverged"),
-        (random_faults, Flaw::QueriesBetweenSnapshots, 5, "torn"),
+        (random_faults, Flaw::QueriesBetweenSnapshots, 3, "torn"),
         (
             random_faults,
             Flaw::ReturnsChangedDocument,
-            10,
+            1,
             "contradictory",
         ),
         (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
         (stalled_intents, Flaw::QueriesPastIntents, 1, "stale"),
-        (random_faults, Flaw::QueriesDuringBackfill, 343, "stale"),
+        (random_faults, Flaw::QueriesDuringBackfill, 242, "stale"),
         (random_faults, Flaw::ReusesReadIndex, 5, "stale: Query"),
         (standby, Flaw::QueriesDuringCopy, 0, "stale"),
         (eventual, Flaw::MergesWithoutMarks, 0, "unequal"),
-        (random_faults, Flaw::SkipsColdValues, 35, "diverged"),
-        (random_faults, Flaw::TrustsSavedIndex, 5, "diverged"),
+        (random_faults, Flaw::SkipsColdValues, 11, "diverged"),
+        (random_faults, Flaw::TrustsSavedIndex, 4, "diverged"),
     ];
     std::thread::scope(|scope| {
         for (run, flaw, seed, verdict) in bugs {
