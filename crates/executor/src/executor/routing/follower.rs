@@ -179,7 +179,7 @@ pub(super) fn route(
         follower: Some(Freshness::Linearizable),
         ..Levels::default()
     };
-    // The group may have ended while this node has waited for the index.
+    // The index may be of a later term than `term`, in which the group has ended (F7).
     let permit = || batch.read_index.as_ref()?.permit(partition);
     let is_permitted =
         has_index(batch, ticket, partition) && (is_one_key || permit()?.term == term);
