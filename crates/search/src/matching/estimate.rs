@@ -32,7 +32,7 @@ impl Index {
         let mut operands = OPERANDS_MAX;
         let matching = match selection.nearest {
             Some(_) if !is_filtered => 0,
-            _ => self.estimate_node(&selection.root, branch, &mut operands),
+            _ => self.estimate_node(&selection.root, &mut operands),
         };
         let hits = branch
             .window
@@ -47,7 +47,7 @@ impl Index {
             .saturating_add(hits * HIT)
     }
 
-    fn estimate_node(&self, node: &Node, branch: &Branch, operands: &mut usize) -> usize {
+    fn estimate_node(&self, node: &Node, operands: &mut usize) -> usize {
         let everything = self.len() * POSTING;
         let Some(left) = operands.checked_sub(1) else {
             return everything + TERM;
@@ -64,7 +64,7 @@ impl Index {
             Node::Nothing | Node::Near(_) => 0,
             Node::Word {
                 text,
-                stemmed,
+                stem,
                 phonetic,
                 ..
             } => {
@@ -72,8 +72,7 @@ impl Index {
                     let terms = self.dictionary.inflections(stem);
                     terms.map(|term| term.live as usize).sum::<usize>() * POSTING
                 };
-                let stem = stemmed.then(|| branch.language.stem(text));
-                let by_stem = stem.map_or(0, |it| list(Space::Words, &it) + listed(&it));
+                let by_stem = (stem.as_ref()).map_or(0, |it| list(Space::Words, it) + listed(it));
                 let code = phonetic.then(|| code_of(text)).flatten();
                 list(Space::Words, text).max(by_stem) + code.map_or(0, |it| listed(&it))
             }
@@ -96,12 +95,12 @@ impl Index {
             Node::Keys(keys) => keys.len() * TERM,
             Node::And(children, _) | Node::Or(children) => children
                 .iter()
-                .map(|child| self.estimate_node(child, branch, operands))
+                .map(|child| self.estimate_node(child, operands))
                 .fold(0, usize::saturating_add),
             Node::Not(child) | Node::Optional(child) => self
-                .estimate_node(child, branch, operands)
+                .estimate_node(child, operands)
                 .saturating_add(everything),
-            Node::Weighted(_, child) => self.estimate_node(child, branch, operands),
+            Node::Weighted(_, child) => self.estimate_node(child, operands),
         }
     }
 }

@@ -446,7 +446,6 @@ impl<'a> Search<'a> {
             index: self.index,
             scoring: &self.scoring,
             meter: self.meter,
-            language: self.branch.language,
             distances: &self.distances,
         };
         planner.plan(&self.branch.selection.root, 1.0)

@@ -14,7 +14,6 @@ use crate::meter::Meter;
 use crate::pattern::Pattern;
 use crate::phonetic::code_of;
 use crate::syntax::{Fields, Node, Proximity};
-use crate::text::Language;
 
 /// A matching document, with the sum of its words' scores.
 #[derive(Clone, Copy)]
@@ -140,7 +139,6 @@ pub(super) struct Planner<'a> {
     pub index: &'a Index,
     pub scoring: &'a Scoring,
     pub meter: &'a Meter<'a>,
-    pub language: Language,
     /// The distances of the slots that each vector range has found.
     pub distances: &'a [HashMap<u32, f64>],
 }
@@ -155,10 +153,10 @@ impl<'a> Planner<'a> {
             Node::Word {
                 text,
                 fields,
-                stemmed,
+                stem,
                 phonetic,
             } => {
-                let word = self.word(text, fields, *stemmed, weight);
+                let word = self.word(text, fields, stem.as_deref(), weight);
                 match phonetic {
                     true => self.with_homophones(word, text, fields, weight)?,
                     false => word,
@@ -213,7 +211,7 @@ impl<'a> Planner<'a> {
     ///
     /// Redis indexes the stem of an inflected word as a further term, and sums the scores of both. Each list here gets
     /// the sum of those rarities instead, which scores alike without the second list.
-    fn word(&self, text: &[u8], fields: &Fields, stemmed: bool, weight: f64) -> Plan<'a> {
+    fn word(&self, text: &[u8], fields: &Fields, stem: Option<&[u8]>, weight: f64) -> Plan<'a> {
         let (dictionary, definition) = (&self.index.dictionary, self.index.definition());
         let exact = dictionary.get(Space::Words, text);
         let list = |term: &'a Term, fields: &Fields, rarity| {
@@ -227,11 +225,10 @@ impl<'a> Planner<'a> {
         let stems = |field: usize| {
             definition.fields[field].is_text() && !definition.fields[field].has(Flag::NoStem)
         };
-        if !stemmed
-            || !(0..definition.fields.len()).any(|field| stems(field) && fields.contains(field))
-        {
+        let is_stemmed = || (0..definition.fields.len()).any(|it| stems(it) && fields.contains(it));
+        let Some(stem) = stem.filter(|_| is_stemmed()) else {
             return exact.map_or_else(Plan::nothing, |term| list(term, fields, self.rarity(term)));
-        }
+        };
         let narrowed = match definition
             .fields
             .iter()
@@ -240,8 +237,7 @@ impl<'a> Planner<'a> {
             true => fields.narrowed(definition, stems),
             false => fields.clone(),
         };
-        let stem = self.language.stem(text);
-        let inflections = dictionary.inflections(&stem);
+        let inflections = dictionary.inflections(stem);
         let shared = self
             .scoring
             .rarity(inflections.clone().map(|term| term.live as usize).sum());
@@ -262,10 +258,10 @@ impl<'a> Planner<'a> {
                 .filter(|term| !is_exact(term))
                 .map(|term| list(term, &narrowed, shared)),
         );
-        if *stem != *text {
+        if stem != text {
             lists.extend(
                 dictionary
-                    .get(Space::Words, &stem)
+                    .get(Space::Words, stem)
                     .map(|term| list(term, &narrowed, self.rarity(term))),
             );
         }

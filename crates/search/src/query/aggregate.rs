@@ -64,12 +64,7 @@ pub(super) fn parse<'a>(
     }
     let sort_window = clauses.cursor.is_none().then_some(Window::DEFAULT);
     let steps = clauses.resolve(&mut columns, &options.context.params, sort_window)?;
-    let branch = Branch::new(
-        selection,
-        options.context.language,
-        options.scorer,
-        Rank::Written,
-    );
+    let branch = Branch::new(selection, options.scorer, Rank::Written);
     Ok(Query {
         timeout: options.timeout,
         cursor: clauses.cursor,

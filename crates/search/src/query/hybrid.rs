@@ -105,7 +105,6 @@ pub(super) fn parse<'a>(
 
     let by_text = Branch::new(
         without_vectors(options.selection(text)?)?,
-        context.language,
         options.scorer,
         Rank::Score,
     );
@@ -236,7 +235,6 @@ impl<'a> Similarity<'a> {
         }
         Ok(Branch::new(
             selection,
-            context.language,
             Scorer::Zero,
             Rank::Distance {
                 vector: 0,

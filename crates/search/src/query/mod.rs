@@ -24,7 +24,6 @@ use crate::matching::{Hit, Scope, Scorer};
 use crate::pipeline::{Fusion, Shape, Step};
 use crate::synonyms::Synonyms;
 use crate::syntax::{Node, Selection};
-use crate::text::Language;
 
 /// The commands that query an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +119,6 @@ impl Rank {
 /// One search of the index. A hybrid query has two.
 pub(crate) struct Branch {
     pub selection: Selection,
-    pub language: Language,
     pub scorer: Scorer,
     pub rank: Rank,
     /// The hits that are needed, if not all.
@@ -129,14 +127,13 @@ pub(crate) struct Branch {
 
 impl Branch {
     /// Makes a branch. One with a KNN clause is always ranked by its distance, which merging needs.
-    fn new(selection: Selection, language: Language, scorer: Scorer, rank: Rank) -> Branch {
+    fn new(selection: Selection, scorer: Scorer, rank: Rank) -> Branch {
         let rank = selection.nearest.map_or(rank, |vector| Rank::Distance {
             vector,
             descending: false,
         });
         Branch {
             selection,
-            language,
             scorer,
             rank,
             window: None,
@@ -362,7 +359,7 @@ impl Query {
     pub fn explain(&self) -> String {
         self.branches
             .iter()
-            .map(|branch| branch.selection.explain(&self.definition, branch.language))
+            .map(|branch| branch.selection.explain(&self.definition))
             .collect()
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn parse<'a>(
     } else {
         Rank::Score
     };
-    let branch = Branch::new(selection, options.context.language, options.scorer, rank);
+    let branch = Branch::new(selection, options.scorer, rank);
     Ok(Query {
         timeout: options.timeout,
         ..Query::new(definition, branch, columns, steps, Shape::Search(shape))

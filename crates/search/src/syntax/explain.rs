@@ -4,22 +4,19 @@ use super::{Fields, Node, Proximity, Selection};
 use crate::definition::Definition;
 use crate::index::{Reach, Region, Space};
 use crate::phonetic::code_of;
-use crate::text::Language;
 
 struct Explanation<'a> {
     selection: &'a Selection,
     definition: &'a Definition,
-    language: Language,
     depth: usize,
     text: String,
 }
 
 impl Selection {
-    pub fn explain(&self, definition: &Definition, language: Language) -> String {
+    pub fn explain(&self, definition: &Definition) -> String {
         let mut explanation = Explanation {
             selection: self,
             definition,
-            language,
             depth: 0,
             text: String::new(),
         };
@@ -75,13 +72,13 @@ impl Explanation<'_> {
         }
     }
 
-    fn word(&mut self, word: &[u8], fields: &Fields, stemmed: bool, phonetic: bool) {
-        let (within, stem) = (self.within(fields), self.language.stem(word));
+    fn word(&mut self, word: &[u8], fields: &Fields, stem: Option<&[u8]>, phonetic: bool) {
+        let within = self.within(fields);
         let code = phonetic.then(|| code_of(word)).flatten();
         let mut forms = Vec::from_iter(code.map(Vec::from));
-        if stemmed {
-            forms.push([b"+", &*stem].concat());
-            forms.extend((*stem != *word).then(|| stem.to_vec()));
+        if let Some(stem) = stem {
+            forms.push([b"+", stem].concat());
+            forms.extend((stem != word).then(|| stem.to_vec()));
         }
         let word = String::from_utf8_lossy(word);
         if forms.is_empty() {
@@ -101,9 +98,9 @@ impl Explanation<'_> {
             Node::Word {
                 text,
                 fields,
-                stemmed,
+                stem,
                 phonetic,
-            } => return self.word(text, fields, *stemmed, *phonetic),
+            } => return self.word(text, fields, stem.as_deref(), *phonetic),
             Node::And(children, Proximity::PHRASE) => return self.block("EXACT", children),
             Node::And(children, _) => return self.block("INTERSECT", children),
             Node::Or(children) if children.len() == 1 => return self.node(&children[0]),

@@ -113,7 +113,8 @@ pub(crate) enum Node {
     Word {
         text: Vec<u8>,
         fields: Fields,
-        stemmed: bool,
+        /// Its stem, if the words with that stem match too.
+        stem: Option<Vec<u8>>,
         /// Whether words that sound alike match too, in phonetic fields.
         phonetic: bool,
     },

@@ -47,7 +47,7 @@ impl<'a> Parser<'a> {
         Node::Word {
             text: text.to_vec(),
             fields: self.fields(),
-            stemmed: false,
+            stem: None,
             phonetic: false,
         }
     }
@@ -59,8 +59,9 @@ impl<'a> Parser<'a> {
         let is_phonetic =
             |place| fields.contains(place) && definition.fields[place].phonetic.is_some();
         let word = Node::Word {
+            stem: (self.context.expands(Expander::Stems))
+                .then(|| self.context.language.stem(&text).into_owned()),
             text,
-            stemmed: self.context.expands(Expander::Stems),
             phonetic: definition.has_phonetic_field()
                 && self.context.expands(Expander::Sounds)
                 && (0..definition.fields.len()).any(is_phonetic),
