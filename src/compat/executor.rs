@@ -83,12 +83,13 @@ pub mod commands {
 
     /// Waits for a deferred reply, and appends it.
     pub async fn append_reply(
-        pending: Pending,
+        mut pending: Pending,
         node: &Node,
         session: &mut Session,
         out: &mut Vec<u8>,
     ) {
         session.outstanding.release();
+        pending.resume(session).await;
         out.extend_from_slice(&pending.wait(node).await);
     }
 }

@@ -255,3 +255,108 @@ fn a_script_is_known_at_the_node_that_was_sent_it() {
         }
     }
 }
+
+/// Commands without keys that change the connection or the server.
+const WITHOUT_KEYS: [&str; 7] = [
+    "SELECT 1",
+    "HELLO 3 SETNAME first",
+    "CLIENT SETNAME second",
+    "CLIENT NO-EVICT on",
+    "CONFIG SET slowlog-max-len 7",
+    "ACL SETUSER added",
+    "CLIENT TRACKING on",
+];
+
+/// Returns which of [`WITHOUT_KEYS`] have taken effect.
+fn effects(client: &mut Connection) -> [bool; 7] {
+    let info = client.run("CLIENT INFO").text().to_string();
+    let flags = info.split(' ').find(|it| it.starts_with("flags="));
+    let flags = &flags.expect("flags")["flags=".len()..];
+    [
+        info.contains(" db=1 "),
+        info.contains(" resp=3 "),
+        !info.contains(" name= "),
+        flags.contains('e'),
+        (client.run("CONFIG GET slowlog-max-len").to_string()).contains('7'),
+        client.run("ACL GETUSER added") != Reply::Null,
+        flags.contains('t'),
+    ]
+}
+
+/// Executes a transaction that watches a key, which has been changed if it is `to_abort`.
+fn watched(client: &mut Connection, to_abort: bool, lines: &[&str]) -> Reply {
+    assert!(client.run("WATCH key").is_ok());
+    if to_abort {
+        client.run("INCR key");
+    }
+    assert!(client.run("MULTI").is_ok());
+    for reply in run_all(client, lines) {
+        assert_eq!(reply.text(), "QUEUED");
+    }
+    client.run("EXEC")
+}
+
+#[test]
+fn commands_without_keys_take_effect_only_if_no_watched_key_has_changed() {
+    for cluster in [three(Link::Loopback), sharded()] {
+        let lines = [&["SET {key}0 a"], &WITHOUT_KEYS[..], &["SET {key}1 b"]].concat();
+        for node in 0..3 {
+            let mut client = cluster.client(node);
+            client.set_protocol(Protocol::Resp2);
+            assert_eq!(watched(&mut client, true, &lines), Reply::Null);
+            assert_eq!(effects(&mut client), [false; 7], "at node {node}");
+        }
+        let mut client = cluster.client(0);
+        client.set_protocol(Protocol::Resp3);
+        let Reply::Array(replies) = watched(&mut client, false, &lines) else {
+            panic!("the transaction was aborted");
+        };
+        let oks: Vec<bool> = replies.iter().map(Reply::is_ok).collect();
+        assert_eq!(oks, [true, true, false, true, true, true, true, true, true]);
+        assert_eq!(effects(&mut client), [true; 7]);
+        assert_eq!(client.run("CLIENT GETNAME").text(), "second");
+        assert_eq!(client.run("EXISTS {key}0"), Reply::Integer(0));
+        assert_eq!(client.run("GET {key}1").text(), "b");
+    }
+}
+
+#[test]
+fn a_refused_transaction_selects_no_database() {
+    let cluster = three(Link::Loopback);
+    // An eventually consistent database can't share a transaction with another.
+    let reply = (cluster.client(0)).run("COTERIE.POLICY SET 1 consistency available");
+    assert!(!matches!(reply, Reply::Error(_)), "{reply}");
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        let replies = run_all(
+            &mut client,
+            &["MULTI", "SET a 1", "SELECT 1", "SET a 2", "EXEC"],
+        );
+        assert!(matches!(replies[4], Reply::Error(_)), "{}", replies[4]);
+        assert!(client.run("CLIENT INFO").text().contains(" db=0 "));
+    }
+}
+
+#[test]
+fn a_watched_transaction_can_use_a_script_that_it_loads_but_no_function() {
+    let cluster = three(Link::Loopback);
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        let script = format!("return({node})");
+        let digest = client.run(&format!("SCRIPT LOAD {script}"));
+        assert!(client.run("SCRIPT FLUSH").is_ok());
+        let load = format!("SCRIPT LOAD {script}");
+        let call = format!("EVALSHA {} 1 key", digest.text());
+        assert_eq!(
+            watched(&mut client, false, &[&load, &call]),
+            Reply::Array(vec![digest, Reply::Integer(node as i64)])
+        );
+        for lines in [
+            ["FUNCTION FLUSH", "FCALL f 1 key"],
+            ["CLIENT TRACKING on", "GET key"],
+        ] {
+            let refusal = watched(&mut client, false, &lines).to_string();
+            assert!(refusal.contains("EXECABORT After WATCH"), "{refusal}");
+        }
+    }
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{Epoch, PartitionId};
 
+use super::call::SecondStep;
 use super::offload::narrowing::Held;
 use super::reply_limit;
 use crate::config::Config;
@@ -30,6 +31,8 @@ pub struct Batch {
     pub routes: Option<(Arc<Routes>, Arc<EpochGuard>)>,
     /// Limit of each reply, in bytes.
     pub reply_limit: usize,
+    /// The rest of the last command, whose reply is deferred.
+    pub second_step: Option<SecondStep>,
     /// State of the keys that the last command has read, to compare it with other replicas.
     pub(crate) seen: Vec<ReadKey>,
     /// The term in which this node has to make sure that it led when the last command read.
@@ -63,6 +66,7 @@ impl Batch {
             routes: replication.map(|it| it.enter()),
             began_ns: began_ns.unwrap_or(u64::MAX),
             metadata: began_ns.map_or(MetadataState::Current, |now| node.agreed.lease.state(now)),
+            second_step: None,
             seen: Vec::new(),
             unsure: None,
             read_index: None,

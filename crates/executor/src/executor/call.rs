@@ -34,6 +34,9 @@ const ROOM_WITHIN: std::time::Duration = std::time::Duration::from_millis(500);
 /// Encoded reply that becomes ready later, in the protocol version that the session had.
 pub type Deferred = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
 
+/// Turns a deferred reply into the final one, for a command that needs its session again after the wait.
+pub type SecondStep = Box<dyn FnOnce(&mut Session, Vec<u8>) -> Deferred + Send>;
+
 /// Polls a future in a loop until its reply is ready. Only for futures that yield to others but never wait for an
 /// event.
 pub fn at_once(future: impl Future<Output = Vec<u8>>) -> Deferred {

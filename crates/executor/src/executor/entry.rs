@@ -355,10 +355,11 @@ impl Execution<'_, '_> {
     }
 
     /// Waits for the deferred reply to the next request.
-    async fn complete(&mut self, node: &Node, pending: Pending) {
+    async fn complete(&mut self, node: &Node, mut pending: Pending) {
         // Nobody could end the wait of a replayed command.
         if !(pending.waits_for_data() && matches!(self.pipeline.caller, Caller::Replay(..))) {
             let phase = pending.phase();
+            pending.resume(self.session).await;
             let reply = pending.wait(node).await;
             self.session.outstanding.timer.lap_or_skip(node, phase);
             let reply = self.budget(&node.config.load()).admit(reply);

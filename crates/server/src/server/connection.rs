@@ -382,11 +382,20 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Waits for a deferred reply. The command comes to its end even if the connection breaks.
-    async fn wait_for_reply(&mut self, pending: Pending) -> Result<(), End> {
+    async fn wait_for_reply(&mut self, mut pending: Pending) -> Result<(), End> {
         // The replicas of partitions may change meanwhile.
         self.session.outstanding.release();
         let (node, phase) = (self.node.clone(), pending.phase());
         self.resume_timer();
+        if pending.needs_session() {
+            let ready = poll_fn(|context| pending.poll_ready(context));
+            let sent = self.send_during(pin!(ready)).await;
+            pending.resume(&mut self.session).await;
+            if sent.is_err() {
+                pending.wait(&node).await;
+                return sent;
+            }
+        }
         let mut reply = pin!(pending.wait(&node));
         let replied = self.send_during(reply.as_mut()).await;
         if replied.is_err() {

@@ -1,38 +1,32 @@
 //! Transactions in a cluster. The commands with keys travel as one request, which their leader executes as a unit. If they
 //! have several leaders, it becomes a distributed transaction.
 //!
-//! Commands without keys (`PING`, `SELECT`, `CLIENT …`) concern the connection. Its node executes them, in their order,
-//! before the others. That includes changes of users, libraries and settings, which the cluster has to agree on first.
-//! A standalone server does the same if it has to [change an index](super::indexes) first.
+//! The client's node executes the [commands without keys](super::parts). A standalone server divides a transaction in the
+//! same way if it has to [change an index](super::indexes) first.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
 use coterie_protocol::internal::unit;
 
-use coterie_protocol::{
-    DatabaseId, Frame, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion, frame,
-};
+use coterie_protocol::{DatabaseId, Frame, OwnedRequest, PartitionId, ReplyWriter, Request, frame};
 
 use super::exec::execute_all;
-use super::indexes;
+use super::parts::Parts;
 use crate::executor::admission::{Source, admit};
 use crate::executor::distributed::{self, SEEN};
 use crate::executor::forward::scripts;
 use crate::executor::forward::whole_partitions::WholePartitions;
-use crate::executor::local::run;
 use crate::executor::local::transaction::Opening;
 use crate::executor::reply::{Replies, encoded, write_error};
-use crate::executor::reply_limit::Budget;
 use crate::executor::routing::router::{
     CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
 };
-use crate::executor::session::multi::{Queue, Queued, Seen, UNIT, WATCHED, Watched, watched_state};
-use crate::executor::session::{Session, track_read};
+use crate::executor::session::multi::{Queue, Seen, UNIT, WATCHED, Watched, watched_state};
+use crate::executor::session::{Origin, Session, track_read};
 use crate::executor::spec::CommandSpec;
-use crate::executor::statistics::{
-    Pending, count_errors_within, finish, finish_forwarded, show_script,
-};
+use crate::executor::statistics::{count_errors_within, finish_forwarded, show_script};
 use crate::executor::{
     Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,
 };
@@ -45,21 +39,6 @@ const DATABASES: CommandError = CommandError::line(
     "ERR All keys of a transaction must be in one database, unless the databases are linearizable and the cluster has 'layout single' or 'redirect proxy'",
 );
 const MALFORMED: CommandError = CommandError::line("ERR malformed transaction");
-
-/// Returns whether a command reads or changes users, libraries or settings.
-fn is_about_agreed(spec: &CommandSpec) -> bool {
-    let family = spec.name.split('|').next();
-    matches!(
-        family,
-        Some("acl" | "config" | "function" | "item.function")
-    )
-}
-
-/// Returns whether a command may have to see an earlier one's change of those. A unit can't wait for the agreement.
-pub fn may_need_change(queue: &Queue) -> bool {
-    let mut specs = queue.commands.iter().map(Queued::spec);
-    specs.any(is_about_agreed) && specs.any(|it| is_about_agreed(it) || indexes::may_use(it))
-}
 
 fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {
     (node.others()).is_none_or(|it| it.routes().is_one_keyspace(database))
@@ -177,132 +156,67 @@ pub fn seen(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Reply to one command of a transaction, or where it comes from.
-enum Part {
-    Here(Vec<u8>),
-    Later(Pending),
-    /// A change of users, libraries, settings or indexes, which is completed before the commands with keys.
-    Change(Pending),
-    /// A command without keys that must see such a change, and is executed after it.
-    Behind(Box<Session>, OwnedRequest),
-    /// The next reply of the node that executes the commands with keys.
-    There,
-    /// The same for a `SELECT` that was added for that node. The client does not get it.
-    Selected,
-}
-
 /// Executes `EXEC`. The changes of indexes up to the place `early_change` precede the commands with keys.
 pub fn exec(
-    opening: Opening<'_>,
-    queue: &Queue,
+    mut opening: Opening<'_>,
+    queue: &Arc<Queue>,
     early_change: Option<usize>,
 ) -> Result<Deferred, CommandError> {
-    let Opening {
-        node,
-        session,
-        batch,
-        ..
-    } = opening;
-    let mut watched = std::mem::take(&mut session.watched);
+    let mut watched = std::mem::take(&mut opening.session.watched);
     forget_failed(&mut watched);
-    let mut target = Target::default();
-    let checked = watched
-        .iter()
-        .try_for_each(|watched| target.watch(node, watched));
-    // Another node may not know scripts by their digest, so their text is sent.
-    let spelled_out = queue.commands.iter().map(Queued::request);
-    let spelled_out: Vec<Option<OwnedRequest>> = spelled_out
-        .map(|request| {
-            scripts::remember(node, request);
-            scripts::spelled_out(node, request)
-        })
-        .collect();
-    let mut parts = Vec::new();
-    let mut has_change = false;
-    let mut replies = Budget::new(batch.reply_limit);
-    session.request.messages = Some(Vec::new());
-    let began = batch.ticks;
-    let result = checked.and_then(|()| {
-        for (place, (queued, spelled_out)) in queue.commands.iter().zip(&spelled_out).enumerate() {
-            let (spec, request) = (queued.spec(), queued.request());
-            let database = session.origin.database;
-            if let Err(error) = admit(
-                node,
-                session,
-                (queued.command, request),
-                batch,
-                Source::Queued,
-            ) {
-                let mut out = Vec::new();
-                write_error(node, session.origin.resp, &error, &mut out);
-                parts.push(Part::Here(out));
-            } else if is_about_keys(spec, request)
-                || is_about_data(spec) && is_one_keyspace(node, database)
-                || distributed::can_execute(spec) && may_span(node, database)
-            {
-                track_read(session.tracking.as_deref(), spec, request);
-                let words = spelled_out.as_ref().map_or(request, OwnedRequest::request);
-                let has_selected = target.push(node, database, spec, words)?;
-                parts.extend(has_selected.then_some(Part::Selected));
-                parts.push(Part::There);
-                if is_led_elsewhere(node, database) {
-                    show_script(node, session, spec, request);
-                    finish_forwarded(node, session, queued.command, request, batch);
-                }
-            } else if has_change && (is_about_agreed(spec) || indexes::may_use(spec)) {
-                let apart = Session::of(session.origin.clone());
-                parts.push(Part::Behind(Box::new(apart), request.into()));
-            } else {
-                parts.push(execute_here(
-                    Opening {
-                        node,
-                        session,
-                        batch,
-                        here: None,
-                        unsent_bytes: 0,
-                    },
-                    queued,
-                    is_about_agreed(spec)
-                        || indexes::is_change(spec) && Some(place) <= early_change,
-                    &mut replies,
-                ));
-                has_change |= matches!(parts.last(), Some(Part::Change(_)));
-            }
-        }
-        Ok(())
-    });
-    session.end_transaction();
-    let messages = session.request.messages.take().unwrap_or_default();
+    let spelled_out = vec![OnceCell::new(); queue.commands.len()];
+    let mut parts = Parts::new(&mut opening, queue, early_change, !watched.is_empty());
+    let began = opening.batch.ticks;
+    let target = divide(
+        opening.reborrow(),
+        (queue, &spelled_out),
+        &watched,
+        &mut parts,
+    );
     // The time of `EXEC` includes that of all commands.
-    batch.ticks = began;
-    result?;
-    let (node, mut other) = (node.clone(), Session::of(session.origin.internal()));
-    other.origin.database = target.database.unwrap_or(session.origin.database);
-    // The user's permissions apply to what scripts call. The commands of the transaction themselves were checked above.
-    other.origin.user.clone_from(&session.origin.user);
-    let is_forwarded = (node.others().zip(target.partition))
-        .is_some_and(|(it, partition)| !it.ordered.leaders.is_ready(partition));
-    let request = target.request();
-    Ok(Box::pin(async move {
-        let parts = complete_changes(&node, parts, &mut replies).await;
-        let mut reply = Vec::new();
-        if let Some(request) = request {
-            reply = execute_one(&node, &mut other, &request).await.bytes;
-            if !reply.starts_with(b"*") || reply.starts_with(b"*-1") {
-                return reply;
+    opening.batch.ticks = began;
+    opening.session.end_transaction();
+    let leader = target.map(|it| it.execute(opening.node, &opening.session.origin));
+    parts.finish(opening, leader)
+}
+
+/// Goes through the queue. Returns the commands for the leader, and leaves the others to `parts`.
+fn divide<'k>(
+    mut opening: Opening<'_>,
+    (queue, spelled_out): (&'k Queue, &'k [OnceCell<OwnedRequest>]),
+    watched: &'k [Watched],
+    parts: &mut Parts,
+) -> Result<Target<'k>, CommandError> {
+    let (node, mut target) = (opening.node, Target::default());
+    watched.iter().try_for_each(|it| target.watch(node, it))?;
+    for (place, (queued, spelled_out)) in queue.commands.iter().zip(spelled_out).enumerate() {
+        let Opening { session, batch, .. } = opening.reborrow();
+        let (spec, request) = (queued.spec(), queued.request());
+        let (database, call) = (session.origin.database, (queued.command, request));
+        if let Err(error) = admit(node, session, call, batch, Source::Queued) {
+            let mut out = Vec::new();
+            write_error(node, session.origin.resp, &error, &mut out);
+            parts.add_refused(out);
+        } else if is_about_keys(spec, request)
+            || is_about_data(spec) && is_one_keyspace(node, database)
+            || distributed::can_execute(spec) && may_span(node, database)
+        {
+            track_read(session.tracking.as_deref(), spec, request);
+            // Another node may not know a script by its digest, so its text is sent.
+            scripts::remember(node, request);
+            let words = scripts::spelled_out(node, request)
+                .map_or(request, |it| spelled_out.get_or_init(|| it).request());
+            let has_selected = target.push(node, database, spec, words)?;
+            parts.add_with_keys(spec, has_selected)?;
+            if is_led_elsewhere(node, database) {
+                show_script(node, session, spec, request);
+                finish_forwarded(node, session, queued.command, request, batch);
             }
-            if is_forwarded {
-                count_errors_within(&node, &reply);
-            }
+        } else {
+            parts.add_without_keys(opening.reborrow(), place);
         }
-        for message in messages {
-            let publisher = (&other.origin, &mut other.outstanding);
-            node.publish_for(publisher, message.shard, &message.channel, &message.text);
-        }
-        let reply = merge(&node, other.origin.resp, &reply, parts, &mut replies).await;
-        replies.enforce(&node, &other.origin.client);
-        reply
-    }))
+    }
+    Ok(target)
 }
 
 /// The part of a transaction that its leader executes.
@@ -383,6 +297,27 @@ impl<'k> Target<'k> {
         Ok(selects)
     }
 
+    /// Has the leader execute it, once the result is polled. That is the array of its replies, if it was executed.
+    fn execute(self, node: &Arc<Node>, origin: &Origin) -> Deferred {
+        let (node, mut session) = (node.clone(), Session::of(origin.internal()));
+        session.origin.database = self.database.unwrap_or(origin.database);
+        // The user's permissions apply to what scripts call. The commands of the transaction themselves were checked already.
+        session.origin.user.clone_from(&origin.user);
+        let is_forwarded = (node.others().zip(self.partition))
+            .is_some_and(|(it, partition)| !it.ordered.leaders.is_ready(partition));
+        let request = self.request();
+        Box::pin(async move {
+            let Some(request) = request else {
+                return encoded(session.origin.resp, |reply| reply.array(0));
+            };
+            let reply = execute_one(&node, &mut session, &request).await.bytes;
+            if is_forwarded {
+                count_errors_within(&node, &reply);
+            }
+            reply
+        })
+    }
+
     /// Returns the [`UNIT`]; `None` if no keys are concerned.
     fn request(self) -> Option<OwnedRequest> {
         let requests = self
@@ -398,89 +333,6 @@ impl<'k> Target<'k> {
         words.extend(&self.keys);
         (!self.keys.is_empty()).then(|| OwnedRequest::new(&words))
     }
-}
-
-/// Executes a command that concerns the connection.
-fn execute_here(
-    mut opening: Opening<'_>,
-    queued: &Queued,
-    is_change: bool,
-    replies: &mut Budget,
-) -> Part {
-    let (command, request) = (queued.command, queued.request());
-    let mut out = Vec::new();
-    let result = run(opening.reborrow(), command.spec, request, &mut out);
-    let Opening {
-        node,
-        session,
-        batch,
-        ..
-    } = opening;
-    match result {
-        Ok(Some(reply)) => {
-            let began = batch.ticks;
-            batch.ticks = node.ticks.raw();
-            let pending = Pending::new(node, reply, command, request, session, began, false);
-            return match is_change {
-                true => Part::Change(pending),
-                false => Part::Later(pending),
-            };
-        }
-        Ok(None) => {}
-        Err(error) => {
-            out.clear();
-            write_error(node, session.origin.resp, &error, &mut out);
-        }
-    }
-    finish(node, session, command, request, batch, &out);
-    Part::Here(replies.admit(out))
-}
-
-/// Completes the changes of users, libraries and settings, and the commands behind them, in their order.
-async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>, replies: &mut Budget) -> Vec<Part> {
-    let mut completed = Vec::with_capacity(parts.len());
-    for part in parts {
-        completed.push(match part {
-            Part::Change(pending) => Part::Here(pending.wait(node).await),
-            Part::Behind(mut session, request) => {
-                Part::Here(replies.admit(execute_one(node, &mut session, &request).await.bytes))
-            }
-            other => other,
-        });
-    }
-    completed
-}
-
-/// Combines the replies to all commands.
-async fn merge(
-    node: &Node,
-    resp: RespVersion,
-    reply: &[u8],
-    parts: Vec<Part>,
-    replies: &mut Budget,
-) -> Vec<u8> {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).array(
-        parts
-            .iter()
-            .filter(|it| !matches!(it, Part::Selected))
-            .count(),
-    );
-    let mut theirs = frame::elements(reply).unwrap_or_default().into_iter();
-    for part in parts {
-        match part {
-            Part::Here(reply) => out.extend_from_slice(&reply),
-            Part::Later(pending) => out.extend_from_slice(&replies.admit(pending.wait(node).await)),
-            Part::Change(_) | Part::Behind(..) => unreachable!("changes are completed first"),
-            Part::Selected => _ = theirs.next(),
-            Part::There => {
-                let start = out.len();
-                out.extend_from_slice(theirs.next().unwrap_or_default());
-                replies.charge(&mut out, start);
-            }
-        }
-    }
-    out
 }
 
 /// Executes [`UNIT`].

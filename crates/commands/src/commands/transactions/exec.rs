@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
-use super::{ABORTED, cluster, indexes};
+use super::{ABORTED, cluster, indexes, parts};
 use crate::executor::admission::Source;
 use crate::executor::cold::delay::forbid_misses;
 use crate::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
 use crate::executor::reply::write_error;
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::routing::router::may_lock_any;
+use crate::executor::session::ReplyMode;
 use crate::executor::session::multi::{Queue, Watched};
-use crate::executor::session::{ReplyMode, Session};
 use crate::executor::spec::{Categories, Handler};
 use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
@@ -36,7 +36,7 @@ pub fn exec(
     let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
     if opening.batch.routes.is_some()
         || early_change.is_some()
-        || cluster::may_need_change(&queue) && opening.node.agreed.lone_change().is_none()
+        || parts::may_need_change(&queue) && opening.node.agreed.lone_change().is_none()
     {
         return cluster::exec(opening, &queue, early_change).map(Some);
     }
@@ -59,22 +59,6 @@ pub fn exec(
     })))
 }
 
-/// Returns a function that restores the client's settings.
-fn choices(session: &Session) -> impl FnOnce(&mut Session) + use<> {
-    let (origin, reply_mode) = (session.origin.clone(), session.reply_mode);
-    let (authenticated, last_write) = (session.authenticated, session.last_write);
-    move |session| {
-        session.set_resp(origin.resp);
-        if let Some(user) = &origin.user {
-            session.log_in(user);
-        }
-        session.origin = origin;
-        session.reply_mode = reply_mode;
-        session.authenticated = authenticated;
-        session.last_write = last_write;
-    }
-}
-
 /// Executes the queued commands, unless a watched key was changed. Returns the deferred replies, and their positions in
 /// the output.
 fn run(
@@ -94,7 +78,7 @@ fn run(
         .iter()
         .map(|queued| (queued.command, queued.request()))
         .collect();
-    let take_back = choices(opening.session);
+    let take_back = opening.session.choices();
     let mode = opening.session.reply_mode;
     let result = execute_all(opening.reborrow(), None, &states, &commands, payload, out);
     let session = opening.session;
@@ -143,7 +127,7 @@ pub fn execute_all<'k>(
         let changes_session = commands
             .iter()
             .any(|it| !matches!(it.0.spec.handler, Handler::Data(_)));
-        let take_back = changes_session.then(|| choices(opening.session));
+        let take_back = changes_session.then(|| opening.session.choices());
         let done = attempt(
             opening.reborrow(),
             (&reach, routed_by.is_some()),

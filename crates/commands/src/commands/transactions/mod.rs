@@ -3,6 +3,7 @@
 mod cluster;
 mod exec;
 mod indexes;
+mod parts;
 mod table;
 
 use std::sync::Arc;

@@ -197,6 +197,23 @@ impl Session {
         details.awaits_notice = None;
     }
 
+    /// Returns a function that restores the client's present settings.
+    #[doc(hidden)]
+    pub fn choices(&self) -> impl FnOnce(&mut Session) + use<> {
+        let (origin, reply_mode) = (self.origin.clone(), self.reply_mode);
+        let (authenticated, last_write) = (self.authenticated, self.last_write);
+        move |session| {
+            session.set_resp(origin.resp);
+            if let Some(user) = &origin.user {
+                session.log_in(user);
+            }
+            session.origin = origin;
+            session.reply_mode = reply_mode;
+            session.authenticated = authenticated;
+            session.last_write = last_write;
+        }
+    }
+
     /// Drops the queued commands and the watched keys.
     pub fn end_transaction(&mut self) {
         self.queue = None;

@@ -12,6 +12,7 @@ use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 use super::batch::Batch;
+use super::call::SecondStep;
 use super::reply::error_line;
 use super::session::multi::is_unit_request;
 use super::session::{Origin, Session};
@@ -268,6 +269,7 @@ fn show(node: &Node, session: &Session, address: &str, spec: &CommandSpec, reque
 /// A command whose reply is deferred.
 pub struct Pending {
     reply: Deferred,
+    second_step: Option<SecondStep>,
     command: &'static Command,
     arguments: PackedArguments,
     client: Arc<Client>,
@@ -314,6 +316,7 @@ impl Pending {
         let kept = if waits { record_bytes(request) } else { 0 };
         Pending {
             reply,
+            second_step: None,
             command,
             arguments: PackedArguments::of(redacted(command.spec, request)),
             client: session.origin.client.clone(),
@@ -336,8 +339,9 @@ impl Pending {
         mut self,
         node: &Node,
         request: Request<'_>,
-        batch: &Batch,
+        batch: &mut Batch,
     ) -> Self {
+        self.second_step = batch.second_step.take();
         if load::is_load_counted(node, &batch.config) {
             self.counted = Some(Box::new(request.into()));
         }
@@ -361,6 +365,20 @@ impl Pending {
     pub fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let polled = self.reply.as_mut().poll(context);
         polled.map(|reply| self.reply = Box::pin(std::future::ready(reply)))
+    }
+
+    /// Returns whether the command needs [`Pending::resume`].
+    #[doc(hidden)]
+    pub fn needs_session(&self) -> bool {
+        self.second_step.is_some()
+    }
+
+    /// Waits until the command needs its session again, if it does, and goes on with it. This precedes [`Pending::wait`].
+    #[doc(hidden)]
+    pub async fn resume(&mut self, session: &mut Session) {
+        if let Some(step) = self.second_step.take() {
+            self.reply = step(session, self.reply.as_mut().await);
+        }
     }
 
     /// Waits for the encoded reply, and records the command. Returns nothing if the reply is withheld.

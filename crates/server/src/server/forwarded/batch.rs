@@ -197,8 +197,9 @@ impl ForwardedBatch {
     }
 
     /// Waits for the deferred reply to the next request.
-    async fn complete(&mut self, node: &Arc<Node>, pending: Pending) {
+    async fn complete(&mut self, node: &Arc<Node>, mut pending: Pending) {
         self.commit(node).await;
+        pending.resume(&mut self.session).await;
         self.out.extend(pending.wait(node).await);
         self.cursor.end(&mut self.session, &mut self.out);
     }
