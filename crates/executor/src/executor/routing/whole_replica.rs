@@ -77,6 +77,8 @@ impl<'n> WholeReplica<'n> {
                 Asked::Unavailable => return None,
             }
         };
+        // It may be of a later term than the ticket, in which the group has ended (F7).
+        index.permit(FIRST).filter(|it| it.term.is_grouped())?;
         let replica = WholeReplica {
             node,
             replication,
