@@ -299,7 +299,8 @@ fn watched(client: &mut Connection, to_abort: bool, lines: &[&str]) -> Reply {
 #[test]
 fn commands_without_keys_take_effect_only_if_no_watched_key_has_changed() {
     for cluster in [three(Link::Loopback), sharded()] {
-        let lines = [&["SET {key}0 a"], &WITHOUT_KEYS[..], &["SET {key}1 b"]].concat();
+        let (early, late) = WITHOUT_KEYS.split_at(6);
+        let lines = [&["SET {key}0 a"], early, &["SET {key}1 b"], late].concat();
         for node in 0..3 {
             let mut client = cluster.client(node);
             client.set_protocol(Protocol::Resp2);
@@ -338,7 +339,7 @@ fn a_refused_transaction_selects_no_database() {
 }
 
 #[test]
-fn a_watched_transaction_can_use_a_script_that_it_loads_but_no_function() {
+fn a_watched_transaction_keeps_the_order_that_its_commands_need() {
     let cluster = three(Link::Loopback);
     for node in 0..3 {
         let mut client = cluster.client(node);
@@ -355,8 +356,28 @@ fn a_watched_transaction_can_use_a_script_that_it_loads_but_no_function() {
             ["FUNCTION FLUSH", "FCALL f 1 key"],
             ["CLIENT TRACKING on", "GET key"],
         ] {
-            let refusal = watched(&mut client, false, &lines).to_string();
-            assert!(refusal.contains("EXECABORT After WATCH"), "{refusal}");
+            assert!(watched(&mut client, false, &lines).items()[0].is_ok());
+            let error = watched(&mut client, true, &lines).to_string();
+            assert!(error.contains("EXECABORT A watched key"), "{error}");
         }
+    }
+}
+
+#[test]
+fn a_watched_transaction_can_turn_replies_on() {
+    let cluster = three(Link::Loopback);
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        let lines = [
+            "CLIENT REPLY OFF",
+            "WATCH key",
+            "MULTI",
+            "CLIENT REPLY ON",
+            "SET key 1",
+        ];
+        for line in lines {
+            client.send(format!("{line}\r\n").as_bytes()).unwrap();
+        }
+        assert_eq!(client.run("EXEC").items().len(), 2);
     }
 }

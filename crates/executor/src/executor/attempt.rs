@@ -406,7 +406,9 @@ impl<'c> Context<'c> {
 
     #[inline(never)]
     fn defer(&mut self, (command, request): Found<'_>, reply: Deferred) -> Pending {
-        let (node, withheld) = (self.node, self.session.end_command());
+        // A command with a second step ends after that.
+        let withheld = self.batch.second_step.is_none() && self.session.end_command();
+        let node = self.node;
         self.session.writes_elsewhere |= command.spec.flags.may_write();
         let began = std::mem::replace(&mut self.batch.ticks, node.ticks.raw());
         Pending::new(node, reply, command, request, self.session, began, withheld)

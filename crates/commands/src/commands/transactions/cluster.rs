@@ -207,7 +207,7 @@ fn divide<'k>(
             let words = scripts::spelled_out(node, request)
                 .map_or(request, |it| spelled_out.get_or_init(|| it).request());
             let has_selected = target.push(node, database, spec, words)?;
-            parts.add_with_keys(spec, has_selected)?;
+            parts.add_with_keys(has_selected);
             if is_led_elsewhere(node, database) {
                 show_script(node, session, spec, request);
                 finish_forwarded(node, session, queued.command, request, batch);

@@ -16,18 +16,16 @@ use crate::executor::local::run;
 use crate::executor::local::transaction::Opening;
 use crate::executor::reply::{encoded, write_error};
 use crate::executor::reply_limit::Budget;
+use crate::executor::routing::router::is_about_data;
 use crate::executor::session::multi::{Queue, Queued};
 use crate::executor::session::{Message, Origin, Session};
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::statistics::{Pending, finish};
-use crate::executor::{CommandError, CommandResult, Deferred, execute_one};
+use crate::executor::{CommandError, Deferred, execute_one};
 use crate::node::Node;
 
-const LIBRARY: CommandError = CommandError::line(
-    "EXECABORT After WATCH, a transaction in a cluster can't change functions and then call one",
-);
-const TRACKING: CommandError = CommandError::line(
-    "EXECABORT After WATCH, a transaction in a cluster can't change CLIENT TRACKING and then read a key",
+const PARTIAL: CommandError = CommandError::line(
+    "EXECABORT A watched key has changed, so no command with keys was executed. Changes of functions, tracking, users and settings had to precede those, and remain",
 );
 
 fn family(spec: &CommandSpec) -> &'static str {
@@ -54,8 +52,22 @@ fn prepares_others(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::ABOUT_CONNECTION) && spec.may_be_repeated()
         || matches!(
             spec.name,
-            "client|caching" | "client|no-touch" | "script|load"
+            "client|caching" | "client|no-touch" | "client|reply" | "script|load"
         )
+}
+
+/// Returns whether commands with keys depend on an earlier one that can neither be undone nor follow them.
+fn needs_its_order(queue: &Queue) -> bool {
+    let has = |first: fn(&CommandSpec) -> bool, later: fn(&CommandSpec) -> bool| {
+        let mut specs = queue.commands.iter().map(Queued::spec);
+        specs.any(first) && specs.any(later)
+    };
+    let changes_functions = |it: &CommandSpec| {
+        matches!(family(it), "function" | "item.function")
+            && matches!(it.handler, Handler::Deferred(_))
+    };
+    let calls_function = |it: &CommandSpec| it.flags.contains(Flags::CALLS_FUNCTION);
+    has(changes_functions, calls_function) || has(|it| it.name == "client|tracking", is_about_data)
 }
 
 /// Reply to one command of a transaction, or where it comes from.
@@ -74,20 +86,20 @@ enum Part {
     Selected,
 }
 
+/// Restores the client's settings from before the transaction.
+type Undo = Box<dyn FnOnce(&mut Session) + Send>;
+
 /// The replies of a transaction, in their order.
 pub struct Parts {
     list: Vec<Part>,
     queue: Arc<Queue>,
     /// The place of the last change of an index that precedes the commands with keys.
     early_change: Option<usize>,
-    is_watching: bool,
+    /// Whether the commands without keys follow the others.
+    postpones: bool,
     has_change: bool,
-    /// Whether a change of functions was postponed.
-    changes_functions: bool,
-    /// Whether `CLIENT TRACKING` was postponed.
-    changes_tracking: bool,
-    /// Restores the client's settings from before the transaction; `None` if no command can change them.
-    undo: Option<Box<dyn FnOnce(&mut Session) + Send>>,
+    /// `None` if no command can change the client's settings.
+    undo: Option<Undo>,
     replies: Budget,
 }
 
@@ -115,10 +127,8 @@ impl Parts {
             list: Vec::with_capacity(queue.commands.len()),
             queue: queue.clone(),
             early_change,
-            is_watching,
+            postpones: is_watching && !needs_its_order(queue),
             has_change: false,
-            changes_functions: false,
-            changes_tracking: false,
             undo,
             replies: Budget::new(opening.batch.reply_limit),
         }
@@ -129,23 +139,15 @@ impl Parts {
         self.list.push(Part::Here(error));
     }
 
-    /// Adds a command that the leader executes. Fails if it must not overtake a postponed one.
-    pub fn add_with_keys(&mut self, spec: &CommandSpec, has_selected: bool) -> CommandResult {
-        if self.changes_functions && matches!(spec.name, "fcall" | "fcall_ro" | "item.call") {
-            return Err(LIBRARY);
-        }
-        let may_read = spec.flags.contains(Flags::READONLY) || indexes::may_use(spec);
-        if self.changes_tracking && may_read {
-            return Err(TRACKING);
-        }
+    /// Adds a command that the leader executes.
+    pub fn add_with_keys(&mut self, has_selected: bool) {
         self.list.extend(has_selected.then_some(Part::Selected));
         self.list.push(Part::There);
-        Ok(())
     }
 
     /// Executes or postpones the command at a place of the queue.
     pub fn add_without_keys(&mut self, opening: Opening<'_>, place: usize) {
-        if !self.is_watching {
+        if !self.postpones {
             let part = self.execute(opening, place);
             return self.list.push(part);
         }
@@ -155,9 +157,6 @@ impl Parts {
             // The second execution has the reply.
             _ = run(opening, spec, queued.request(), &mut Vec::new());
         }
-        self.changes_functions |= matches!(family(spec), "function" | "item.function")
-            && matches!(spec.handler, Handler::Deferred(_));
-        self.changes_tracking |= spec.name == "client|tracking";
         self.list.push(Part::Postponed(place));
     }
 
@@ -201,7 +200,7 @@ impl Parts {
         self.undo(session);
         if !was_executed(&reply) {
             // The leader has used the protocol of a `HELLO` that is undone.
-            if !reply.starts_with(b"-") {
+            if is_aborted(&reply) {
                 reply = encoded(session.origin.resp, |it| it.null_array());
             }
             return Box::pin(ready(reply));
@@ -224,9 +223,6 @@ impl Parts {
             }
         });
         session.end_transaction();
-        // `CLIENT CACHING` ends here, and `CLIENT REPLY SKIP` concerns the next command.
-        session.request.answered = true;
-        session.end_command();
         let messages = take_messages(session);
         self.complete(node, &session.origin, Box::pin(ready(reply)), messages)
     }
@@ -281,6 +277,9 @@ impl Parts {
         Box::pin(async move {
             self.complete_changes(&node).await;
             let reply = leader.await;
+            if is_aborted(&reply) && !self.postpones {
+                return encoded(publisher.origin.resp, |it| it.error(PARTIAL.to_line()));
+            }
             if !was_executed(&reply) {
                 return reply;
             }
@@ -341,7 +340,11 @@ fn take_messages(session: &mut Session) -> Vec<Message> {
     session.request.messages.take().unwrap_or_default()
 }
 
-/// Returns whether the reply to a transaction is neither an error nor the null of a changed watched key.
+/// Returns whether the reply to a transaction is the null of a changed watched key.
+fn is_aborted(reply: &[u8]) -> bool {
+    reply.starts_with(b"*-1") || reply.starts_with(b"_")
+}
+
 fn was_executed(reply: &[u8]) -> bool {
-    reply.starts_with(b"*") && !reply.starts_with(b"*-1")
+    reply.starts_with(b"*") && !is_aborted(reply)
 }

@@ -378,6 +378,7 @@ impl Pending {
     pub async fn resume(&mut self, session: &mut Session) {
         if let Some(step) = self.second_step.take() {
             self.reply = step(session, self.reply.as_mut().await);
+            self.withheld = session.end_command();
         }
     }
 
