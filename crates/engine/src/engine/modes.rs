@@ -176,7 +176,7 @@ impl Engine {
         if !guard.copy().is_some_and(leads) {
             return None;
         }
-        self.flush_expiries(&mut guard);
+        self.expire_until_now(&mut guard);
         let ordered = guard.merged().without(&merged);
         let closed = merged.without(guard.merged());
         // Distributed transactions need a leader to end. No new ones begin in these databases.

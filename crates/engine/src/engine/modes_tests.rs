@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId};
 use proptest::prelude::*;
@@ -9,7 +10,8 @@ use proptest::prelude::*;
 use super::records::{CHANGED_OVER, COORDINATED, EFFECTS, START, effects_of};
 use super::recovery_tests::{moment, open, wait_for_room};
 use super::replicated_world::{Command, START_MS, Seen, command, key_of, make};
-use super::{Engine, Scope, StartBody};
+use super::{Engine, ExpiryCycle, Scope, StartBody};
+use crate::clock::Clock;
 use crate::order::Term;
 use crate::store::contents::Contents;
 use crate::store::effect::{Effect, OperationId, OperationKind};
@@ -26,6 +28,8 @@ enum Step {
     Checkpoint(usize),
     Restart(usize),
     Elect,
+    /// This node removes the keys that have expired.
+    Expire(usize),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -36,6 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..2usize).prop_map(Step::Checkpoint),
         1 => (0..2usize).prop_map(Step::Restart),
         2 => Just(Step::Elect),
+        2 => (0..2usize).prop_map(Step::Expire),
     ]
 }
 
@@ -43,6 +48,7 @@ struct Node {
     directory: tempfile::TempDir,
     engine: Arc<Engine>,
     actor: Actor,
+    clock: Clock,
     /// Up to where the other one has its log.
     sent: LogOffset,
 }
@@ -58,12 +64,13 @@ struct Owned {
 }
 
 impl Node {
-    fn new(actor: u16) -> Self {
+    fn new(actor: u16, clock: &Clock) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let node = Node {
             engine: open(directory.path()),
             directory,
             actor: Actor(actor),
+            clock: clock.clone(),
             sent: LogOffset::ZERO,
         };
         node.enter();
@@ -74,6 +81,7 @@ impl Node {
     fn enter(&self) {
         self.engine.store().set_actor(self.actor);
         self.engine.set_ordered(false);
+        self.engine.set_clock(&self.clock);
     }
 
     fn restart(&mut self) {
@@ -167,14 +175,19 @@ impl Node {
 struct World {
     nodes: [Node; 2],
     now_ms: u64,
+    /// The clock of both nodes, which follows `now_ms`.
+    clock_ms: Arc<AtomicU64>,
     term: Term,
     is_merging: bool,
 }
 
 impl World {
     fn new() -> Self {
+        let clock_ms = Arc::new(AtomicU64::new(START_MS));
+        let clock = Clock::Manual(clock_ms.clone());
         let mut world = World {
-            nodes: [Node::new(1), Node::new(2)],
+            nodes: [Node::new(1, &clock), Node::new(2, &clock)],
+            clock_ms,
             now_ms: START_MS,
             term: Term::ZERO,
             is_merging: false,
@@ -245,6 +258,7 @@ impl World {
 
     fn take(&mut self, step: &Step) {
         self.now_ms += 1;
+        self.clock_ms.store(self.now_ms, Relaxed);
         match step {
             Step::Command(node, command) => {
                 let node = if self.is_merging { *node } else { 0 };
@@ -272,6 +286,9 @@ impl World {
                 }
             }
             Step::Elect => self.elect(),
+            Step::Expire(node) => {
+                ExpiryCycle::default().step(&self.nodes[*node].engine, usize::MAX, self.now_ms);
+            }
         }
     }
 
@@ -302,6 +319,28 @@ proptest! {
             let expected = if world.is_merging { Half::Merging } else { Half::Ordered };
             prop_assert_eq!(half, (expected, false));
             prop_assert!(copy.engine.copy_of(id).is_in_step());
+        }
+    }
+}
+
+/// The removal of an expired key is not logged. If a replay or the other node carried that key over, its deadline would
+/// apply to a later increment.
+#[test]
+fn a_key_that_has_expired_does_not_change_over() {
+    for (before, after) in [(0, 1), (1, 2)] {
+        let changes = |count| vec![Step::ChangeOver; count];
+        let steps = [
+            changes(before),
+            vec![Step::Command(0, Command::Set(0, 1, Some(1)))],
+            vec![Step::Deliver(0), Step::Deliver(1), Step::Expire(0)],
+            changes(after),
+            vec![Step::Command(0, Command::HashIncr(0, 0, 1))],
+            vec![Step::Deliver(0), Step::Restart(0), Step::Restart(1)],
+        ];
+        let mut world = World::new();
+        steps.concat().iter().for_each(|step| world.take(step));
+        for node in &world.nodes {
+            assert_eq!(node.seen(world.now_ms).len(), 1, "{before}, {after}");
         }
     }
 }

@@ -195,6 +195,18 @@ impl Engine {
         guard.expiry_time()
     }
 
+    /// Brings a partition that this node leads to the clock's time, and removes the keys that have expired in its ordered half.
+    /// Its next version is then later than the deadline of any key that this node has removed.
+    pub(super) fn expire_until_now(&self, guard: &mut PartitionGuard<'_>) {
+        if !guard.is_sealed() {
+            let now_ms = self.time.clock.get().map_or(guard.time(), Clock::now_ms);
+            let time_ms = self.pass_time(guard, self.held(now_ms));
+            guard.remove_all_expired(time_ms);
+            self.tell_departed_in(guard);
+        }
+        self.flush_expiries(guard);
+    }
+
     /// Logs a change without effects, after the expiries before it.
     fn log_time(
         &self,

@@ -157,6 +157,11 @@ impl Halves {
             return;
         };
         for database in self.merged.without(&before).iter() {
+            if let Carry::As(..) = carry {
+                // The leader may have removed them. Here their deadlines would apply to later increments.
+                let time_ms = self.ordered.expiry_time();
+                self.ordered.take_out_expired(database, time_ms);
+            }
             let keyspace = self.ordered.take_keyspace(database);
             match (carry, keyspace) {
                 (Carry::Nothing(_), keyspace) => {
