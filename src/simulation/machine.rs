@@ -198,6 +198,7 @@ impl Machine {
         log.durability = log_durability(self.config.durability);
         log.log_id = Some(self.number as u128 + 1);
         log.boot = Some(self.booted.to_string());
+        log.files = Arc::new(super::files::InPlace);
         let options = EngineOptions {
             directory: self.directory.path().to_owned(),
             databases: self.config.databases,

@@ -18,6 +18,7 @@ mod clients;
 mod consensus;
 mod delegate;
 mod faults;
+mod files;
 mod group;
 mod judge;
 mod machine;
