@@ -142,7 +142,10 @@ fn names_are_escaped_and_dd_deletes_only_the_indexed_items() {
 /// A broken item is counted each time that it is copied.
 #[test]
 fn a_write_copies_no_other_item() {
-    let server = Server::start(options());
+    let mut options = options();
+    // A change of a hash that is on disk marks all of its items.
+    options.is_cold = false;
+    let server = Server::start(options);
     let client = &mut server.connect();
     fill(client, "cart", 1000);
     run(client, &["HSET cart note broken", CREATE]);
