@@ -163,7 +163,7 @@ impl Engine {
 
     /// Has exactly these databases merge from now on, as the leader in a term. Those that begin to merge take no writes before
     /// this is called again, when a majority has the change. Returns the end of its record; `None` if another node leads,
-    /// a distributed transaction has to end first, or a collection on disk is unreadable.
+    /// a distributed transaction has to end first, the log has no room, or a collection on disk is unreadable.
     pub fn change_over(
         &self,
         partition: PartitionId,
@@ -176,7 +176,6 @@ impl Engine {
         if !guard.copy().is_some_and(leads) {
             return None;
         }
-        self.expire_until_now(&mut guard);
         let ordered = guard.merged().without(&merged);
         let closed = merged.without(guard.merged());
         // Distributed transactions need a leader to end. No new ones begin in these databases.
@@ -186,6 +185,10 @@ impl Engine {
             .values()
             .any(|it| it.databases().any(|id| closed.contains(id)))
         {
+            return None;
+        }
+        // Only databases that begin to merge need that time. Others must open again even on a full disk, to take deletions.
+        if !self.expire_until_now(&mut guard) && !closed.is_empty() {
             return None;
         }
         guard.show(Half::Merging);

@@ -16,7 +16,7 @@ use crate::order::Term;
 use crate::store::contents::Contents;
 use crate::store::effect::{Effect, OperationId, OperationKind};
 use crate::store::{Databases, Half, Known};
-use crate::wal::LogOffset;
+use crate::wal::{LogOffset, NoRoom};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -301,6 +301,14 @@ impl World {
         make(&mut transaction, &key, command, self.now_ms);
         transaction.commit();
     }
+
+    /// Has the leader make a change for which there is no [`Command`].
+    fn apply(&self, key: &[u8], effect: &Effect<'_>) {
+        let (leader, mut payload) = (&self.nodes[0].engine, Vec::new());
+        let mut transaction = leader.begin(Scope::Key(key), moment(self.now_ms), &mut payload);
+        transaction.apply(DatabaseId::DEFAULT, effect);
+        transaction.commit();
+    }
 }
 
 proptest! {
@@ -341,6 +349,70 @@ fn a_key_that_has_expired_does_not_change_over() {
         steps.concat().iter().for_each(|step| world.take(step));
         for node in &world.nodes {
             assert_eq!(node.seen(world.now_ms).len(), 1, "{before}, {after}");
+        }
+    }
+}
+
+/// Without the record of its time, the other node and a replay would carry over the keys that the leader has removed.
+#[test]
+fn no_database_begins_to_merge_while_the_log_is_full() {
+    let world = World::new();
+    let leader = &world.nodes[0].engine;
+    leader.log().keep_free(Box::new(|| u64::MAX));
+    let key = key_of(0);
+    loop {
+        match leader.log().room(1) {
+            Ok(()) => world.apply(&key, &Effect::Delete { key: &key }),
+            Err(NoRoom::Preparing) => std::thread::yield_now(),
+            Err(_) => break,
+        }
+    }
+    let id = leader.store().partition_of(&key);
+    let changed = leader.change_over(id, world.term, Databases::first(1));
+    assert_eq!(changed, None);
+    assert!(!leader.is_merging(id));
+}
+
+/// Replicas that merge remove expired fields by their own clocks. Afterwards the leader may log a later deadline for a field,
+/// without its value.
+#[test]
+fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
+    const LIFE_MS: u64 = 10;
+    // The node that alone finds the field expired, the time of the switch, and whether the field remains.
+    for (ahead, switch_ms, remains) in [(1, 1, true), (0, 2 * LIFE_MS, false)] {
+        let mut world = World::new();
+        world.change_over();
+        let (key, field, value) = (&key_of(0)[..], b"field", b"value");
+        world.run(0, &Command::HashSet(0, vec![0]));
+        let lasting = world.nodes[0].seen(START_MS);
+        let at = START_MS + LIFE_MS;
+        world.apply(
+            key,
+            &Effect::FieldUntil {
+                key,
+                field,
+                value,
+                at,
+            },
+        );
+        let with_field = world.nodes[0].seen(START_MS);
+        world.deliver(0);
+
+        ExpiryCycle::default().step(&world.nodes[ahead].engine, usize::MAX, at + 1);
+        assert_eq!(world.nodes[ahead].seen(START_MS), lasting);
+        world.clock_ms.store(START_MS + switch_ms, Relaxed);
+        let leader = &world.nodes[0].engine;
+        let id = leader.store().partition_of(key);
+        let changed = leader.change_over(id, world.term, Databases::default());
+        assert!(changed.is_some());
+        world.deliver(0);
+
+        let expected = if remains { with_field } else { lasting };
+        for node in 0..2 {
+            assert!(world.nodes[node].engine.copy_of(id).is_in_step());
+            assert_eq!(world.nodes[node].seen(START_MS), expected, "node {node}");
+            world.nodes[node].restart();
+            assert_eq!(world.nodes[node].seen(START_MS), expected, "replay {node}");
         }
     }
 }

@@ -185,26 +185,34 @@ impl Engine {
                 return now_ms;
             }
         );
-        if guard.is_led() && self.log.room(RECORD_BYTES).is_ok() {
-            let now_ms = self.time_in(guard, now_ms);
-            self.log_time(guard, now_ms, |version| self.timing(version, now_ms));
-        } else if !guard.is_ordered() {
+        if !self.try_to_log_time(guard, now_ms) && !guard.is_ordered() {
             // On a full disk, a single server still frees memory.
             return guard.time().max(now_ms);
         }
         guard.expiry_time()
     }
 
-    /// Brings a partition that this node leads to the clock's time, and removes the keys that have expired in its ordered half.
-    /// Its next version is then later than the deadline of any key that this node has removed.
-    pub(super) fn expire_until_now(&self, guard: &mut PartitionGuard<'_>) {
-        if !guard.is_sealed() {
-            let now_ms = self.time.clock.get().map_or(guard.time(), Clock::now_ms);
-            let time_ms = self.pass_time(guard, self.held(now_ms));
-            guard.remove_all_expired(time_ms);
-            self.tell_departed_in(guard);
+    /// Returns `false` if this node does not lead the partition, or the log has no room.
+    fn try_to_log_time(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> bool {
+        let can_log = guard.is_led() && self.log.room(RECORD_BYTES).is_ok();
+        if can_log {
+            let now_ms = self.time_in(guard, now_ms);
+            self.log_time(guard, now_ms, |version| self.timing(version, now_ms));
         }
+        can_log
+    }
+
+    /// Brings a partition that this node leads to the clock's time, and removes the keys that have expired in its ordered half.
+    /// Its next version is then later than the deadline of any key that this node has removed. Returns `false` if the log has
+    /// no room for that time, so that other replicas and replays may keep such keys.
+    pub(super) fn expire_until_now(&self, guard: &mut PartitionGuard<'_>) -> bool {
+        let now_ms = self.time.clock.get().map_or(guard.time(), Clock::now_ms);
+        let is_logged = guard.is_sealed() || self.try_to_log_time(guard, self.held(now_ms));
+        let time_ms = guard.time();
+        guard.remove_all_expired(time_ms);
+        self.tell_departed_in(guard);
         self.flush_expiries(guard);
+        is_logged
     }
 
     /// Logs a change without effects, after the expiries before it.

@@ -177,10 +177,10 @@ impl Halves {
         }
         for database in before.without(&self.merged).iter() {
             let (version, time_ms) = match carry {
-                Carry::As(version, time_ms) => (version, time_ms),
-                Carry::Nothing(version) => (version, 0),
+                Carry::As(version, time_ms) => (version, Some(time_ms)),
+                Carry::Nothing(version) => (version, None),
                 // There is no other replica to agree with, so expired keys can be removed later.
-                Carry::AsWritten => (merging.version().successor(), 0),
+                Carry::AsWritten => (merging.version().successor(), None),
             };
             let entries = merging.give_out(database, version, time_ms);
             if !matches!(carry, Carry::Nothing(_)) {

@@ -100,21 +100,26 @@ impl Partition {
         self.swaps += 1;
     }
 
-    /// Removes a database, and returns its keys that have not expired by a time, as they are where changes have one order.
-    /// Its changes that arrive later are ignored if they have this version or an earlier one.
+    /// Removes a database, and returns its keys as they are where changes have one order. With a time, it returns exactly the
+    /// keys and fields that have not expired by then. Its changes that arrive later are ignored if they have this version or
+    /// an earlier one.
     pub(super) fn give_out(
         &mut self,
         database: DatabaseId,
         version: Version,
-        time_ms: u64,
+        time_ms: Option<u64>,
     ) -> Vec<Entry> {
         let context = self.context(database);
         let entries = self.take_keyspace(database).into_iter();
         let entries = entries.flat_map(|keyspace| keyspace.into_entries());
-        let entries = entries.filter(|entry| !entry.is_expired(time_ms));
+        let entries = entries.filter(|entry| time_ms.is_none_or(|it| !entry.is_expired(it)));
         let plain = entries.filter_map(|entry| {
             let key = entry.key().to_vec();
-            KeyState::of(entry, true).into_plain(&key, context)
+            let state = KeyState::of(entry, true);
+            match time_ms {
+                Some(time_ms) => state.with_fields_at(time_ms)?.into_plain(&key, context),
+                None => state.into_plain(&key, context),
+            }
         });
         let plain = plain.collect();
         let floor = Stamp::new(version, Actor::default());

@@ -117,6 +117,16 @@ impl Collection {
         count
     }
 
+    /// Shows the fields in the history again that have not expired by an earlier time.
+    pub(in crate::store) fn restore_lapsed(&mut self, time_ms: u64) {
+        let hidden = self.history.iter().flat_map(|it| it.hidden().iter());
+        let early = hidden.filter(|it| it.expire_at().is_some_and(|at| at >= time_ms));
+        let fields: Vec<_> = early.map(|it| it.key().to_vec()).collect();
+        for field in fields {
+            self.replace_register(&field, self.register(&field));
+        }
+    }
+
     /// Returns the fields that [`Collection::lapse`] would remove.
     pub fn lapsed_fields(&self, now_ms: u64, max: usize) -> Vec<Vec<u8>> {
         let (Some(expiries), Elements::Table(table)) = (&self.expiries, &self.elements) else {

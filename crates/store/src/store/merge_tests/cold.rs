@@ -125,7 +125,8 @@ proptest! {
             let (mut to, database) = (make_half(!merges), DatabaseId(0));
             to.cold.shared = from.cold.shared.clone();
             if merges {
-                to.put_entries(database, from.give_out(database, Version::new(NOW_MS, 0), NOW_MS));
+                let entries = from.give_out(database, Version::new(NOW_MS, 0), Some(NOW_MS));
+                to.put_entries(database, entries);
             } else if let Some(keyspace) = from.take_keyspace(database) {
                 to.take_in(database, keyspace, None);
             }

@@ -503,6 +503,19 @@ impl KeyState {
         collection.map_or(0, |collection| collection.lapse(now_ms, max))
     }
 
+    /// Shows exactly the fields that have not expired by a time, whatever this replica's clock has shown. Returns `None` if
+    /// none is left.
+    pub(super) fn with_fields_at(mut self, time_ms: u64) -> Option<Self> {
+        if let Some(collection) = self.collection.as_mut().filter(|it| !it.is_empty()) {
+            collection.restore_lapsed(time_ms);
+            collection.lapse(time_ms, usize::MAX);
+            if collection.is_empty() {
+                return None;
+            }
+        }
+        Some(self)
+    }
+
     /// Removes the tombstones of elements deleted at or before the horizon. Returns whether others remain.
     pub fn collect(&mut self, context: Context) -> bool {
         let Some(collection) = &mut self.collection else {
