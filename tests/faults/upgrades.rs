@@ -226,6 +226,29 @@ fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
     assert_refuses(&first, "COTERIE_TEST_OLDER");
 }
 
+/// The last release carries expired keys over, whose deadlines would then apply to later increments.
+#[test]
+fn a_database_begins_to_merge_once_the_last_node_is_upgraded() {
+    let (first, mut second) = mixed_pair("COTERIE_TEST_LAST_RELEASE");
+    wait_for(&first, "COTERIE.LAYOUT SET sharded", "OK");
+    let mut client = first.connect();
+    wait_until("each node leads half", || {
+        client.info("led_partitions") == 2
+    });
+    let reply = client.run("COTERIE.POLICY SET 0 consistency available");
+    assert!(reply.integer().is_some(), "{reply}");
+    wait_until("the warning", || {
+        first.log_tail().contains("remain linearizable")
+    });
+    assert!(client.info("merging_partitions") < 4);
+
+    upgrade(&mut second);
+    for server in [&first, &second] {
+        wait_for(server, "INFO stats", "merging_partitions:4");
+        wait_for(server, "GET key", "before");
+    }
+}
+
 #[test]
 fn a_node_without_module_values_does_not_join_during_an_upgrade() {
     let (first, _second) = mixed_pair("COTERIE_TEST_LAST_RELEASE");

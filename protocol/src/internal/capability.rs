@@ -98,6 +98,8 @@ capabilities! {
     DatabaseRules = 19,
     /// Nodes refuse clients during a restore.
     Restoring = 19,
+    /// A database that begins to merge leaves its expired keys behind.
+    ExpiryAtSwitch = 19,
 }
 
 impl Capability {

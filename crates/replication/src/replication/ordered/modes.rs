@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::internal::Capability;
-use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId};
 use tokio::time::Instant;
 
 use super::wire::{Answer, Ask};
@@ -32,7 +32,7 @@ const CLOSED_WITHIN: Duration = Duration::from_millis(800);
 const CLOSING_ROUND_TRIPS: u32 = 16;
 /// Pause after replicas could not be brought to the same state.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Pause after collections on disk turned out too large or damaged.
+/// Pause after databases were not allowed to begin to merge.
 const POSTPONED_FOR: Duration = Duration::from_secs(5);
 
 /// A partition that this node leads in a term, and the databases that replicas are to merge there.
@@ -53,7 +53,7 @@ pub async fn run(replication: Arc<Replication>) {
             .tick_fast_if(replication.engine.store().is_merging())
             .await;
         let (mut at_once, closed_first) = replication.due();
-        if Instant::now() >= postponed_until && !replication.fits_memory(&at_once).await {
+        if Instant::now() >= postponed_until && !replication.may_merge(&at_once).await {
             postponed_until = Instant::now() + POSTPONED_FOR;
         }
         if Instant::now() < postponed_until {
@@ -66,7 +66,7 @@ pub async fn run(replication: Arc<Replication>) {
         let mut is_done = true;
         for (holders, due) in closed_first {
             // Other databases may begin to merge in the same step.
-            if !replication.fits_memory(&due).await {
+            if !replication.may_merge(&due).await {
                 is_done = false;
                 continue;
             }
@@ -147,6 +147,31 @@ impl Replication {
             }
         }
         (at_once, closed_first)
+    }
+
+    /// Returns whether databases may begin to merge now, and logs the reason if not.
+    async fn may_merge(&self, all: &[Due]) -> bool {
+        let begins = |due: &Due| {
+            let (now, _) = self.engine.modes_in(due.partition);
+            !due.merged.without(&now).is_empty()
+        };
+        if all.iter().any(begins)
+            && let Some(node) = self.member_keeping_expired_keys()
+        {
+            tracing::warn!(%node, "databases remain linearizable until this node is upgraded and online");
+            return false;
+        }
+        self.fits_memory(all).await
+    }
+
+    /// Returns a member that may carry expired keys over, whose deadlines would then apply to later increments.
+    fn member_keeping_expired_keys(&self) -> Option<NodeId> {
+        let needed = Capability::ExpiryAtSwitch;
+        // The oldest peers route requests as if the databases merged already, so that those can't wait.
+        if self.engine.cluster_version().has(needed) || self.has_older_peer() {
+            return None;
+        }
+        self.older_than(needed.since(), &self.routes().topology)
     }
 
     /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
