@@ -25,7 +25,7 @@ use crate::executor::{CommandError, Deferred, execute_one};
 use crate::node::Node;
 
 const PARTIAL: CommandError = CommandError::line(
-    "EXECABORT A watched key has changed, so no command with keys was executed. Changes of functions, tracking, users and settings had to precede those, and remain",
+    "EXECABORT A watched key has changed, so no command with keys was executed. Commands without keys, such as changes of functions, tracking, users and settings, had to precede those and may have taken effect",
 );
 
 fn family(spec: &CommandSpec) -> &'static str {
