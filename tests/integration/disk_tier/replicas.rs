@@ -251,6 +251,8 @@ fn a_replica_gets_and_repairs_a_list_that_exceeds_its_memory_and_a_lost_value() 
     assert!(peak <= 36 << 20, "{peak}");
     cluster.wait_until_replicas_agree(2);
 
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
     // The list would have to stay in memory.
     assert!(
         !client
@@ -258,7 +260,9 @@ fn a_replica_gets_and_repairs_a_list_that_exceeds_its_memory_and_a_lost_value() 
             .is_error("")
     );
     cluster.wait_for_log(cluster.only_leader(), &["remain linearizable"]);
-    assert_eq!(client.info("merging_partitions"), 0);
+    // That does not keep another database from switching back.
+    cluster.set_policy("1", "consistency strict");
+    cluster.wait_until_merging(false);
     at_each(&cluster, assert_never_blocked);
 }
 

@@ -129,6 +129,11 @@ impl Engine {
         self.store.is_merging() && !self.store.lock(partition).merged().is_empty()
     }
 
+    /// Returns whether a full disk keeps databases from beginning to merge.
+    pub fn lacks_room_to_merge(&self) -> bool {
+        self.log.has_room_failure() && !self.has_room_for_expiries()
+    }
+
     /// Records which databases merge.
     pub(super) fn log_modes(&self, guard: &mut PartitionGuard<'_>, modes: &Modes) -> LogOffset {
         let mut payload = Vec::new();

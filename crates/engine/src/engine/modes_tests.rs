@@ -358,6 +358,7 @@ fn a_key_that_has_expired_does_not_change_over() {
 fn no_database_begins_to_merge_while_the_log_is_full() {
     let world = World::new();
     let leader = &world.nodes[0].engine;
+    assert!(!leader.lacks_room_to_merge());
     leader.log().keep_free(Box::new(|| u64::MAX));
     let key = key_of(0);
     loop {
@@ -370,7 +371,7 @@ fn no_database_begins_to_merge_while_the_log_is_full() {
     let id = leader.store().partition_of(&key);
     let changed = leader.change_over(id, world.term, Databases::first(1));
     assert_eq!(changed, None);
-    assert!(!leader.is_merging(id));
+    assert!(!leader.is_merging(id) && leader.lacks_room_to_merge());
 }
 
 /// Replicas that merge remove expired fields by their own clocks. Afterwards the leader may log a later deadline for a field,

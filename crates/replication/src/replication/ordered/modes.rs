@@ -52,24 +52,22 @@ pub async fn run(replication: Arc<Replication>) {
         timer
             .tick_fast_if(replication.engine.store().is_merging())
             .await;
-        let (mut at_once, closed_first) = replication.due();
-        if Instant::now() >= postponed_until && !replication.may_merge(&at_once).await {
+        let mut all = replication.due();
+        if Instant::now() >= postponed_until && !replication.may_merge(&all).await {
             postponed_until = Instant::now() + POSTPONED_FOR;
         }
         if Instant::now() < postponed_until {
-            // Partitions that have switched already must still be opened for writes.
-            at_once.retain(|due| replication.engine.modes_in(due.partition).0 == due.merged);
+            // Other databases must still be opened for writes, or get one order.
+            for due in &mut all {
+                due.merged = due.merged.without(&replication.beginning_to_merge(due));
+            }
         }
+        let (at_once, closed_first) = replication.arrange(all);
         if !at_once.is_empty() {
             replication.change_over(at_once).await;
         }
         let mut is_done = true;
         for (holders, due) in closed_first {
-            // Other databases may begin to merge in the same step.
-            if !replication.may_merge(&due).await {
-                is_done = false;
-                continue;
-            }
             is_done &= replication.put_in_order(holders, due).await;
         }
         if !is_done {
@@ -113,11 +111,9 @@ impl Replication {
         self.has_peer_before(Capability::MajorityWrites.since())
     }
 
-    /// Returns where databases have to change over that this node leads: at once; and, by the replicas, after all of those have
-    /// closed them.
-    fn due(&self) -> (Vec<Due>, BTreeMap<NodeSet, Vec<Due>>) {
+    /// Returns where databases have to change over that this node leads.
+    fn due(&self) -> Vec<Due> {
         let routes = self.routes();
-        let (mut at_once, mut closed_first) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         let all = Databases::first(self.engine.store().databases());
         let merged = all.iter().filter(|id| {
             let policy = routes.policy(*id);
@@ -125,23 +121,38 @@ impl Replication {
         });
         let merged: Databases = merged.collect();
         if merged.is_empty() && !self.engine.store().is_merging() {
-            return (at_once, closed_first);
+            return Vec::new();
         }
-        for (partition, route) in routes.partitions() {
-            let leaders = &self.ordered.leaders;
-            let (now, closed) = self.engine.modes_in(partition);
-            if !leaders.is_ready(partition) || now == merged && closed.is_empty() {
-                continue;
-            }
-            let due = Due {
-                partition,
-                term: leaders.term(partition),
-                merged: merged.clone(),
-            };
-            match now.without(&merged).is_empty() {
+        let leaders = &self.ordered.leaders;
+        let led = routes.partitions().filter(|(id, _)| leaders.is_ready(*id));
+        let due = led.map(|(partition, _)| Due {
+            partition,
+            term: leaders.term(partition),
+            merged: merged.clone(),
+        });
+        due.filter(|due| !self.has_changed_over(due)).collect()
+    }
+
+    /// Returns whether the right databases merge, and all take writes.
+    fn has_changed_over(&self, due: &Due) -> bool {
+        let (now, closed) = self.engine.modes_in(due.partition);
+        now == due.merged && closed.is_empty()
+    }
+
+    fn beginning_to_merge(&self, due: &Due) -> Databases {
+        due.merged.without(&self.engine.modes_in(due.partition).0)
+    }
+
+    /// Returns where databases change over at once; and, by the replicas, where they do after all of those have closed them.
+    fn arrange(&self, all: Vec<Due>) -> (Vec<Due>, BTreeMap<NodeSet, Vec<Due>>) {
+        let routes = self.routes();
+        let (mut at_once, mut closed_first) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for due in all.into_iter().filter(|due| !self.has_changed_over(due)) {
+            let (now, _) = self.engine.modes_in(due.partition);
+            match now.without(&due.merged).is_empty() {
                 true => at_once.push(due),
                 false => closed_first
-                    .entry(route.all_holders())
+                    .entry(routes.route(due.partition).all_holders())
                     .or_default()
                     .push(due),
             }
@@ -151,17 +162,19 @@ impl Replication {
 
     /// Returns whether databases may begin to merge now, and logs the reason if not.
     async fn may_merge(&self, all: &[Due]) -> bool {
-        let begins = |due: &Due| {
-            let (now, _) = self.engine.modes_in(due.partition);
-            !due.merged.without(&now).is_empty()
+        let begins = |due: &&Due| !self.beginning_to_merge(due).is_empty();
+        let Some(due) = all.iter().find(begins) else {
+            return true;
         };
-        if all.iter().any(begins)
-            && let Some(node) = self.member_keeping_expired_keys()
-        {
+        if let Some(node) = self.member_keeping_expired_keys() {
             tracing::warn!(%node, "databases remain linearizable until this node is upgraded and online");
             return false;
         }
-        self.fits_memory(all).await
+        if self.engine.lacks_room_to_merge() {
+            tracing::warn!("databases remain linearizable until the write-ahead log has room");
+            return false;
+        }
+        self.fits_memory(&due.merged).await
     }
 
     /// Returns a member that may carry expired keys over, whose deadlines would then apply to later increments.
@@ -175,22 +188,19 @@ impl Replication {
     }
 
     /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
-    async fn fits_memory(&self, all: &[Due]) -> bool {
-        if let Some(due) = all
-            .first()
-            .filter(|_| self.engine.store().may_have_unmergeable())
-        {
-            let (engine, merged) = (self.engine.clone(), due.merged.clone());
+    async fn fits_memory(&self, merged: &Databases) -> bool {
+        if self.engine.store().may_have_unmergeable() {
+            let (engine, merged) = (self.engine.clone(), merged.clone());
             if let Some(key) = aside(move || engine.unmergeable_key(&merged)).await {
                 let key = key[..key.len().min(128)].escape_ascii();
                 tracing::warn!(%key, "databases remain linearizable: a value is too large to be merged");
                 return false;
             }
         }
-        let Some(due) = all.first().filter(|_| self.engine.store().may_have_stubs()) else {
+        if !self.engine.store().may_have_stubs() {
             return true;
-        };
-        let (engine, merged) = (self.engine.clone(), due.merged.clone());
+        }
+        let (engine, merged) = (self.engine.clone(), merged.clone());
         let (bytes, is_damaged) = aside(move || {
             let all = engine
                 .store()
@@ -273,14 +283,18 @@ impl Replication {
             is_ready = closed.unwrap_or(false);
         }
         if is_ready {
-            let count = all.len();
-            self.change_over(all).await;
-            tracing::info!(partitions = count, "databases are now linearizable");
-        } else {
-            let open = all.iter().map(|due| (due, Databases::default()));
-            self.close(&peers, &open.collect::<Vec<_>>()).await;
+            self.change_over(all.clone()).await;
         }
-        is_ready
+        // The engine can still refuse, for example if its log has just become full.
+        let is_left = |due: &&Due| self.engine.modes_in(due.partition).0 != due.merged;
+        let left = all.iter().filter(is_left);
+        let open: Vec<_> = left.map(|due| (due, Databases::default())).collect();
+        if open.is_empty() {
+            tracing::info!(partitions = all.len(), "databases are now linearizable");
+        } else {
+            self.close(&peers, &open).await;
+        }
+        open.is_empty()
     }
 
     /// Tells replicas again which databases take writes: they may have missed that some were opened.
