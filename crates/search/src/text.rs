@@ -207,8 +207,12 @@ pub(crate) fn for_each_term(
     for place in tokens(text, language) {
         let written = &text[place.clone()];
         // Most words are their own terms.
-        if written.iter().all(u8::is_ascii_lowercase) && !stop_words.contains(written) {
-            visit(place, written, Role::Word)?;
+        if written.iter().all(u8::is_ascii_lowercase) {
+            let role = match stop_words.contains(written) {
+                true => Role::StopWord,
+                false => Role::Word,
+            };
+            visit(place, written, role)?;
             continue;
         }
         let token = unescape(written);
