@@ -103,8 +103,7 @@ impl Column {
         self.values.grow_to(ordinal as usize + 1);
         self.values[ordinal as usize].text = Some(text.into());
         self.text_bytes += text.len();
-        let rehash = |&it: &u32| self.hasher.hash_one(text_of(&self.values, it));
-        self.by_text.insert_unique(hash, ordinal, rehash);
+        self.by_text.insert_unique(hash, ordinal);
         ordinal
     }
 

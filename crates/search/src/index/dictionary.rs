@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
-use std::sync::Arc;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use coterie_types::{CowMap, PagedVec};
@@ -10,6 +9,7 @@ use hashbrown::DefaultHashBuilder;
 use smallvec::{SmallVec, smallvec};
 
 use super::CowTable;
+use super::key::Key;
 use super::memory::PATH_BYTES;
 use super::postings::{Doc, LengthClass, Occurrence, Postings, Usage};
 use crate::phonetic;
@@ -58,7 +58,7 @@ impl Space {
 
 #[derive(Clone)]
 pub(crate) struct Term {
-    key: Arc<[u8]>,
+    key: Key,
     pub postings: Postings,
     /// The count is exact, so scores don't depend on compaction.
     pub live: u32,
@@ -84,7 +84,7 @@ impl Term {
     }
 
     /// Returns the stems and the phonetic code under which it is listed.
-    fn stems(&self) -> impl Iterator<Item = Box<[u8]>> {
+    fn stems(&self) -> impl Iterator<Item = Key> {
         stems_of(&self.key, self.listings)
     }
 
@@ -95,7 +95,7 @@ impl Term {
 }
 
 /// A stem or a phonetic code, with the terms that have it and differ from it.
-type Inflections = (Box<[u8]>, SmallVec<[u32; 4]>);
+type Inflections = (Key, SmallVec<[u32; 4]>);
 
 #[derive(Clone, Default)]
 pub(crate) struct Dictionary {
@@ -103,7 +103,7 @@ pub(crate) struct Dictionary {
     free: Vec<u32>,
     hasher: DefaultHashBuilder,
     by_hash: CowTable<u32>,
-    by_order: CowMap<Arc<[u8]>, u32>,
+    by_order: CowMap<Key, u32>,
     by_stem: CowTable<Inflections>,
     /// The terms to compact. A term stays in the dictionary while it is queued, even without documents.
     queue: VecDeque<u32>,
@@ -249,7 +249,7 @@ impl Dictionary {
             self.terms.push(None);
             self.terms.len() as u32 - 1
         });
-        let key: Arc<[u8]> = key.into();
+        let key = Key::new(key);
         self.memory += TERM_OVERHEAD + key.len();
         self.words += usize::from(key.starts_with(&Space::Words.prefix()));
         self.by_order.insert(key.clone(), id);
@@ -262,22 +262,18 @@ impl Dictionary {
             listings: 0,
             sweeping: None,
         });
-        self.by_hash.insert_unique(hash, id, |&id| {
-            self.hasher.hash_one(&*term(&self.terms, id).key)
-        });
+        self.by_hash.insert_unique(hash, id);
         id
     }
 
-    fn list_under_stem(&mut self, id: u32, stem: Box<[u8]>) {
+    fn list_under_stem(&mut self, id: u32, stem: Key) {
         let hash = self.hasher.hash_one(&*stem);
         match self.by_stem.find_mut(hash, |it| it.0 == stem) {
             Some((_, listed)) if listed.contains(&id) => {}
             Some((_, listed)) => listed.push(id),
             None => {
                 self.memory += STEM_OVERHEAD + stem.len();
-                let hash_of = |it: &Inflections| self.hasher.hash_one(&*it.0);
-                self.by_stem
-                    .insert_unique(hash, (stem, smallvec![id]), hash_of);
+                self.by_stem.insert_unique(hash, (stem, smallvec![id]));
             }
         }
     }
@@ -355,8 +351,8 @@ impl Dictionary {
             let Some(term) = &mut self.terms[id] else {
                 return Ok(());
             };
-            if it.should_move_shared(&term.key) {
-                term.key = Arc::from(&term.key[..]);
+            if term.key.should_move(it) {
+                term.key = Key::new(&term.key);
                 self.by_order.insert(term.key.clone(), id as u32);
                 // Stems are allocated with their terms, and so are as scattered.
                 for stem in term.stems() {
@@ -386,13 +382,13 @@ impl Defragment for Dictionary {
     }
 }
 
-fn stems_of(key: &[u8], listings: u32) -> impl Iterator<Item = Box<[u8]>> {
+fn stems_of(key: &[u8], listings: u32) -> impl Iterator<Item = Key> {
     let word = key.strip_prefix(&Space::Words.prefix()).unwrap_or_default();
     let languages = Language::all().filter(move |it| listings & it.bit() != 0);
     let stems = languages.filter_map(move |language| {
         let stem = (word.len() >= STEMMED_BYTES_MIN).then(|| language.stem(word));
-        stem.filter(|it| **it != *word).map(Box::from)
+        stem.filter(|it| **it != *word).map(|it| Key::new(&it))
     });
     let code = (listings & BY_SOUND != 0).then(|| phonetic::code_of(word));
-    stems.chain(code.flatten())
+    stems.chain(code.flatten().map(|it| Key::new(&it)))
 }

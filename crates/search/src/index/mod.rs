@@ -4,6 +4,7 @@ mod column;
 mod defragment;
 mod dictionary;
 mod info;
+mod key;
 mod memory;
 mod points;
 mod postings;
@@ -320,8 +321,8 @@ impl Index {
 
     /// Lets a slot be found by its key, which no other slot has.
     fn list(&mut self, slot: u32) {
-        let hash = |&slot: &u32| self.hasher.hash_one(&*record(&self.records, slot).key);
-        self.slots.insert_unique(hash(&slot), slot, hash);
+        let hash = self.hasher.hash_one(&*self.record(slot).key);
+        self.slots.insert_unique(hash, slot);
     }
 
     fn occupy(&mut self, slot: u32, key: Arc<[u8]>, stamp: Stamp, fingerprint: u128, parts: Parts) {
