@@ -12,7 +12,7 @@ use super::table::CowTable;
 /// The ordinal of the documents that lack the field.
 const MISSING: u32 = 0;
 /// The bytes of a value besides its text: the header of its allocation, and its place in a table that may be half empty.
-const VALUE_BYTES: usize = size_of::<Distinct>() + 16 + 10;
+const VALUE_BYTES: usize = size_of::<Distinct>() + 16 + 18;
 
 #[derive(Clone, Default)]
 struct Distinct {

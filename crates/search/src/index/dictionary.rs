@@ -17,9 +17,9 @@ use crate::text::Language;
 
 /// Shorter words are not stemmed, as in Redis.
 const STEMMED_BYTES_MIN: usize = 4;
-/// The bytes for a term's key and its places in the tables, beyond the key's length.
+/// The average bytes for the places of a term, and of a stem, in tables that are partly empty.
 const TERM_OVERHEAD: usize = 64;
-const STEM_OVERHEAD: usize = 56;
+const STEM_OVERHEAD: usize = 88;
 
 /// The member of a set of *listings* that puts a word under its phonetic code. Each other bit puts it under its stem in a
 /// [language](Language::bit).
@@ -250,7 +250,7 @@ impl Dictionary {
             self.terms.len() as u32 - 1
         });
         let key = Key::new(key);
-        self.memory += TERM_OVERHEAD + key.len();
+        self.memory += TERM_OVERHEAD + key.heap_bytes();
         self.words += usize::from(key.starts_with(&Space::Words.prefix()));
         self.by_order.insert(key.clone(), id);
         let postings = Postings::default();
@@ -272,7 +272,7 @@ impl Dictionary {
             Some((_, listed)) if listed.contains(&id) => {}
             Some((_, listed)) => listed.push(id),
             None => {
-                self.memory += STEM_OVERHEAD + stem.len();
+                self.memory += STEM_OVERHEAD + stem.heap_bytes();
                 self.by_stem.insert_unique(hash, (stem, smallvec![id]));
             }
         }
@@ -307,7 +307,7 @@ impl Dictionary {
             .take()
             .expect("an identifier in use has a term");
         self.free.push(id);
-        self.memory -= TERM_OVERHEAD + term.key.len();
+        self.memory -= TERM_OVERHEAD + term.key.heap_bytes();
         term.postings.free(&mut self.postings);
         self.dead_entries -= term.dead as usize;
         self.words -= usize::from(term.key.starts_with(&Space::Words.prefix()));
@@ -322,7 +322,7 @@ impl Dictionary {
             listed.retain(|other| *other != id);
             if listed.is_empty() {
                 self.by_stem.remove(hash, |it| it.0 == stem);
-                self.memory -= STEM_OVERHEAD + stem.len();
+                self.memory -= STEM_OVERHEAD + stem.heap_bytes();
             }
         }
     }

@@ -26,6 +26,14 @@ impl Key {
         Key::Inline(bytes.len() as u8, inline)
     }
 
+    /// Returns the size of its allocation, which includes two reference counts.
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            Key::Inline(..) => 0,
+            Key::Shared(bytes) => 2 * size_of::<usize>() + bytes.len(),
+        }
+    }
+
     /// Returns whether it lies in a sparse slab. The caller then replaces all of its clones.
     pub fn should_move(&self, defragmenter: &mut Defragmenter) -> bool {
         matches!(self, Key::Shared(bytes) if defragmenter.should_move_shared(bytes))
