@@ -226,6 +226,29 @@ fn majority_writes_are_strict_and_the_consistency_in_force_is_shown() {
     }
 }
 
+#[test]
+fn a_database_becomes_available_while_another_waits_for_a_replica() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    let leader = cluster.only_leader();
+    let (away, follower) = match leader {
+        0 => (2, 1),
+        _ => (3 - leader, 0),
+    };
+    cluster.kill(away);
+    cluster.wait_until_seen_down(away);
+    cluster.set_policy("0", "consistency strict");
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_for_log(leader, &["now eventually consistent", "databases={1}"]);
+    cluster.wait_until_merging(true);
+    cluster.kill(follower);
+    let mut client = in_database(&cluster, leader, 1);
+    for key in keys() {
+        client.expect_ok(&format!("SET {key} alone"));
+    }
+}
+
 fn fill(client: &mut Connection, database: u8) {
     client.expect_ok(&format!("SELECT {database}"));
     let writes = Vec::from_iter(keys().map(|key| vec!["SET".to_owned(), key, "value".to_owned()]));

@@ -4,7 +4,7 @@
 //! Until each of them is there, the database goes on as before. To merge from now on, a database takes writes again when a
 //! majority has the change: any other leader knows of it then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,22 +52,18 @@ pub async fn run(replication: Arc<Replication>) {
         timer
             .tick_fast_if(replication.engine.store().is_merging())
             .await;
-        let mut all = replication.due();
-        if Instant::now() >= postponed_until && !replication.may_merge(&all).await {
-            postponed_until = Instant::now() + POSTPONED_FOR;
+        let all = replication.due();
+        let mut may_begin = Instant::now() >= postponed_until;
+        if may_begin && !replication.may_merge(&all).await {
+            (may_begin, postponed_until) = (false, Instant::now() + POSTPONED_FOR);
         }
-        if Instant::now() < postponed_until {
-            // Other databases must still be opened for writes, or get one order.
-            for due in &mut all {
-                due.merged = due.merged.without(&replication.beginning_to_merge(due));
-            }
-        }
-        let (at_once, closed_first) = replication.arrange(all);
-        if !at_once.is_empty() {
-            replication.change_over(at_once).await;
+        // Each direction has its own record, so that neither waits for what the other needs.
+        let merging = replication.steps_to_merging(&all, may_begin);
+        if !merging.is_empty() {
+            replication.change_over(merging).await;
         }
         let mut is_done = true;
-        for (holders, due) in closed_first {
+        for (holders, due) in replication.steps_to_order(&all) {
             is_done &= replication.put_in_order(holders, due).await;
         }
         if !is_done {
@@ -139,30 +135,48 @@ impl Replication {
         now == due.merged && closed.is_empty()
     }
 
-    fn beginning_to_merge(&self, due: &Due) -> Databases {
-        due.merged.without(&self.engine.modes_in(due.partition).0)
+    /// Returns the changes that open closed databases or, in partitions that have none, let more databases merge.
+    fn steps_to_merging(&self, all: &[Due], may_begin: bool) -> Vec<Due> {
+        let step = |due: &Due| {
+            let (now, closed) = self.engine.modes_in(due.partition);
+            let beginning = due.merged.without(&now);
+            let merged = if !closed.is_empty() {
+                now
+            } else if may_begin && !beginning.is_empty() {
+                now.iter().chain(beginning.iter()).collect()
+            } else {
+                return None;
+            };
+            Some(Due { merged, ..*due })
+        };
+        all.iter().filter_map(step).collect()
     }
 
-    /// Returns where databases change over at once; and, by the replicas, where they do after all of those have closed them.
-    fn arrange(&self, all: Vec<Due>) -> (Vec<Due>, BTreeMap<NodeSet, Vec<Due>>) {
-        let routes = self.routes();
-        let (mut at_once, mut closed_first) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for due in all.into_iter().filter(|due| !self.has_changed_over(due)) {
-            let (now, _) = self.engine.modes_in(due.partition);
-            match now.without(&due.merged).is_empty() {
-                true => at_once.push(due),
-                false => closed_first
-                    .entry(routes.route(due.partition).all_holders())
+    /// Returns the changes that give databases one order, by the replicas that have to close them first.
+    fn steps_to_order(&self, all: &[Due]) -> BTreeMap<NodeSet, Vec<Due>> {
+        let (routes, mut steps) = (self.routes(), BTreeMap::<_, Vec<_>>::new());
+        for due in all {
+            let (now, closed) = self.engine.modes_in(due.partition);
+            let ending = now.without(&due.merged);
+            // Closing others would open a database that has begun to merge, before a majority knows of that.
+            if closed.is_empty() && !ending.is_empty() {
+                let holders = routes.route(due.partition).all_holders();
+                let merged = now.without(&ending);
+                steps
+                    .entry(holders)
                     .or_default()
-                    .push(due),
+                    .push(Due { merged, ..*due });
             }
         }
-        (at_once, closed_first)
+        steps
     }
 
     /// Returns whether databases may begin to merge now, and logs the reason if not.
     async fn may_merge(&self, all: &[Due]) -> bool {
-        let begins = |due: &&Due| !self.beginning_to_merge(due).is_empty();
+        let begins = |due: &&Due| {
+            let (now, _) = self.engine.modes_in(due.partition);
+            !due.merged.without(&now).is_empty()
+        };
         let Some(due) = all.iter().find(begins) else {
             return true;
         };
@@ -245,17 +259,24 @@ impl Replication {
         let changed = changed.await;
         self.modes_changed();
         let deadline = Instant::now() + self.closed_within();
+        let mut opened = BTreeSet::new();
         for (due, end) in changed {
-            if self.engine.modes_in(due.partition).1.is_empty() {
+            let (_, closed) = self.engine.modes_in(due.partition);
+            if closed.is_empty() {
                 continue;
             }
             let barrier = self.commit_of(due.partition, end);
             // If it is not committed yet, this is tried again.
-            if self.waiters.wait(&barrier, deadline).await.is_ok() {
-                self.engine.change_over(due.partition, due.term, due.merged);
+            if self.waiters.wait(&barrier, deadline).await.is_ok()
+                && (self.engine.change_over(due.partition, due.term, due.merged)).is_some()
+            {
+                opened.extend(closed.iter().map(|database| database.0));
             }
         }
         self.modes_changed();
+        if !opened.is_empty() {
+            tracing::info!(databases = ?opened, "databases are now eventually consistent");
+        }
     }
 
     /// Has databases that these replicas have merged until now have one order. Returns whether they do.
@@ -285,7 +306,7 @@ impl Replication {
         if is_ready {
             self.change_over(all.clone()).await;
         }
-        // The engine can still refuse, for example if its log has just become full.
+        // Where the switch has not happened, the databases take writes again until the next attempt.
         let is_left = |due: &&Due| self.engine.modes_in(due.partition).0 != due.merged;
         let left = all.iter().filter(is_left);
         let open: Vec<_> = left.map(|due| (due, Databases::default())).collect();
