@@ -55,6 +55,10 @@ impl Engine {
             }
         }
         let from = tracks.values().map(|it| it.from).min();
+        for track in tracks.values_mut().filter(|it| Some(it.from) > from) {
+            // The reader has yet to pass the record that takes it out of sync.
+            track.is_out_of_sync = false;
+        }
         let mut decoder = Decoder {
             layout,
             tracks,

@@ -60,7 +60,7 @@ impl Reorder {
     pub fn release(&mut self, tracks: &BTreeMap<PartitionId, Track>) -> Vec<ChangeRecord> {
         self.is_catching_up = tracks.values().any(|track| {
             let term = track.range.after.term;
-            term < self.term || term.is_grouped() && track.is_replaying
+            term < self.term || term.is_grouped() && track.is_out_of_sync
         });
         let reached = tracks.values().map(|it| it.range.after).min();
         let mut records = Vec::new();

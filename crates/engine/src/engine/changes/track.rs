@@ -8,7 +8,9 @@ use super::standalone::{Boundary, is_standalone};
 use super::{ChangeRange, ChangeSection, Missing, Retention};
 use crate::engine::Engine;
 use crate::engine::history::{Cursor, LoggedChange};
-use crate::engine::records::{CHANGED_OVER, COPY, EFFECTS, FORGET, MODES, Payload, REPLAYED};
+use crate::engine::records::{
+    CHANGED_OVER, COPY, EFFECTS, FORGET, JOINED, MODES, Payload, REPLAYED, REWOUND, START,
+};
 use crate::engine::sections::{self, Section};
 use crate::order::{Position, Term};
 use crate::store::log_index::Anchor;
@@ -28,8 +30,8 @@ pub(super) struct Track {
     too_old: Missing,
     since: LogOffset,
     last_kind: u8,
-    /// Whether the replica is in a partial resynchronization.
-    pub is_replaying: bool,
+    /// Whether the replica is out of sync, so that it may get its parts of transactions later than other partitions.
+    pub is_out_of_sync: bool,
 }
 
 impl Track {
@@ -55,7 +57,7 @@ impl Track {
             too_old: Missing::Lost,
             since: retention.since,
             last_kind: 0,
-            is_replaying: false,
+            is_out_of_sync: false,
         };
         // The last anchor of a quiet partition may have been removed with its segment.
         guard.index_position(end);
@@ -85,7 +87,7 @@ impl Track {
             Some(_) if was_here && from < anchor.offset => anchor.position,
             Some(_) => return Err(track.too_old),
             None => {
-                track.from = anchor.offset;
+                (track.from, track.is_out_of_sync) = (anchor.offset, anchor.is_rewind);
                 after
             }
         };
@@ -107,6 +109,7 @@ impl Track {
         record: &Section<'_>,
         out: &mut Vec<ChangeSection>,
     ) -> Result<(), Missing> {
+        self.is_out_of_sync = is_out_of_sync_after(record).unwrap_or(self.is_out_of_sync);
         if record.end <= self.from {
             return Ok(());
         }
@@ -127,7 +130,6 @@ impl Track {
             None => cursor.read(record, &mut visit).ok_or(Missing::Lost)?,
         }
         self.last_kind = record.kind;
-        self.is_replaying = record.kind == REPLAYED || self.is_replaying && record.kind != COPY;
         match out.len() > count {
             true if !cursor.is_exact() => Err(Missing::Lost),
             true if record.end <= self.since => Err(self.too_old),
@@ -231,6 +233,19 @@ impl Engine {
             found.retain(|id, _| !tracks.contains_key(id));
         }
         partitions.iter().map(|id| found.get(id).copied()).collect()
+    }
+}
+
+/// Returns `None` if the record does not tell. An interrupted resynchronization leaves the replica out of sync.
+fn is_out_of_sync_after(record: &Section<'_>) -> Option<bool> {
+    match record.kind {
+        REPLAYED | REWOUND => Some(true),
+        START => Some(false),
+        COPY | JOINED => match record.decoded().ok()? {
+            Payload::Copy(copy) | Payload::Joined(copy, _) => Some(!copy.is_in_step()),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

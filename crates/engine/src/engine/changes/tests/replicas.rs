@@ -147,6 +147,42 @@ fn a_replica_that_caught_up_has_whole_transactions_and_no_abandoned_ones() {
 }
 
 #[test]
+fn a_transaction_stays_whole_if_its_parts_come_with_separate_resyncs() {
+    for (is_interrupted, order) in [(true, [0, 1]), (false, [0, 1]), (false, [1, 0])] {
+        let directory = tempdir().unwrap();
+        let engine = follower(directory.path());
+        let mut cursor = now(&engine);
+        let term = if is_interrupted { SECOND } else { FIRST };
+        let (start, missed) = (at(FIRST, 1), at(FIRST, 2));
+        let begin = |id, from| {
+            let is_rewound = engine.rewind(id, term, from, &LoggedChange::untimed(from, &[]));
+            assert_eq!(is_rewound, Ok(true));
+        };
+        let replay = |id, position, effects: &[u8]| {
+            let is_replayed = engine.replay(id, term, &LoggedChange::untimed(position, effects));
+            assert_eq!(is_replayed, Ok(true));
+        };
+        for id in order.map(PartitionId) {
+            if is_interrupted {
+                engine.promise(id, term).unwrap();
+            } else {
+                engine.store.lock(id).change_copy(|copy| copy.miss());
+            }
+            begin(id, start);
+        }
+        replay(BOTH[0], missed, &encoded("b"));
+        if is_interrupted {
+            begin(BOTH[0], missed);
+        } else {
+            assert!(engine.end_filling(BOTH[0], missed));
+        }
+        assert_eq!(read(&engine, &mut cursor.clone()), "");
+        replay(BOTH[1], missed, &encoded("a"));
+        assert_eq!(read(&engine, &mut cursor), "b+a");
+    }
+}
+
+#[test]
 fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
     let directory = tempdir().unwrap();
     let engine = follower(directory.path());
