@@ -57,7 +57,7 @@ pub async fn run(replication: Arc<Replication>) {
         if may_begin && !replication.may_merge(&all).await {
             (may_begin, postponed_until) = (false, Instant::now() + POSTPONED_FOR);
         }
-        // Each direction has its own record, so that neither waits for what the other needs.
+        // Each direction has its own record, so that neither is refused for what the other lacks.
         let merging = replication.steps_to_merging(&all, may_begin);
         if !merging.is_empty() {
             replication.change_over(merging).await;
@@ -259,7 +259,7 @@ impl Replication {
         let changed = changed.await;
         self.modes_changed();
         let deadline = Instant::now() + self.closed_within();
-        let mut opened = BTreeSet::new();
+        let (mut opened, mut partitions) = (BTreeSet::new(), 0);
         for (due, end) in changed {
             let (_, closed) = self.engine.modes_in(due.partition);
             if closed.is_empty() {
@@ -271,11 +271,12 @@ impl Replication {
                 && (self.engine.change_over(due.partition, due.term, due.merged)).is_some()
             {
                 opened.extend(closed.iter().map(|database| database.0));
+                partitions += 1;
             }
         }
         self.modes_changed();
         if !opened.is_empty() {
-            tracing::info!(databases = ?opened, "databases are now eventually consistent");
+            tracing::info!(partitions, databases = ?opened, "databases are now eventually consistent");
         }
     }
 
@@ -286,8 +287,9 @@ impl Replication {
         let others = peers.iter().filter(|peer| peer.bit() & holders & !OWN != 0);
         let peers: Vec<Arc<Peer>> = others.cloned().collect();
         // Most differences are found before anybody has to wait.
-        let mut is_ready =
-            peers.iter().all(|peer| peer.is_live()) && self.are_equal(&peers, &partitions).await;
+        let mut is_ready = peers.iter().all(|peer| peer.is_live())
+            && self.are_equal(&peers, &partitions).await
+            && self.have_followed(holders, &partitions).await;
         if is_ready {
             let closing = all.iter().map(|due| {
                 let (now, _) = self.engine.modes_in(due.partition);
@@ -316,6 +318,18 @@ impl Replication {
             self.close(&peers, &open).await;
         }
         open.is_empty()
+    }
+
+    /// Returns whether all replicas have applied this leader's records so far. An earlier switch that one of them applied
+    /// after it has closed a database would open that again.
+    async fn have_followed(&self, holders: NodeSet, partitions: &[PartitionId]) -> bool {
+        let (all, mut barrier) = (holders | OWN, Barrier::default());
+        for &partition in partitions {
+            let end = self.engine.copy_of(partition).position().end;
+            barrier.add_ordered(Quorum::strict(all, all.count_ones() as u8), end, partition);
+        }
+        let deadline = Instant::now() + self.closed_within();
+        self.waiters.wait(&barrier, deadline).await.is_ok()
     }
 
     /// Tells replicas again which databases take writes: they may have missed that some were opened.
