@@ -55,16 +55,16 @@ impl Engine {
             }
         }
         let from = tracks.values().map(|it| it.from).min();
-        for track in tracks.values_mut().filter(|it| Some(it.from) > from) {
-            // The reader has yet to pass the record that takes it out of sync.
-            track.is_out_of_sync = false;
+        if let Some(from) = from {
+            self.find_missed(&mut tracks, from);
         }
+        let reorder = Reorder::of(&tracks);
         let mut decoder = Decoder {
             layout,
             tracks,
             retention,
             boundary: None,
-            reorder: Reorder::default(),
+            reorder,
             sections: Vec::new(),
             slice,
             bytes: 0,
@@ -156,7 +156,7 @@ impl Decoder {
 
     /// Delivers the decoded sections, unless other partitions may still add to them.
     fn end_transaction(&mut self, end: LogOffset, is_ordinary: bool) {
-        if is_ordinary && self.reorder.is_idle() {
+        if is_ordinary && self.reorder.lets_pass(&self.sections) {
             let sections = self.sections.drain(..).collect();
             return self.deliver(ChangeRecord { end, sections });
         }

@@ -18,13 +18,36 @@ pub(super) struct Reorder {
     bytes: usize,
     /// A partition below this term may still get its share of earlier records.
     term: Term,
+    /// The highest position that was added.
+    latest: Position,
     is_catching_up: bool,
+    /// The lowest [`Track::first_missed`].
+    first_missed: Option<Position>,
 }
 
 impl Reorder {
-    /// Returns whether the next ordinary record is whole and in order.
-    pub fn is_idle(&self) -> bool {
-        !self.is_catching_up
+    pub fn of(tracks: &BTreeMap<PartitionId, Track>) -> Reorder {
+        let mut reorder = Reorder::default();
+        reorder.review(tracks);
+        reorder
+    }
+
+    /// Returns whether the sections of an ordinary record are a whole transaction, and in order.
+    pub fn lets_pass(&self, sections: &[ChangeSection]) -> bool {
+        !self.is_catching_up && !sections.iter().any(|it| self.may_be_partial(it.position))
+    }
+
+    fn may_be_partial(&self, position: Position) -> bool {
+        self.first_missed.is_some_and(|first| first <= position)
+    }
+
+    fn review(&mut self, tracks: &BTreeMap<PartitionId, Track>) {
+        self.first_missed = tracks.values().filter_map(|it| it.first_missed).min();
+        self.is_catching_up = self.may_be_partial(self.latest)
+            || tracks.values().any(|track| {
+                let term = track.range.after.term;
+                term < self.term || term.is_grouped() && track.is_out_of_sync
+            });
     }
 
     pub fn bytes(&self) -> usize {
@@ -47,6 +70,7 @@ impl Reorder {
         } else if previous.is_grouped() {
             self.term = self.term.max(Term::from_bits(previous.to_bits() + 1));
         }
+        self.latest = self.latest.max(section.position);
         self.bytes += bytes_of(&section);
         let sections = Default::default();
         let record = self
@@ -58,10 +82,7 @@ impl Reorder {
 
     /// Takes the records to which no partition can add any more, in order.
     pub fn release(&mut self, tracks: &BTreeMap<PartitionId, Track>) -> Vec<ChangeRecord> {
-        self.is_catching_up = tracks.values().any(|track| {
-            let term = track.range.after.term;
-            term < self.term || term.is_grouped() && track.is_out_of_sync
-        });
+        self.review(tracks);
         let reached = tracks.values().map(|it| it.range.after).min();
         let mut records = Vec::new();
         while let Some(first) = self.held.first_entry()

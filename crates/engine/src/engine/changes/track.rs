@@ -32,6 +32,9 @@ pub(super) struct Track {
     last_kind: u8,
     /// Whether the replica is out of sync, so that it may get its parts of transactions later than other partitions.
     pub is_out_of_sync: bool,
+    /// The first change of a resynchronization that the reader has yet to reach. Other partitions may have their parts of
+    /// that transaction, and of later ones, earlier in the log.
+    pub first_missed: Option<Position>,
 }
 
 impl Track {
@@ -58,6 +61,7 @@ impl Track {
             since: retention.since,
             last_kind: 0,
             is_out_of_sync: false,
+            first_missed: None,
         };
         // The last anchor of a quiet partition may have been removed with its segment.
         guard.index_position(end);
@@ -112,6 +116,9 @@ impl Track {
         self.is_out_of_sync = is_out_of_sync_after(record).unwrap_or(self.is_out_of_sync);
         if record.end <= self.from {
             return Ok(());
+        }
+        if record.kind == REPLAYED {
+            self.first_missed = None;
         }
         if let Some(boundary) = self.standalone {
             return self
@@ -173,6 +180,35 @@ impl Track {
 }
 
 impl Engine {
+    /// Looks ahead for the tracks that begin with a resynchronization after the reader's start. Blocks.
+    pub(super) fn find_missed(&self, tracks: &mut BTreeMap<PartitionId, Track>, start: LogOffset) {
+        let mut ahead = BTreeMap::new();
+        for (&partition, track) in tracks.iter_mut().filter(|it| it.1.from > start) {
+            if std::mem::take(&mut track.is_out_of_sync) && track.range.after.term.is_grouped() {
+                ahead.insert(partition, track);
+            }
+        }
+        // Partitions are resynchronized together, so one pass usually serves all.
+        while let Some((from, first)) = ahead.iter().map(|(id, it)| (it.from, *id)).min() {
+            let visit = |record: &Record<'_>| {
+                for section in sections::of(record).flatten() {
+                    if matches!(section.kind, REPLAYED | COPY)
+                        && (ahead.get(&section.partition)).is_some_and(|it| it.from < section.end)
+                        && let Some(track) = ahead.remove(&section.partition)
+                        && let Ok(Payload::Replayed(change)) = section.decoded()
+                    {
+                        track.first_missed = Some(change.position);
+                    }
+                }
+                ahead.contains_key(&first)
+            };
+            // The reader meets the same error, and reports it.
+            let _ =
+                (self.log.tail(from)).and_then(|mut it| it.read_up_to(self.log.appended(), visit));
+            ahead.remove(&first);
+        }
+    }
+
     /// Returns the last position of each partition of a cluster up to a bound, as far as this node has its history. Blocks.
     pub fn positions_before(
         &self,

@@ -183,6 +183,40 @@ fn a_transaction_stays_whole_if_its_parts_come_with_separate_resyncs() {
 }
 
 #[test]
+fn a_transaction_stays_whole_if_the_reader_starts_while_the_replica_is_partial() {
+    for restarts_later in [true, false] {
+        let directory = tempdir().unwrap();
+        let engine = follower(directory.path());
+        let mut cursor = now(&engine);
+        let (start, split) = (at(FIRST, 1), at(FIRST, 2));
+        let begin = |id| {
+            let is_rewound = engine.rewind(id, FIRST, start, &LoggedChange::untimed(start, &[]));
+            assert_eq!(is_rewound, Ok(true));
+        };
+        for id in BOTH {
+            engine.store.lock(id).change_copy(|copy| copy.miss());
+            begin(id);
+        }
+        assert!(engine.end_filling(BOTH[0], start));
+        if !restarts_later {
+            begin(BOTH[1]);
+        }
+        let end = engine.log.appended();
+        engine.store.lock(BOTH[0]).index_position(end);
+        follow(&engine, split, "b", NOW_MS);
+        if restarts_later {
+            begin(BOTH[1]);
+        }
+        let effects = encoded("a");
+        let change = LoggedChange::untimed(split, &effects);
+        assert_eq!(engine.replay(BOTH[1], FIRST, &change), Ok(true));
+        assert!(engine.end_filling(BOTH[1], split));
+        follow(&engine, at(FIRST, 3), "b", NOW_MS);
+        assert_eq!(read(&engine, &mut cursor), "b+a, b");
+    }
+}
+
+#[test]
 fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
     let directory = tempdir().unwrap();
     let engine = follower(directory.path());
