@@ -325,8 +325,7 @@ fn commands_without_keys_take_effect_only_if_no_watched_key_has_changed() {
 fn a_refused_transaction_selects_no_database() {
     let cluster = three(Link::Loopback);
     // An eventually consistent database can't share a transaction with another.
-    let reply = (cluster.client(0)).run("COTERIE.POLICY SET 1 consistency available");
-    assert!(!matches!(reply, Reply::Error(_)), "{reply}");
+    cluster.set_policy("1", "consistency available");
     for node in 0..3 {
         let mut client = cluster.client(node);
         let replies = run_all(
