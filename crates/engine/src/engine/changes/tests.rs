@@ -14,6 +14,7 @@ use crate::store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 
 mod batches;
 mod replicas;
+mod resyncs;
 
 const NOW_MS: u64 = 1_700_000_000_000;
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;

@@ -32,8 +32,8 @@ pub(super) struct Track {
     last_kind: u8,
     /// Whether the replica is out of sync, so that it may get its parts of transactions later than other partitions.
     pub is_out_of_sync: bool,
-    /// The first change of a resynchronization that the reader has yet to reach. Other partitions may have their parts of
-    /// that transaction, and of later ones, earlier in the log.
+    /// A lower bound of the changes in a resynchronization that the reader has yet to reach. Other partitions may have their
+    /// parts of the transactions from there on earlier in the log.
     pub first_missed: Option<Position>,
 }
 
@@ -117,9 +117,7 @@ impl Track {
         if record.end <= self.from {
             return Ok(());
         }
-        if record.kind == REPLAYED {
-            self.first_missed = None;
-        }
+        self.first_missed = None;
         if let Some(boundary) = self.standalone {
             return self
                 .read_standalone(boundary, record, out)
@@ -185,6 +183,8 @@ impl Engine {
         let mut ahead = BTreeMap::new();
         for (&partition, track) in tracks.iter_mut().filter(|it| it.1.from > start) {
             if std::mem::take(&mut track.is_out_of_sync) && track.range.after.term.is_grouped() {
+                // Unless the log tells otherwise, any later change may be missing.
+                track.first_missed = Some(track.range.after);
                 ahead.insert(partition, track);
             }
         }
@@ -195,9 +195,12 @@ impl Engine {
                     if matches!(section.kind, REPLAYED | COPY)
                         && (ahead.get(&section.partition)).is_some_and(|it| it.from < section.end)
                         && let Some(track) = ahead.remove(&section.partition)
-                        && let Ok(Payload::Replayed(change)) = section.decoded()
                     {
-                        track.first_missed = Some(change.position);
+                        match section.decoded() {
+                            Ok(Payload::Replayed(it)) => track.first_missed = Some(it.position),
+                            Ok(Payload::Copy(it)) if it.is_in_step() => track.first_missed = None,
+                            _ => {}
+                        }
                     }
                 }
                 ahead.contains_key(&first)
@@ -205,7 +208,10 @@ impl Engine {
             // The reader meets the same error, and reports it.
             let _ =
                 (self.log.tail(from)).and_then(|mut it| it.read_up_to(self.log.appended(), visit));
-            ahead.remove(&first);
+            if ahead.contains_key(&first) {
+                // This pass has seen all that later ones would.
+                return;
+            }
         }
     }
 

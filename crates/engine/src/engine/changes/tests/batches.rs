@@ -7,36 +7,36 @@ use super::*;
 use crate::engine::sections::Section;
 use crate::engine::{Change, EFFECTS, MANY, backup};
 
+/// Returns the leader's record of a transaction, and its sections.
+pub(super) fn record_of(engine: &Engine, step: u32, keys: &[&str]) -> (Change, Vec<u8>) {
+    let (end, mut payload) = (at(FIRST, step).end, Vec::new());
+    let version = Version::new(NOW_MS - 10_000 + 1000 * u64::from(step), 0);
+    for key in keys {
+        let section = Section {
+            end,
+            version,
+            partition: engine.store.partition_of(key.as_bytes()),
+            database: DATABASE,
+            kind: EFFECTS,
+            payload: &encoded(key),
+        };
+        section.encode(&mut payload);
+    }
+    let record = Change {
+        from: FIRST.leader(),
+        end,
+        everywhere: LogOffset::ZERO,
+        version,
+        partition: MANY,
+        database: DATABASE,
+    };
+    (record, payload)
+}
+
 /// Takes in transactions that are a second apart, from step 3 on. Returns how many were taken, and how many records were logged.
 fn follow_batch(engine: &Engine, transactions: &[&[&str]]) -> (usize, usize) {
-    let records = Vec::from_iter(transactions.iter().zip(3..).map(|(keys, step)| {
-        let (end, mut payload) = (at(FIRST, step).end, Vec::new());
-        let version = Version::new(NOW_MS - 10_000 + 1000 * u64::from(step), 0);
-        for key in *keys {
-            let partition = engine.store.partition_of(key.as_bytes());
-            let section = Section {
-                end,
-                version,
-                partition,
-                database: DATABASE,
-                kind: EFFECTS,
-                payload: &encoded(key),
-            };
-            section.encode(&mut payload);
-        }
-        let (from, everywhere) = (FIRST.leader(), LogOffset::ZERO);
-        (
-            Change {
-                from,
-                end,
-                everywhere,
-                version,
-                partition: MANY,
-                database: DATABASE,
-            },
-            payload,
-        )
-    }));
+    let steps = transactions.iter().zip(3..);
+    let records = Vec::from_iter(steps.map(|(keys, step)| record_of(engine, step, keys)));
     let (mut tail, mut logged) = (engine.log.tail(engine.log.appended()).unwrap(), 0);
     let taken =
         engine.follow_in_parallel(&Vec::from_iter(records.iter().map(|it| (it.0, &it.1[..]))));
