@@ -200,11 +200,15 @@ impl Store {
     }
 
     fn prefetch_all(&self, targets: &mut Targets) {
-        self.step(targets, [0], |keys, same, burst| {
+        self.step(targets, [0], |_, keys, same, burst| {
             burst.add(keys.bucket_address(same[0].hash));
         });
-        self.step(targets, ENTRY_LINES, |keys, same, burst| {
-            burst.add_entry(keys, same[0].hash);
+        self.step(targets, ENTRY_LINES, |partition, keys, same, burst| {
+            burst.add(match probable_entry(keys, same) {
+                Some(entry) => entry.start(),
+                // The key may be about to be created.
+                None => partition.births_address(same[0].place.1, same[0].hash),
+            });
         });
         if targets.iter().any(|target| target.element.is_some()) {
             targets.retain(|target| target.element.is_some());
@@ -218,25 +222,28 @@ impl Store {
         let [first, _, ..] = targets else {
             return false;
         };
-        let is_long = |keys: &Keyspace| keys.allocated_bytes() > keys.len() * LONG_KEY_BYTES;
+        let is_long =
+            |_: &Partition, keys: &Keyspace| keys.allocated_bytes() > keys.len() * LONG_KEY_BYTES;
         self.with_keyspace(first, is_long) == Some(true)
     }
 
     /// Returns `None` if the partition is locked, or has no such database.
     #[inline(always)]
-    fn with_keyspace<R>(&self, target: &Target, read: impl FnOnce(&Keyspace) -> R) -> Option<R> {
+    fn with_keyspace<R>(
+        &self,
+        target: &Target,
+        read: impl FnOnce(&Partition, &Keyspace) -> R,
+    ) -> Option<R> {
         let (id, database) = target.place;
         let halves = self.partitions.get(id.index())?.0.try_lock()?;
-        halves
-            .get(halves.half_of(database))
-            .keyspace(database)
-            .map(read)
+        let partition = halves.get(halves.half_of(database));
+        Some(read(partition, partition.keyspace(database)?))
     }
 
     /// A long string takes at least one more wait after its entry. The processor follows its first lines by itself.
     #[inline(never)]
     fn prefetch_strings(&self, targets: &[Target]) {
-        self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
+        self.step(targets, [0, 64, 128, 192], |_, keys, same, burst| {
             let entry = probable_entry(keys, same).filter(|it| !it.is_cold());
             burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
         });
@@ -244,7 +251,7 @@ impl Store {
 
     fn prefetch_elements(&self, targets: &[Target]) {
         let mut has_tables = false;
-        self.step(targets, [0], |keys, same, burst| {
+        self.step(targets, [0], |_, keys, same, burst| {
             let Some(entry) = probable_entry(keys, same) else {
                 return;
             };
@@ -259,7 +266,7 @@ impl Store {
         if !has_tables {
             return;
         }
-        self.step(targets, ENTRY_LINES, |keys, same, burst| {
+        self.step(targets, ENTRY_LINES, |_, keys, same, burst| {
             let Some(collection) = probable_entry(keys, same).and_then(Entry::own_collection)
             else {
                 return;
@@ -270,19 +277,21 @@ impl Store {
         });
     }
 
-    /// Calls `find` with the keys of a database, for each run of targets with the same key, and prefetches the `lines` at
-    /// the addresses that it adds. Skips partitions that are locked. One lock at a time, so that other cores hardly ever
-    /// wait for a prefetch.
+    /// Calls `find` with a partition and the keys of a database, for each run of targets with the same key, and prefetches
+    /// the `lines` at the addresses that it adds. Skips partitions that are locked. One lock at a time, so that other cores
+    /// hardly ever wait for a prefetch.
     #[inline]
     fn step<const LINES: usize>(
         &self,
         targets: &[Target],
         lines: [usize; LINES],
-        mut find: impl FnMut(&Table<Entry>, &[Target], &mut Burst),
+        mut find: impl FnMut(&Partition, &Table<Entry>, &[Target], &mut Burst),
     ) {
         let mut burst = Burst::default();
         for same in targets.chunk_by(|one, other| one.hash == other.hash) {
-            self.with_keyspace(&same[0], |keys| find(keys.table(), same, &mut burst));
+            self.with_keyspace(&same[0], |partition, keys| {
+                find(partition, keys.table(), same, &mut burst)
+            });
         }
         burst.load(lines);
     }

@@ -95,6 +95,12 @@ impl Partition {
         self.births.of(database, self.hash(key))
     }
 
+    /// Returns the address that the creation of a key writes to, for a prefetch.
+    #[inline]
+    pub(in crate::store) fn births_address(&self, database: DatabaseId, hash: u64) -> *const u8 {
+        (&raw const self.births.counters[counter(database, hash)]).cast()
+    }
+
     #[inline]
     pub(super) fn count_birth(&mut self, database: DatabaseId, hash: u64) {
         let count = &mut self.births.counters[counter(database, hash)];
