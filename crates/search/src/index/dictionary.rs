@@ -5,6 +5,7 @@ use std::hash::BuildHasher;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use coterie_types::{CowMap, PagedVec};
+use coterie_vector::prefetch;
 use hashbrown::DefaultHashBuilder;
 use smallvec::{SmallVec, smallvec};
 
@@ -20,6 +21,8 @@ const STEMMED_BYTES_MIN: usize = 4;
 /// The average bytes for the places of a term, and of a stem, in tables that are partly empty.
 const TERM_OVERHEAD: usize = 64;
 const STEM_OVERHEAD: usize = 88;
+/// More than these would push each other out of the nearest cache.
+const PREFETCHED_TERMS: usize = 64;
 
 /// The member of a set of *listings* that puts a word under its phonetic code. Each other bit puts it under its stem in a
 /// [language](Language::bit).
@@ -195,6 +198,25 @@ impl Dictionary {
         self.by_hash
             .find(hash, |&id| *term(&self.terms, id).key == *key)
             .copied()
+    }
+
+    /// Begins to load what [`Dictionary::add`] needs for some keys. Each has three cache misses in a row, which overlap here.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let hashes = keys
+            .take(PREFETCHED_TERMS)
+            .map(|it| self.hasher.hash_one(it));
+        let hashes: SmallVec<[u64; PREFETCHED_TERMS]> = hashes.collect();
+        let ids = hashes
+            .iter()
+            .filter_map(|it| self.by_hash.find(*it, |_| true));
+        let terms: SmallVec<[_; PREFETCHED_TERMS]> =
+            ids.map(|id| &self.terms[*id as usize]).collect();
+        for term in &terms {
+            prefetch(std::slice::from_ref(*term), 2);
+        }
+        for term in terms.iter().copied().flatten() {
+            term.postings.prefetch_end();
+        }
     }
 
     /// Adds an occurrence in the newest document. Returns the term's identifier, and how often it occurs there.

@@ -336,6 +336,7 @@ impl Index {
         let by_sound = u32::from(self.definition.has_phonetic_field()) * BY_SOUND;
         let listings = parts.language.bit() | by_sound;
         let class = LengthClass::of(parts.length as f32);
+        self.dictionary.prefetch(parts.tokens().map(|it| it.0));
         for (key, occurrence) in parts.tokens() {
             let (term, count) = self.dictionary.add(key, (doc, class), occurrence, listings);
             if count == 1 {

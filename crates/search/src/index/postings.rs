@@ -338,6 +338,13 @@ impl Postings {
         self.last.iter().for_each(|it| prefetch(&it.entries, LINES));
     }
 
+    /// Begins to load the place of the next entry, which mostly shares a cache line with the last one.
+    pub(super) fn prefetch_end(&self) {
+        if let Some(entry) = self.last.as_ref().and_then(|it| it.entries.last()) {
+            prefetch(std::slice::from_ref(entry), 1);
+        }
+    }
+
     pub fn cursor(&self) -> Cursor<'_> {
         Cursor {
             postings: self,
