@@ -48,6 +48,16 @@ struct Follower {
 }
 
 impl Follower {
+    fn new(directory: &Path) -> Follower {
+        Follower {
+            engine: follower(directory),
+            history: Vec::new(),
+            reached: [Some(at(FIRST, 1)); 2],
+            is_replaying: [false; 2],
+            had_full_resync: false,
+        }
+    }
+
     /// Returns the positions of a partition's changes, with the start of the term.
     fn positions(&self, id: PartitionId) -> impl Iterator<Item = Position> {
         let own = (self.history.iter()).filter(move |(_, keys)| keys.contains(&KEYS[id.index()]));
@@ -152,13 +162,7 @@ impl Follower {
 /// Checks that a backfill gets whole transactions in order, and all of them from a replica that has all.
 fn check(steps: &[Step]) {
     let directory = tempdir().unwrap();
-    let mut follower = Follower {
-        engine: follower(directory.path()),
-        history: Vec::new(),
-        reached: [Some(at(FIRST, 1)); 2],
-        is_replaying: [false; 2],
-        had_full_resync: false,
-    };
+    let mut follower = Follower::new(directory.path());
     for step in steps {
         follower.take(step);
         (0..follower.history.len()).for_each(|known| follower.check_backfill(known));
@@ -166,7 +170,7 @@ fn check(steps: &[Step]) {
 }
 
 #[test]
-fn a_transaction_stays_whole_if_the_resync_of_one_part_replays_nothing() {
+fn a_transaction_stays_whole_if_the_resync_of_one_part_starts_over_in_full() {
     check(&[
         Step::Disconnect,
         Step::Rewind(BOTH[0]),
@@ -175,6 +179,33 @@ fn a_transaction_stays_whole_if_the_resync_of_one_part_replays_nothing() {
         Step::Rewind(BOTH[1]),
         Step::StartOverInFull(BOTH[1]),
     ]);
+}
+
+#[test]
+fn a_later_resync_without_changes_holds_nothing_back() {
+    let directory = tempdir().unwrap();
+    let mut follower = Follower::new(directory.path());
+    follower.write(&KEYS[..1]);
+    let before_resync = follower.engine.log.appended();
+    for step in [
+        Step::Disconnect,
+        Step::Rewind(BOTH[1]),
+        Step::Finish(BOTH[1]),
+    ] {
+        follower.take(&step);
+    }
+    // The reader skips the resynchronization until the index has dropped the anchor at its end.
+    for _ in 0..40 {
+        follower.write(&KEYS[1..]);
+        follower.take(&Step::Index(BOTH[1]));
+    }
+    let ranges = BOTH.map(|partition| ChangeRange {
+        partition,
+        after: at(FIRST, 1),
+        until: Some(at(FIRST, 2)),
+    });
+    let slice = follower.engine.read_changes(&ranges).read(before_resync);
+    assert_eq!(slice.records.len(), 1);
 }
 
 proptest! {
