@@ -1,6 +1,8 @@
 //! Guarantees of the consistency levels during and after network partitions.
 
-use coterie_harness::{Cluster, Link, Path, Reply, Setup};
+use std::time::Duration;
+
+use coterie_harness::{Cluster, Detection, Link, Path, Reply, Setup};
 
 const KEYS: i64 = 100;
 
@@ -262,4 +264,34 @@ fn without_hints_no_acknowledged_write_is_lost_by_cuts() {
     cluster.network().heal();
     cluster.wait_until_settled(3);
     cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn a_blocking_pop_that_has_timed_out_takes_nothing_when_its_first_copy_arrives() {
+    // With a slower detection, that copy would be refused for its age.
+    let setup = Setup::new(3, Link::Network).detection(Detection::Production);
+    let cluster = Cluster::start(setup.flag("layout", "single"));
+    let mut round = 0;
+    cluster.eventually(|| {
+        round += 1;
+        let (leader, key) = (cluster.only_leader(), format!("jobs:{round}"));
+        let follower = (leader + 1) % 3;
+        let (mut producer, mut consumer) = (cluster.client(leader), cluster.client(follower));
+        consumer.run("SET key value");
+        (cluster.network()).set_between(&[leader], &[follower], Path::CUT);
+        // The follower sends it again through the third node.
+        let popped = consumer.run(&format!("BLPOP {key} 0.1"));
+        let pushed = producer.run(&format!("RPUSH {key} job"));
+        cluster.network().heal();
+        // TCP retransmits the first copy meanwhile.
+        std::thread::sleep(Duration::from_secs(2));
+        match (popped, pushed, producer.run(&format!("LLEN {key}"))) {
+            (Reply::Null, Reply::Integer(1), Reply::Integer(length)) => {
+                assert_eq!(length, 1, "the job is lost");
+                Ok(())
+            }
+            // On a busy machine, a failover may leave an outcome unknown.
+            other => Err(format!("the round proves nothing: {other:?}")),
+        }
+    });
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::attempt::{Attempt, Resumed};
 use super::elsewhere::{Absence, wait_there};
 use super::queued::{Queued, way_of};
-use super::{Patience, nothing, serve};
+use super::{Answer, Patience, nothing, serve};
 use crate::executor::forward::linearizable::{new_operation, told_last};
 use crate::executor::reply::{Reply, error};
 use crate::executor::routing::router::Way;
@@ -108,7 +108,10 @@ impl Parked {
     /// waited was lost, and it waits anew.
     async fn finish(&self, mut ended: Option<Vec<u8>>) -> Vec<u8> {
         loop {
-            if let Some(reply) = ended {
+            // An earlier leader may have recorded only that the request had to wait.
+            if let Some(reply) =
+                ended.filter(|it| !matches!(Answer::read(it), Some(Answer::Parked(..))))
+            {
                 return reply;
             }
             let placed = Box::pin(self.again()).await;

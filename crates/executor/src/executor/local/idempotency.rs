@@ -65,6 +65,11 @@ impl Once {
         })
     }
 
+    /// Returns whether an earlier copy of the request may still arrive.
+    pub fn is_resent(&self) -> bool {
+        self.given_up.contains(&self.operation.id.number)
+    }
+
     /// Returns the recorded reply if the request was executed before.
     ///
     /// # Errors

@@ -347,6 +347,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
                 .of(request)
                 .for_each(|key| _ = transaction.promote(origin.database, key));
         }
+        fence_earlier_copies(step.cx.session, &data, wait, transaction);
         // A consumer of a stream is registered before it waits.
         transaction.commit_in_place();
         return Ok(block(node, origin, &data, wait));
@@ -359,6 +360,25 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         track_read(tracking.as_deref(), spec, request);
     }
     handled.map(|()| Ran::Replied)
+}
+
+/// Records that a request which was sent before has found no data. Otherwise a copy that arrives late would take an element
+/// for nobody. The recorded answer names no place, so a node that still asks for it begins anew with another id.
+#[cold]
+fn fence_earlier_copies(
+    session: &Session,
+    data: &Data<'_>,
+    wait: &Wait,
+    transaction: &mut Transaction<'_>,
+) {
+    let keys = data.spec.keys.of(data.request);
+    if let Some((_, levels)) = data.here
+        && let Some(once) = idempotency::Once::of(session, levels, keys)
+        && once.is_resent()
+    {
+        let answer = blocking::Answer::Parked(0, wait.timeout()).encode();
+        once.note(transaction, session.origin.database, &answer);
+    }
 }
 
 /// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.
