@@ -57,6 +57,12 @@ fn a_write_waits_for_a_lock() {
 }
 
 #[test]
+fn a_blocking_command_waits_for_a_lock() {
+    expect(None, |it| it.pop_a_locked_key(PARTICIPANT), "list{d} job");
+    expect(None, |it| it.pop_a_locked_key(HOME), "list{d} job");
+}
+
+#[test]
 fn a_neighbour_waits_for_a_lock() {
     expect(None, Schedule::batch_on_a_locked_key, "1 2 2");
 }

@@ -62,6 +62,16 @@ impl Schedule {
         self.ask(HOME, READ)
     }
 
+    /// Returns the reply to a blocking command at a machine, whose list has an element once it is unlocked.
+    pub fn pop_a_locked_key(mut self, machine: usize) -> Seen {
+        self.ask(HOME, "RPUSH list{b} job")?;
+        let paused = self.pause(Breakpoint::Executed, "RENAME list{b} list{d}")?;
+        let popped = self.send(machine, "BLPOP list{d} 0");
+        self.pass(50)?;
+        self.resume(paused)?;
+        self.wait(&popped)
+    }
+
     /// Returns the replies of a pipeline whose second key is locked.
     pub fn batch_on_a_locked_key(mut self) -> Seen {
         let paused = self.pause(Breakpoint::Executed, WRITE)?;

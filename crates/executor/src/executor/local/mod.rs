@@ -339,6 +339,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
     if let Err(CommandError::Blocked(wait)) = &handled
         && spec.flags.contains(Flags::BLOCKING)
         && !wait.restarts()
+        && wait.lock.is_none()
     {
         cold_path();
         if transaction.may_have_stubs() {
