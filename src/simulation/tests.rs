@@ -220,7 +220,7 @@ fn a_seed_gives_the_same_history_twice() {
         .filter(|call| matches!(call.outcome, Outcome::Done(..)))
         .count();
     assert!(
-        (calls.len() / 2..calls.len()).contains(&done),
+        (calls.len() / 2..calls.len() * 99 / 100).contains(&done),
         "{done} of {} calls succeed",
         calls.len()
     );
