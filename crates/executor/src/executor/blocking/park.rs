@@ -108,7 +108,7 @@ impl Parked {
     /// waited was lost, and it waits anew.
     async fn finish(&self, mut ended: Option<Vec<u8>>) -> Vec<u8> {
         loop {
-            // An earlier leader may have recorded only that the request had to wait.
+            // A resent request that finds no data is only recorded, and waits under its next id.
             if let Some(reply) =
                 ended.filter(|it| !matches!(Answer::read(it), Some(Answer::Parked(..))))
             {

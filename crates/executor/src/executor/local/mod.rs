@@ -27,6 +27,7 @@ use crate::node::blocked::Waiting;
 use crate::replication::{Quorum, ReadKey};
 use crate::store::effect::Effect;
 use handler::call_control;
+use idempotency::Once;
 use step::{Step, is_reply};
 use transaction::{Opening, Reach, Unit};
 
@@ -342,13 +343,20 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         && wait.lock.is_none()
     {
         cold_path();
+        if let Some(once) = resent(step.cx.session, &data) {
+            // Its record fences the earlier copies, which would take an element for nobody, so it must be committed before
+            // the client can time out. The answer names no place, so the client's node begins anew with another id.
+            let answer = blocking::Answer::Parked(0, wait.timeout()).encode();
+            once.note(transaction, origin.database, &answer);
+            step.cx.out.extend_from_slice(&answer);
+            return Ok(Ran::Replied);
+        }
         if transaction.may_have_stubs() {
             // With the value on disk, nobody could tell whether this client has anything to read.
             spec.keys
                 .of(request)
                 .for_each(|key| _ = transaction.promote(origin.database, key));
         }
-        fence_earlier_copies(step.cx.session, &data, wait, transaction);
         // A consumer of a stream is registered before it waits.
         transaction.commit_in_place();
         return Ok(block(node, origin, &data, wait));
@@ -363,23 +371,11 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
     handled.map(|()| Ran::Replied)
 }
 
-/// Records that a request which was sent before has found no data. Otherwise a copy that arrives late would take an element
-/// for nobody. The recorded answer names no place, so a node that still asks for it begins anew with another id.
+/// Returns the identity of a request if an earlier copy of it may still arrive.
 #[cold]
-fn fence_earlier_copies(
-    session: &Session,
-    data: &Data<'_>,
-    wait: &Wait,
-    transaction: &mut Transaction<'_>,
-) {
+fn resent(session: &Session, data: &Data<'_>) -> Option<Once> {
     let keys = data.spec.keys.of(data.request);
-    if let Some((_, levels)) = data.here
-        && let Some(once) = idempotency::Once::of(session, levels, keys)
-        && once.is_resent()
-    {
-        let answer = blocking::Answer::Parked(0, wait.timeout()).encode();
-        once.note(transaction, session.origin.database, &answer);
-    }
+    Once::of(session, &data.here?.1, keys).filter(Once::is_resent)
 }
 
 /// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.
