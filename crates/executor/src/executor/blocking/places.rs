@@ -317,7 +317,7 @@ impl Places {
 }
 
 impl Places {
-    /// Has a place give up its turn if the client's node is lost before it uses it: others wait behind it.
+    /// Has a place give up its turn if the client's node or its connection is lost before it uses it: others wait behind it.
     pub async fn watch_turn(&self, id: u64, is_lost: impl Fn() -> bool) {
         let has_turn = || {
             let place = self.0.lock().get(&id).cloned();

@@ -267,7 +267,10 @@ impl Dispatcher<'_> {
                     let answer = places.wait(id, &inner, is_connected).await;
                     from.reply(call, &answer.encode());
                     if answer == Answer::Turn {
-                        places.watch_turn(id, || is_lost(&node, from.node())).await;
+                        places.watch_turn(id, || !is_connected()).await;
+                    } else if !from.is_open() {
+                        // The client takes a new place, and would wait behind this one.
+                        places.leave(id);
                     }
                 });
             }
