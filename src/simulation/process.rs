@@ -12,6 +12,7 @@ use coterie_commands::commands;
 use coterie_config::config::Config;
 use coterie_disk::wal::simulated::Disk;
 use coterie_engine::engine::{Engine, ExpiryCycle};
+use coterie_executor::executor::blocking::serve_always;
 use coterie_executor::executor::distributed::resolve_abandoned;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
@@ -93,6 +94,7 @@ impl Process {
             ));
         }
         tokio::spawn(expire_keys(node.clone()));
+        tokio::spawn(serve_always(node.clone()));
         tokio::spawn(resolve_abandoned(node.clone(), replication.clone()));
         Process {
             delegate: Delegate::start(&replication),

@@ -1,5 +1,6 @@
 //! Runs many seeds: no run may go wrong, unless a flaw is planted.
 
+mod blocking;
 mod clocks;
 mod disk_tier;
 mod early_replies;

@@ -1,5 +1,6 @@
 //! One run: clients work while things break, then everything heals, and what happened is judged.
 
+mod blocking;
 mod clocks;
 mod disk_tier;
 mod early_replies;

@@ -146,7 +146,7 @@ impl Schedule {
     /// those syncs without another.
     pub fn count_rounds_of_syncs(mut self) -> Seen {
         self.pass(200)?;
-        self.stall_disks(true);
+        self.0.set_disks_stalled(true);
         let (owner, answer) = self.begin(Breakpoint::Decided, WRITE);
         self.pass(40)?;
         let has_voted = |(machine, key): &(usize, &str)| {
@@ -158,9 +158,9 @@ impl Schedule {
             .into_iter()
             .filter(has_voted)
             .count();
-        self.stall_disks(false);
+        self.0.set_disks_stalled(false);
         self.reach_breakpoint(&answer)?;
-        self.stall_disks(true);
+        self.0.set_disks_stalled(true);
         drop(owner);
         self.pass(60)?;
         Ok(format!("{votes} {:?}", answer.get()))
@@ -211,10 +211,10 @@ impl Schedule {
     /// All machines lose power right after the reply, which has had time to overtake their syncs.
     pub fn cut_all_power_after_the_reply(mut self) -> Seen {
         self.0.machines.iter_mut().for_each(|it| it.write_back());
-        self.stall_disks(true);
+        self.0.set_disks_stalled(true);
         let written = self.send(COORDINATOR, WRITE);
         self.pass(40)?;
-        self.stall_disks(false);
+        self.0.set_disks_stalled(false);
         self.wait(&written)?;
         self.lose_all_power()
     }
@@ -258,10 +258,6 @@ impl Schedule {
 
     fn pass(&mut self, length: Ms) -> Result<(), String> {
         (0..length).try_for_each(|_| self.0.step())
-    }
-
-    fn stall_disks(&mut self, are_stalled: bool) {
-        (self.0.machines.iter_mut()).for_each(|it| it.is_disk_stalled = are_stalled);
     }
 
     /// Kills a machine, and waits for the failover.

@@ -1,0 +1,50 @@
+//! A blocking pop that a follower sends several times takes an element only for a client that still waits.
+
+use coterie_config::config::Durability;
+
+use super::stretch::in_either_layout;
+use super::{
+    DEFAULT_TIMEOUT, Flaw, Run, Verdict, World, few_seeds, is_found_by, simulate, sweep,
+    three_nodes,
+};
+
+fn with_synced_writes(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Verdict {
+    simulate(seed, flaw, move || {
+        let world = three_nodes(DEFAULT_TIMEOUT).with_durability(Durability::Always);
+        scenario(in_either_layout(world, seed))
+    })
+}
+
+#[test]
+fn a_late_copy_of_a_pop_takes_nothing() {
+    let run: Run = |seed, flaw| with_synced_writes(seed, flaw, World::run_late_pop);
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::ForgetsOperation, 0, &["wrong"]);
+}
+
+#[test]
+fn a_resent_pop_times_out_only_once_its_id_is_committed() {
+    sweep(
+        |seed, flaw| with_synced_writes(seed, flaw, World::run_pop_with_stalled_disks),
+        few_seeds(),
+    );
+}
+
+#[test]
+fn a_pop_is_served_after_two_lost_answers() {
+    sweep(
+        |seed, flaw| with_synced_writes(seed, flaw, World::run_pop_that_is_sent_three_times),
+        few_seeds(),
+    );
+}
+
+#[test]
+fn a_place_is_given_up_with_its_connection() {
+    // The element comes before and after the leader has answered the last `AWAIT`.
+    let soon =
+        |seed, flaw| with_synced_writes(seed, flaw, |it| it.run_pop_behind_its_old_place(50));
+    let late =
+        |seed, flaw| with_synced_writes(seed, flaw, |it| it.run_pop_behind_its_old_place(1200));
+    sweep(soon, few_seeds());
+    sweep(late, few_seeds());
+}
