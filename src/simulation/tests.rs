@@ -205,8 +205,7 @@ fn sweep(run: Run, seeds: Range<u64>) {
 #[test]
 fn a_seed_gives_the_same_history_twice() {
     let mut calls = Vec::new();
-    for (seed, run) in
-        few_seeds().flat_map(|seed| [run as Run, run_transactions].map(|it| (seed, it)))
+    for (seed, run) in seeds(3).flat_map(|seed| [run as Run, run_transactions].map(|it| (seed, it)))
     {
         let history = run(seed, None);
         assert!(
