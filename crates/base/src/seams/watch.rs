@@ -5,12 +5,20 @@ use std::sync::Arc;
 use tokio::sync::watch::error::RecvError;
 use tokio::sync::{Notify, watch};
 
+pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
+    let sender = Sender::new(value);
+    let receiver = sender.subscribe();
+    (sender, receiver)
+}
+
+#[derive(Clone, Default)]
 pub struct Sender<T> {
     value: watch::Sender<T>,
     /// It is dropped after the value, so that receivers find the channel closed.
     bell: Bell,
 }
 
+#[derive(Clone, Default)]
 struct Bell(Arc<Notify>);
 
 impl Drop for Bell {
@@ -23,7 +31,7 @@ impl<T> Sender<T> {
     pub fn new(value: T) -> Self {
         Sender {
             value: watch::Sender::new(value),
-            bell: Bell(Arc::default()),
+            bell: Bell::default(),
         }
     }
 
@@ -38,6 +46,10 @@ impl<T> Sender<T> {
         self.value.borrow()
     }
 
+    pub fn same_channel(&self, other: &Self) -> bool {
+        self.value.same_channel(&other.value)
+    }
+
     pub fn receiver_count(&self) -> usize {
         self.value.receiver_count()
     }
@@ -47,6 +59,10 @@ impl<T> Sender<T> {
         self.bell.0.notify_waiters();
     }
 
+    pub fn send_replace(&self, value: T) {
+        self.send_modify(|it| *it = value);
+    }
+
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) {
         if self.value.send_if_modified(modify) {
             self.bell.0.notify_waiters();
@@ -54,12 +70,21 @@ impl<T> Sender<T> {
     }
 }
 
+#[derive(Clone, Debug)]
 pub struct Receiver<T> {
     value: watch::Receiver<T>,
     bell: Arc<Notify>,
 }
 
 impl<T> Receiver<T> {
+    pub fn borrow(&self) -> watch::Ref<'_, T> {
+        self.value.borrow()
+    }
+
+    pub fn has_changed(&self) -> Result<bool, RecvError> {
+        self.value.has_changed()
+    }
+
     pub fn mark_unchanged(&mut self) {
         self.value.mark_unchanged();
     }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
+use coterie_base::seams::watch;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{PartitionId, Version};
-use tokio::sync::watch;
 
 use super::Engine;
 use super::followed::{Change, Checked, Logged};

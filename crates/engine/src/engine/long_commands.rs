@@ -7,9 +7,10 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use coterie_base::seams::watch;
 use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_protocol::PartitionId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::loads::Load;

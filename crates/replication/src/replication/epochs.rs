@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::lock::Mutex;
+use coterie_base::seams::watch;
 use coterie_protocol::Epoch;
-use tokio::sync::watch;
 
 /// Counts requests by the epoch they were routed under.
 pub struct Epochs {

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::seams::watch;
 use coterie_protocol::{PartitionId, Request};
-use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::executor::routing::router::routing_keys;
