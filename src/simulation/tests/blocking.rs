@@ -48,3 +48,11 @@ fn a_place_is_given_up_with_its_connection() {
     sweep(soon, few_seeds());
     sweep(late, few_seeds());
 }
+
+#[test]
+fn a_pop_goes_on_waiting_when_its_own_node_becomes_the_leader() {
+    sweep(
+        |seed, flaw| with_synced_writes(seed, flaw, World::run_pops_during_failover),
+        few_seeds(),
+    );
+}

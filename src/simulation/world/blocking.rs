@@ -51,6 +51,19 @@ impl World {
         self.finish()
     }
 
+    /// The leader falls silent with a pop of each follower under way, so one of them repeats its own as the new leader.
+    pub fn run_pops_during_failover(mut self) -> Verdict {
+        let (leader, origin) = self.lasting_roles()?;
+        self.isolate(leader, 1500);
+        let first = self.request(origin, "BLPOP jobs{a} 0")?;
+        let second = self.request((origin + 1) % 3, "BLPOP jobs{a} 0")?;
+        self.pass(800)?;
+        self.expect_reply(origin, "RPUSH jobs{a} job job", &["2"])?;
+        self.await_reply(&first, &["jobs{a}", "job"])?;
+        self.await_reply(&second, &["jobs{a}", "job"])?;
+        self.finish()
+    }
+
     /// The client's place in the leader's queue outlives its connection for `pause`. It must not hold up the new place.
     pub fn run_pop_behind_its_old_place(mut self, pause: Ms) -> Verdict {
         let (leader, origin) = self.lasting_roles()?;
