@@ -40,7 +40,9 @@ fn deploy(cluster: &Cluster) -> Connection {
 
 #[test]
 fn requests_that_reach_a_frozen_node_see_the_changes_that_it_has_missed() {
-    let (cluster, apis) = api::cluster(setup().detection(Detection::Moderate));
+    // Outside Linux, nodes need a secret to reconnect once there is a password.
+    let setup = setup().flag("cluster-secret", "sixteen bytes or more");
+    let (cluster, apis) = api::cluster(setup.detection(Detection::Moderate));
     let (mut admin, runtime) = (deploy(&cluster), Runtime::new().unwrap());
     let mut clients = [(); 4].map(|()| cluster.client(2));
     for client in &mut clients {
