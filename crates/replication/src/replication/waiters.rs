@@ -445,7 +445,7 @@ mod tests {
         _directory: tempfile::TempDir,
     }
 
-    fn scene() -> Scene {
+    async fn scene() -> Scene {
         let directory = tempfile::tempdir().unwrap();
         let mut options = wal::Options::new(directory.path());
         options.segment_bytes = wal::MIN_SEGMENT_BYTES;
@@ -463,6 +463,11 @@ mod tests {
             kind: 1,
         };
         let end = log.append(header, b"payload");
+        // Outside Linux, another thread writes the record.
+        let mut progress = log.progress_watch();
+        while !log.acknowledged_when(end) {
+            progress.changed().await.unwrap();
+        }
         Scene {
             waiters: Waiters::new(log.clone(), peers),
             log,
@@ -485,9 +490,9 @@ mod tests {
         }
     }
 
-    #[test]
-    fn only_a_sloppy_quorum_goes_without_those_that_are_away() {
-        let scene = scene();
+    #[tokio::test]
+    async fn only_a_sloppy_quorum_goes_without_those_that_are_away() {
+        let scene = scene().await;
         let sloppy = Terms {
             sloppy: true,
             ..Terms::default()
@@ -509,7 +514,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_synced_quorum_waits_for_the_disk() {
-        let scene = scene();
+        let scene = scene().await;
         let synced = Terms {
             synced: true,
             ..Terms::default()
