@@ -345,7 +345,7 @@ fn transactions_reveal_injected_bugs() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 19, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 10, &["forgotten"]);
 }
 
 #[test]
@@ -403,7 +403,7 @@ fn planted_forgets_operation() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, 97, &["lost"]);
+    is_found(Flaw::HidesLostTail, 30, &["lost"]);
 }
 
 #[test]

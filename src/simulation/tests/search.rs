@@ -109,7 +109,7 @@ fn injected_bugs_are_found() {
         (
             random_faults,
             Flaw::ReturnsChangedDocument,
-            1,
+            3,
             "contradictory",
         ),
         (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
