@@ -1,6 +1,6 @@
 //! A replica that differs from a new leader gets what it has missed, and not all data.
 
-use coterie_harness::{Cluster, Link, Setup};
+use coterie_harness::{Cluster, Link, Setup, wait_until};
 
 const DATA_BYTES: usize = 4_000_000;
 
@@ -135,6 +135,11 @@ pub(crate) fn fail_over_during(cluster: &mut Cluster, command: &str) -> usize {
     cluster.eventually(|| {
         let is_executed = cluster.try_digests(leader).is_ok_and(|now| now != before);
         is_executed.then_some(()).ok_or("no change".to_owned())
+    });
+    // Outside Linux, the record is in the process's memory until another thread has written it.
+    let mut observer = cluster.client(leader);
+    wait_until("the record is written", || {
+        observer.info("aof_buffer_length") == 0
     });
     cluster.kill(leader);
     others.iter().for_each(|node| cluster.kill(*node));
