@@ -98,7 +98,8 @@ def try_redlock():
     assert min(rounds) > count // 2, rounds
 
     def acquire_everywhere():
-        if one.acquire(30_000) and all(server.exists("lock") for server in servers):
+        # A server may still have the other's short lock, which it has extended.
+        if one.acquire(30_000) and all(server.get("lock") == one.token.encode() for server in servers):
             return True
         one.release()
         return False
