@@ -1,6 +1,7 @@
 //! Reboots lose nothing, and stop the cluster only while its replicas can't tell what was acknowledged (R11).
 
 use coterie_config::config::Durability::{self, Always, Everysec};
+use coterie_config::config::Layout;
 
 use super::{
     DEFAULT_TIMEOUT, Fault, Flaw, SEEDS, Verdict, World, is_found_by, quick_or_full, seeds,
@@ -35,6 +36,18 @@ fn random_reboots_lose_nothing() {
 fn replicas_that_may_lack_writes_wait_for_the_third() {
     sweep(late_leader, seeds(2));
     is_found_by(late_leader, Flaw::ShortMajorityElects, 0, &["lost"]);
+}
+
+#[test]
+fn a_candidate_that_has_lost_its_own_vote_is_elected() {
+    let run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            let world = three_nodes(DEFAULT_TIMEOUT).with_durability(Always);
+            world.in_layout(Layout::Sharded).run_lost_vote()
+        })
+    };
+    sweep(run, seeds(2));
+    is_found_by(run, Flaw::HidesLostVote, 0, &["stuck"]);
 }
 
 #[test]

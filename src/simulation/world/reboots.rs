@@ -1,8 +1,9 @@
 //! Runs in which machines reboot. No two of them lose the same write, so the guarantees allow no loss.
 
-use coterie_config::config::Durability;
+use coterie_config::config::{Durability, Layout};
+use coterie_protocol::PartitionId;
 
-use super::{Call, Fault, KEYS, Ms, Outcome, World};
+use super::{Call, Fault, KEYS, Ms, Outcome, PartitionCopy, World};
 
 impl World {
     /// Sets the durability, before the first step.
@@ -53,6 +54,48 @@ impl World {
         }
         self.bring_up(dead)?;
         self.finish()
+    }
+
+    /// A candidate loses power when another replica has voted in its first grouped term, which it may not have synced itself.
+    /// The third replica fails, and no group is wanted any more. The two must elect a leader for each partition.
+    pub fn run_lost_vote(mut self) -> Result<Vec<Call>, String> {
+        self.heal()?;
+        self.consensus.set_layout(Layout::Single);
+        let (voter, candidate) = loop {
+            self.consensus.rebalance();
+            self.step()?;
+            match self.vote_for_group() {
+                Some(vote) => break vote,
+                None if self.is_overdue() => return Err("stuck: no group forms".to_owned()),
+                None => {}
+            }
+        };
+        let third = 3 - voter - candidate;
+        self.strike(Fault::PowerLoss, candidate, 200);
+        self.consensus.set_layout(Layout::Sharded);
+        self.take_down(third)?;
+        self.pass(2000)?;
+        let is_led = |id| self.copies(id).iter().any(PartitionCopy::leads);
+        if !self.ids().all(is_led) {
+            return Err("stuck: two of three nodes have no leader".to_owned());
+        }
+        self.bring_up(third)?;
+        self.finish()
+    }
+
+    /// Returns a machine that has voted for another one in a grouped term, and that other one.
+    fn vote_for_group(&self) -> Option<(usize, usize)> {
+        let process = |number| self.running(number);
+        (0..3).find_map(|voter| {
+            let term = process(voter)
+                .node
+                .engine
+                .copy_of(PartitionId(0))
+                .promised();
+            let candidate =
+                (0..3).find(|it| process(*it).replication.actor() == Some(term.leader()))?;
+            (term.is_grouped() && candidate != voter).then_some((voter, candidate))
+        })
     }
 
     fn strike(&mut self, fault: Fault, victim: usize, length: Ms) {

@@ -17,6 +17,8 @@ pub enum Flaw {
     FollowerWrites,
     /// R2: a promise is told before it is on the disk.
     UnsyncedPromise,
+    /// R2: a candidate that has lost its own vote is not told of it.
+    HidesLostVote,
     /// R3: a candidate leads although another replica has a better copy.
     WorseCopyLeads,
     /// R4: a copy joins a term without the changes that its start brings.

@@ -97,8 +97,16 @@ impl Replication {
             return None;
         }
         self.ordered.leaders.claim(partition);
-        let (standing, end) = self.engine.promise(partition, term).ok()?;
         let recent = &self.ordered.elections.recent_votes;
+        let Ok((standing, end)) = self.engine.promise(partition, term) else {
+            crate::seams::plant!(HidesLostVote, return None);
+            // A candidate syncs its own vote while it asks for others, so a power loss can make it go back to earlier terms.
+            // The next answer must name this node's vote for it: counting up never reaches a cluster's first grouped term.
+            if copy.promised().leader() == to {
+                recent.lock().remove(&partition);
+            }
+            return None;
+        };
         let voted = recent
             .lock()
             .entry(partition)
