@@ -55,6 +55,18 @@ fn queries_agree_with_a_scan() {
 }
 
 #[test]
+fn a_new_leader_of_a_group_waits_for_the_transactions_that_it_inherits() {
+    let run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            three_nodes(DEFAULT_TIMEOUT)
+                .in_layout(Layout::Sharded)
+                .run_search_past_inherited_intents()
+        })
+    };
+    sweep(run, seeds(3));
+}
+
+#[test]
 fn a_standby_answers_from_a_prefix_of_the_history() {
     sweep(standby, seeds(quick_or_full(2, 4)));
 }

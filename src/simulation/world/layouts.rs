@@ -90,6 +90,17 @@ impl World {
         self
     }
 
+    /// Makes the layout single, and waits until every replica has a grouped term.
+    pub(super) fn form_group(&mut self) -> Result<(), String> {
+        self.consensus.set_layout(Layout::Single);
+        while !self.terms().iter().all(|term| term.is_grouped()) {
+            assert!(!self.is_overdue(), "no group forms");
+            self.consensus.rebalance();
+            self.pass(40)?;
+        }
+        Ok(())
+    }
+
     /// Now and then changes the layout, also in the middle of the previous change.
     pub(super) fn vary_layout(&mut self) {
         if one_in(400) {

@@ -221,11 +221,9 @@ impl Schedule {
 
     pub fn kill_the_coordinator(mut self, point: Breakpoint, layout: Layout) -> Seen {
         let _paused = self.pause(point, WRITE)?;
-        self.0.consensus.set_layout(layout);
-        while layout == Layout::Single && !self.0.terms().iter().all(|term| term.is_grouped()) {
-            assert!(!self.0.is_overdue(), "no group forms");
-            self.0.consensus.rebalance();
-            self.pass(40)?;
+        match layout {
+            Layout::Single => self.0.form_group()?,
+            _ => self.0.consensus.set_layout(layout),
         }
         self.kill(COORDINATOR, 10_000)?;
         self.ask(HOME, READ)

@@ -100,7 +100,8 @@ impl Distributed {
         self.running.lock().contains(&id)
     }
 
-    /// Returns whether requests may have to wait for key locks on this node.
+    /// Returns whether requests may have to wait for key locks on this node. It is only a hint: a new leader does not know of the
+    /// locks that it has inherited until it has searched for them.
     pub fn may_hold_locks(&self) -> bool {
         self.has_intents.iter().any(|it| it.load(Ordering::Relaxed))
     }

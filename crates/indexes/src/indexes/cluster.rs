@@ -303,9 +303,8 @@ async fn answer_here(
         if !is_unchanged() || !whole.confirm_leases(witnesses.clone()).await {
             return Ok(None);
         }
-        if group.is_none() || node.distributed.may_hold_locks() {
-            await_prepared(node, &task).await?;
-        }
+        // A group, too, may have transactions from before it was formed.
+        await_prepared(node, &task).await?;
     }
     let found = task.clone().run(node).await?;
     if !is_unchanged() {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use coterie_base::seams::random_range;
 use coterie_executor::node::Node;
+use coterie_executor::node::distributed::Breakpoint;
 use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_indexes::indexes;
 use coterie_replication::replication::{ordered, sync_rounds};
@@ -143,6 +144,33 @@ impl World {
         let logs = self.perform(0, clients::read_logs)?;
         clients.model.lock().judge(&logs)?;
         self.faults.over_at = self.now;
+        self.finish()
+    }
+
+    /// A distributed transaction is committed but not applied when a group forms, whose leader then fails. The next leader is
+    /// queried at once (Q6).
+    pub fn run_search_past_inherited_intents(mut self) -> Verdict {
+        const WRITE: &str = "MULTI;HSET doc{b} n 1;HSET doc{d} n 2;EXEC";
+        let ([leader, reader, coordinator], pause) = ([0, 1, 2], Arc::new(()));
+        self.create_index(Source::Hash, false);
+        self.heal()?;
+        self.await_first_replicas()?;
+        *self.running(coordinator).node.distributed.breakpoint.lock() =
+            Some((Breakpoint::Decided, Arc::downgrade(&pause) as _));
+        self.send_client(coordinator, |it| async move {
+            _ = clients::ask(&it.node, WRITE).await
+        });
+        self.pass(100)?;
+        self.form_group()?;
+        self.pass(100)?;
+        assert_eq!(self.leading_machine(self.partition_of("b")), leader);
+        self.machines[leader].kill();
+        self.machines[leader].down_until = self.now + 500;
+        self.send_client(coordinator, |_| async move {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            drop(pause);
+        });
+        self.expect(reader, "FT.SEARCH idx * LIMIT 0 0", "2")?;
         self.finish()
     }
 
