@@ -44,8 +44,12 @@ pub async fn await_prepared<E>(
     let suspects = partitions.filter(|id| may_have_intents(node, *id));
     let mut left = Vec::from_iter(suspects.map(|id| (id, None::<Vec<u64>>)));
     loop {
+        // Each lock that is not free blocks this thread for a moment, and a long script may hold them all.
+        let mut has_waited = false;
         left.retain_mut(|(id, awaited)| {
-            prepared_in(*id).is_none_or(|present| {
+            let present = if has_waited { None } else { prepared_in(*id) };
+            has_waited = present.is_none();
+            present.is_none_or(|present| {
                 let awaited = awaited.get_or_insert_with(|| present.clone());
                 awaited.iter().any(|it| present.contains(it))
             })
