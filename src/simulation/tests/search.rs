@@ -64,6 +64,7 @@ fn a_new_leader_of_a_group_waits_for_the_transactions_that_it_inherits() {
         })
     };
     sweep(run, seeds(3));
+    is_found_by(run, Flaw::QueriesPastInheritedIntents, 0, &["diverged"]);
 }
 
 #[test]

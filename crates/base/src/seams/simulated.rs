@@ -164,6 +164,8 @@ pub enum Flaw {
     MissesOwnWrites,
     /// Q6: a query does not wait for prepared transactions.
     QueriesPastIntents,
+    /// Q6: a new leader's query does not wait for the prepared transactions of earlier terms.
+    QueriesPastInheritedIntents,
     /// Q7: a query runs while its index is built.
     QueriesDuringBackfill,
     /// Q8: a standby answers queries during its copy.

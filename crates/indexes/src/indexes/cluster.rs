@@ -334,6 +334,12 @@ async fn is_committed(walked: &Walked) -> bool {
 /// Waits for the distributed transactions that are prepared now. Their clients may have been answered already (Q6).
 async fn await_prepared(node: &Node, task: &Task) -> Result<(), Interrupt> {
     plant!(QueriesPastIntents, return Ok(()));
+    plant!(
+        QueriesPastInheritedIntents,
+        if !node.distributed.may_hold_locks() {
+            return Ok(());
+        }
+    );
     let partitions = node.engine.store().ids().filter(|id| task.includes(*id));
     let is_read = |database, key: &[u8]| {
         database == task.index.database && task.index.subscription.covers(key)
