@@ -51,6 +51,18 @@ fn a_candidate_that_has_lost_its_own_vote_is_elected() {
 }
 
 #[test]
+fn a_deposed_leader_overtakes_the_vote_of_a_replica_that_answers_late() {
+    let run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            let world = three_nodes(DEFAULT_TIMEOUT).in_layout(Layout::Sharded);
+            world.run_vote_of_late_replica()
+        })
+    };
+    sweep(run, seeds(2));
+    is_found_by(run, Flaw::ForgetsHigherTerm, 0, &["stuck"]);
+}
+
+#[test]
 fn two_of_three_serve_if_nothing_can_be_missing() {
     let run = |seed, flaw| {
         let (durability, fault, hits_leader) = [

@@ -3,7 +3,7 @@
 use coterie_config::config::{Durability, Layout};
 use coterie_protocol::PartitionId;
 
-use super::{Call, Fault, KEYS, Ms, Outcome, PartitionCopy, World};
+use super::{Call, Fault, KEYS, Ms, Outcome, PartitionCopy, World, machine_of};
 
 impl World {
     /// Sets the durability, before the first step.
@@ -80,6 +80,30 @@ impl World {
             return Err("stuck: two of three nodes have no leader".to_owned());
         }
         self.bring_up(third)?;
+        self.finish()
+    }
+
+    /// Only one replica has such a vote, and its answers come too late for every election. The leader that it deposes must get
+    /// past that vote.
+    pub fn run_vote_of_late_replica(mut self) -> Result<Vec<Call>, String> {
+        self.warm_up()?;
+        let id = PartitionId(0);
+        let replicas = &self.consensus.topology.placement(id).replicas;
+        let [leader, voter] = [0, 2].map(|at| machine_of(replicas[at]));
+        let copy_at = |world: &World, machine| world.running(machine).node.engine.copy_of(id);
+        let earlier = copy_at(&self, voter).promised();
+        let (vote, process) = (earlier.next_grouped(earlier.leader()), self.running(voter));
+        let promise = async { process.node.engine.promise(id, vote) };
+        process.runtime.block_on(promise).expect("a later term");
+        for _ in 0..2000 {
+            if !copy_at(&self, leader).leads() {
+                self.network.path(voter, leader).cut_until = self.now + 2;
+            }
+            self.step()?;
+        }
+        if copy_at(&self, leader).position().term < vote {
+            return Err("stuck: the leader stays below a replica's vote".to_owned());
+        }
         self.finish()
     }
 

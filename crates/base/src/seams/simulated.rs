@@ -29,6 +29,8 @@ pub enum Flaw {
     ReadsUncommitted,
     /// R6: a leader goes on when it hears of a higher term.
     IgnoresHigherTerm,
+    /// R6: a deposed leader campaigns for a term below the one that has deposed it.
+    ForgetsHigherTerm,
     /// R7: a copy counts as filled without having taken the pieces.
     FilledWithoutPieces,
     /// R17: a replica that catches up misses the changes of earlier terms.

@@ -58,6 +58,8 @@ pub(super) struct Elections {
     /// Terms that have begun, for the next [`Ask::Leading`].
     pub untold: Mutex<Vec<(PartitionId, u64, u64)>>,
     pub recent_votes: Mutex<HashMap<PartitionId, RecentVotes>>,
+    /// The latest term by which a replica has deposed this node. That replica may be too slow to take part in the next election.
+    deposed_by: Mutex<HashMap<PartitionId, Term>>,
     pub leaderless: Mutex<Leaderless>,
 }
 
@@ -66,6 +68,12 @@ impl Elections {
     pub fn advise(&self, partitions: impl Iterator<Item = (PartitionId, Term)>) {
         self.advised.lock().extend(partitions);
         self.wake.notify_one();
+    }
+
+    /// Notes that a replica has deposed this node by a later term, which the next campaign must exceed.
+    pub fn note_deposed(&self, partition: PartitionId, by: Term) {
+        crate::seams::plant!(ForgetsHigherTerm, return);
+        self.deposed_by.lock().insert(partition, by);
     }
 
     /// Returns where the log was a while ago: who has that is not far behind.
@@ -282,7 +290,14 @@ impl Replication {
     /// Returns the latest term that a replica has voted in. The answers may leave out those of this node.
     fn last_vote(&self, partition: PartitionId, claims: &Claims) -> Term {
         let told = claims[&partition].iter().map(|(_, claim)| claim.promised());
-        told.fold(self.engine.store().promised(partition).0, Term::max)
+        let deposed_by = self
+            .ordered
+            .elections
+            .deposed_by
+            .lock()
+            .get(&partition)
+            .copied();
+        (told.chain(deposed_by)).fold(self.engine.store().promised(partition).0, Term::max)
     }
 
     /// Collects promises for terms, and begins those that a majority has promised. `earlier` has what replicas told before.

@@ -569,6 +569,7 @@ impl Replication {
         if news.promised > copy.promised() {
             crate::seams::plant!(IgnoresHigherTerm, return);
             leaders.refuse(news.partition);
+            (self.ordered.elections).note_deposed(news.partition, news.promised);
             self.give_up(news.partition, news.promised);
         } else if news.in_step {
             peer.lacks.remove(news.partition);
