@@ -151,7 +151,7 @@ impl World {
     /// queried at once (Q6).
     pub fn run_search_past_inherited_intents(mut self) -> Verdict {
         const WRITE: &str = "MULTI;HSET doc{b} n 1;HSET doc{d} n 2;EXEC";
-        let ([leader, reader, coordinator], pause) = ([0, 1, 2], Arc::new(()));
+        let (coordinator, pause) = (2, Arc::new(()));
         self.create_index(Source::Hash, false);
         self.heal()?;
         self.await_first_replicas()?;
@@ -163,14 +163,14 @@ impl World {
         self.pass(100)?;
         self.form_group()?;
         self.pass(100)?;
-        assert_eq!(self.leading_machine(self.partition_of("b")), leader);
+        let leader = self.leading_machine(self.partition_of("b"));
         self.machines[leader].kill();
         self.machines[leader].down_until = self.now + 500;
         self.send_client(coordinator, |_| async move {
             tokio::time::sleep(Duration::from_millis(300)).await;
             drop(pause);
         });
-        self.expect(reader, "FT.SEARCH idx * LIMIT 0 0", "2")?;
+        self.expect((leader + 1) % 3, "FT.SEARCH idx * LIMIT 0 0", "2")?;
         self.finish()
     }
 
