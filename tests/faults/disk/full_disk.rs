@@ -301,29 +301,68 @@ fn a_cluster_goes_on_while_its_standby_misses_more_than_its_disks_hold() {
     // Each node mounts its own file system there.
     let temporary = tempfile::tempdir().expect("a temporary directory");
     for layout in ["single", "sharded"] {
-        let options = || {
-            region_options()
-                .flag("layout", layout)
-                .flag("cluster-port", &free_port().to_string())
-                .flag("failure-timeout-ms", "20000")
-                .flag("write-timeout-ms", "10000")
-        };
+        let options = || member_options(layout);
         let first = on_small_disk(options(), temporary.path());
-        let address = format!("127.0.0.1:{}", first.port());
-        let _others =
-            [(); 2].map(|()| on_small_disk(options().flag("join", &address), temporary.path()));
-        let is_replicated = || {
-            let mut client = first.connect();
-            client.run("SET probe 1").is_ok()
-                && client.run("WAIT 2 100").integer() == Some(2)
-                && client
-                    .run("CLUSTER INFO")
-                    .text()
-                    .contains("cluster_moving_partitions:0\r\n")
-        };
-        wait_until("all nodes are in sync", is_replicated);
+        let _others = join_two(&first, options, |it| on_small_disk(it, temporary.path()));
         outrun_a_standby(&first, 2);
     }
+}
+
+/// A takeover would leave the outcome of the leader's own writes unknown, which a handover does not. In this layout, the node
+/// gets its partitions back whenever it has room again.
+#[test]
+fn no_write_fails_at_a_leader_whose_history_fills_its_disk() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = || member_options("sharded").flag("change-log-size", "1gb");
+    let first = on_small_disk(options(), temporary.path());
+    let others = join_two(&first, options, Server::start);
+    let write = |key: usize| {
+        let (mut client, value) = (first.connect(), "x".repeat(100_000));
+        for round in 0..120 {
+            let reply = client.call(&["SET", &key.to_string(), &value]);
+            assert!(reply.is_ok(), "write {round} of key {key}: {reply}");
+            // The node would also keep the log that a lagging replica needs.
+            assert_eq!(client.run("WAIT 2 20000").integer(), Some(2));
+        }
+    };
+    std::thread::scope(|scope| {
+        for key in 0..16 {
+            scope.spawn(move || write(key));
+        }
+    });
+    assert!(first.log().contains("keeping less history"));
+    for log in others.map(|it| it.log()) {
+        assert!(!log.contains("the previous leader's disk is full"), "{log}");
+    }
+}
+
+/// Returns the options of a member whose peers never take it for failed.
+fn member_options(layout: &str) -> Options {
+    region_options()
+        .flag("layout", layout)
+        .flag("cluster-port", &free_port().to_string())
+        .flag("failure-timeout-ms", "20000")
+        .flag("write-timeout-ms", "10000")
+}
+
+/// Starts two more members, and waits until they are in sync.
+fn join_two(
+    first: &Server,
+    options: impl Fn() -> Options,
+    start: impl Fn(Options) -> Server,
+) -> [Server; 2] {
+    let address = format!("127.0.0.1:{}", first.port());
+    let others = [(); 2].map(|()| start(options().flag("join", &address)));
+    wait_until("all nodes are in sync", || {
+        let mut client = first.connect();
+        client.run("SET probe 1").is_ok()
+            && client.run("WAIT 2 100").integer() == Some(2)
+            && client
+                .run("CLUSTER INFO")
+                .text()
+                .contains("cluster_moving_partitions:0\r\n")
+    });
+    others
 }
 
 /// Writes 60 MB while a standby is down, and expects it to catch up by a new copy. All followers must take each write.

@@ -402,11 +402,16 @@ impl Server {
         self.kill();
     }
 
+    /// Returns the server's log.
+    pub fn log(&self) -> String {
+        let log = fs::read(log_path(self.temporary.path())).unwrap_or_default();
+        String::from_utf8_lossy(&log).into_owned()
+    }
+
     /// Returns the last lines of the server's log.
     pub fn log_tail(&self) -> String {
         const LINES: usize = 40;
-        let log = fs::read(log_path(self.temporary.path())).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
+        let log = self.log();
         let lines: Vec<_> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LINES)..].join("\n");
         format!(

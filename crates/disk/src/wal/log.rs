@@ -339,6 +339,12 @@ impl Log {
         self.shared.can_grow.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the log can't grow, and no longer waits for old segments to be removed.
+    #[doc(hidden)]
+    pub fn has_failed_to_grow(&self) -> bool {
+        !self.can_grow() && self.has_room_failure()
+    }
+
     /// Returns whether a write or a sync takes unusually long, or did so lately.
     pub fn is_slow(&self) -> bool {
         self.shared.pace.lock().is_slow(Instant::now())

@@ -173,7 +173,7 @@ pub(crate) fn surely_fits(node: &Node, request: Request<'_>, earlier_bytes: usiz
 
 pub(super) fn is_log_full(node: &Node) -> bool {
     let log = node.engine.log();
-    !log.can_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)))
+    log.has_failed_to_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)))
 }
 
 /// Returns whether another node can soon execute a request for which the log has no room here.

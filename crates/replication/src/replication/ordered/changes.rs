@@ -108,6 +108,9 @@ impl Replication {
             _ if route.sets().all() & OWN == 0 => "this node is no longer a replica",
             Fitness::Unable if own.is_stale() => "this node's topology is stale",
             Fitness::Unable => "this node's disk is full or too slow",
+            Fitness::Leaving if self.ordered.symptoms.lacks_space() => {
+                "this node's disk is almost full"
+            }
             Fitness::Leaving => "this node does not reach a majority steadily",
             Fitness::Slow => "this node's disk is slow, or it is applying a large change",
             _ if !route.is_in_leader_zone(OWN) && route.is_in_leader_zone(next.bit()) => {

@@ -45,7 +45,7 @@ pub enum Fitness {
     /// It goes on with its partitions, but is given no others: a new term would wait for its disk, or for a long change
     /// that it is applying.
     Slow,
-    /// It hands its partitions over: it is about to stop, or reaches no majority.
+    /// It hands its partitions over: it is about to stop, reaches no majority, or its log waits for disk space.
     Leaving,
     /// Its log takes no writes, or too slowly, or its topology is stale. Others take its partitions, since it may not be
     /// able to hand them over.
@@ -59,6 +59,8 @@ pub(super) struct Symptoms {
     window: Mutex<Option<(Instant, u32, u32)>>,
     /// Since when the log has been making room.
     cramped_since: Mutex<Option<Instant>>,
+    /// Whether the log could not grow at the last examination.
+    lacks_space: AtomicBool,
     /// Whether the node is about to stop.
     pub is_stopping: AtomicBool,
     /// Number of leaders whose changes wait for memory.
@@ -74,6 +76,10 @@ pub(super) struct Symptoms {
 impl Symptoms {
     pub fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
+    }
+
+    pub fn lacks_space(&self) -> bool {
+        self.lacks_space.load(Ordering::Relaxed)
     }
 }
 
@@ -93,10 +99,13 @@ impl Replication {
             }
         }
         health.bytes_per_partition = symptoms.bytes_per_partition.load(Ordering::Relaxed);
-        let is_leaving = round_trip.is_none() || symptoms.is_stopping();
+        // Old segments may give way in a moment. A takeover would leave the outcome of this node's own writes unknown.
+        let lacks_space = !self.engine.log().can_grow();
+        symptoms.lacks_space.store(lacks_space, Ordering::Relaxed);
+        let is_leaving = round_trip.is_none() || symptoms.is_stopping() || lacks_space;
         let is_slow = self.engine.log().is_slow();
         let is_full = self.lacks_room()
-            || !self.engine.log().can_grow()
+            || self.engine.log().has_failed_to_grow()
             || symptoms.paused_streams.load(Ordering::Relaxed) > 0;
         health.fitness = if is_full || own.is_stale() || is_slow && self.has_synced() {
             Fitness::Unable
@@ -179,11 +188,13 @@ impl Replication {
             .all(|it| it.majorities().count() == 1 && it.have_majority(others))
     }
 
+    /// Returns the other nodes on which a new term can count. A leaving one may be unable to log its start.
     fn reliable_besides(&self, peer: &Peer) -> NodeSet {
         let peers = self.peers.all();
         let others = peers
             .iter()
-            .filter(|it| it.index != peer.index && it.may_lead() && it.is_reliable());
+            .filter(|it| it.index != peer.index && it.may_lead() && it.is_reliable())
+            .filter(|it| it.health().fitness != Fitness::Leaving);
         others.fold(0, |all, other| all | other.bit())
     }
 

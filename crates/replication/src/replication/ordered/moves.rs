@@ -112,6 +112,7 @@ impl Replication {
     pub(super) async fn hand_over(self: &Arc<Self>) {
         self.tell_of_epoch();
         let is_unable = self.peers.own().health().fitness == Fitness::Unable;
+        let lacks_space = self.ordered.symptoms.lacks_space();
         let routes = self.routes();
         let before = self
             .ordered
@@ -124,7 +125,7 @@ impl Replication {
             }
             let is_grouped = self.ordered.leaders.term(partition).is_grouped();
             // A new term would wait for this node's disk.
-            let is_needed = is_unable && !self.is_dispensable(partition);
+            let is_needed = (is_unable || lacks_space) && !self.is_dispensable(partition);
             // Nobody would serve it until the end of a long command.
             let long = self.engine.long_commands();
             let is_held = !is_unable && (long.holds(partition) || is_grouped && long.is_any());
