@@ -61,6 +61,9 @@ mod embed;
 #[cfg(test)]
 mod simulation;
 
+// It only selects features.
+use coterie_features as _;
+
 #[cfg(test)]
 coterie_base::unit_tests!();
 

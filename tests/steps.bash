@@ -129,6 +129,6 @@ from_conda() {
 need_zig() {
     local tools=$target/tmp/zig
     [[ -x $tools/bin/pip ]] || python3 -m venv "$tools"
-    "$tools/bin/pip" install --quiet --disable-pip-version-check cargo-zigbuild==0.24.1 ziglang==0.17.1
+    "$tools/bin/pip" install --quiet --disable-pip-version-check cargo-zigbuild==0.25.1 ziglang==0.17.1
     PATH=$tools/bin:$PATH
 }

@@ -126,7 +126,7 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn serialized<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<Vec<u8>> {
-    Some(postcard::to_allocvec(&postcard::from_bytes::<T>(body).ok()?).unwrap())
+    Some(postcard::to_vec(&postcard::from_bytes::<T>(body).ok()?).unwrap())
 }
 
 fn records(body: &[u8]) -> Option<Vec<u8>> {

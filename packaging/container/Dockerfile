@@ -1,5 +1,5 @@
 # From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.15 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # The context lacks .git. For --version to name the commit, add: --build-arg SOURCE_COMMIT=$(git rev-parse HEAD)

@@ -53,7 +53,7 @@ impl Delegate {
         let ((topologies, published), (orders, mut ordered)) =
             (watch::channel(topology), mpsc::channel(4));
         tokio::spawn(async move {
-            let (_unchanging, leaders) = watch::channel(());
+            let leaders = futures_util::stream::pending();
             participant.run(published, leaders, &mut ordered).await;
         });
         tokio::spawn(report_lost_log(replication.clone(), mailbox.clone()));

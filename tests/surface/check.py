@@ -57,6 +57,7 @@ class Workspace:
         messages = [json.loads(line) for line in output.splitlines()]
         self.scripts = {it["package_id"]: it for it in messages if it["reason"] == "build-script-executed"}
         libraries = [it for it in messages if "filenames" in it and {"lib", "rlib", "proc-macro"} & set(it["target"]["kind"])]
+        self.directories = {Path(it["filenames"][0]).parent for it in libraries}
         # Only the dependencies of macros and build scripts are compiled to an rlib.
         self.builds = {it["package_id"]: it for it in libraries if not it["filenames"][0].endswith(".rlib")}
         self.members = {self.builds[it]["target"]["name"]: it for it in self.metadata["workspace_members"] if it in self.builds}
@@ -89,7 +90,7 @@ class Workspace:
             build["target"]["src_path"],
             f"--crate-name={name}",
             f"--edition={build['target']['edition']}",
-            f"-Ldependency={Path(build['filenames'][0]).parent}",
+            *(f"-Ldependency={it}" for it in self.directories),
             *(f"--extern={it['name']}={self.builds[it['pkg']]['filenames'][0]}" for it in dependencies if it["pkg"] in self.builds),
             *(f'--cfg=feature="{it}"' for it in build["features"]),
             *("-Zunstable-options", "--output-format=json", "--output=-", "--cap-lints=allow"),

@@ -44,7 +44,7 @@ impl Array {
 
     pub fn descending(&self, span: Span) -> impl Iterator<Item = (u64, Element<'_>)> {
         let blocks = self.blocks.overlapping(&span);
-        let elements = blocks.flat_map(|it| SmallVec::<[_; COUNT_MAX]>::from_iter(it.1.iter()));
+        let elements = blocks.flat_map(|it| SmallVec::<_, COUNT_MAX>::from_iter(it.1.iter()));
         elements.rev().filter(move |it| span.contains(&it.0))
     }
 

@@ -235,7 +235,7 @@ impl MemoryPool {
     fn take(&self, consumer: Consumer, bytes: usize, limit: usize) -> Result<(), usize> {
         let fits = |&sum: &usize| sum <= limit || MAY_OVERDRAW.get() && sum <= isize::MAX as usize;
         let add = |used: usize| used.checked_add(bytes).filter(fits);
-        let before = self.used.fetch_update(SeqCst, SeqCst, add);
+        let before = self.used.try_update(SeqCst, SeqCst, add);
         let before = before.inspect_err(|_| UNMET_DEMAND.set(bytes))?;
         UNMET_DEMAND.set(unmet_demand().saturating_sub(bytes));
         self.used_by[consumer as usize].fetch_add(bytes, Relaxed);

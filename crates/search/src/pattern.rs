@@ -111,7 +111,7 @@ fn matches_in_one_pass(pattern: &[u8], term: &[u8]) -> bool {
 
 /// Returns whether the Levenshtein distance of two words is at most `distance`.
 fn is_within(word: &[char], term: &str, distance: usize) -> bool {
-    let mut row: smallvec::SmallVec<[usize; 32]> = (0..=word.len()).collect();
+    let mut row: smallvec::SmallVec<usize, 32> = (0..=word.len()).collect();
     for letter in term.chars() {
         let mut diagonal = row[0];
         row[0] += 1;

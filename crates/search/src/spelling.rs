@@ -221,7 +221,7 @@ impl Index {
             documents: self.count(scope) as u64,
             findings: findings.collect::<Result<_>>()?,
         };
-        let bytes = postcard::to_stdvec(&report).expect("all its lists have a known length");
+        let bytes = postcard::to_vec(&report).expect("all its lists have a known length");
         memory.try_grow(bytes.len())?;
         Ok(bytes)
     }

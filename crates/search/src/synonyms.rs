@@ -12,7 +12,7 @@ use crate::text::{folded, lower};
 pub struct Synonyms {
     groups: Vec<Vec<Vec<u8>>>,
     /// The places of the groups that have each word.
-    places: HashMap<Vec<u8>, SmallVec<[usize; 1]>>,
+    places: HashMap<Vec<u8>, SmallVec<usize, 1>>,
 }
 
 impl Synonyms {

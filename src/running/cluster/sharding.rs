@@ -37,7 +37,7 @@ pub(super) async fn watch_room(upkeep: Upkeep) {
         coterie_base::clock::ticks(CHECK_EVERY),
     );
     let (mut full_for, mut logged) = (0, None);
-    for check in 1u64.. {
+    for check in 1..u64::MAX {
         ticks.tick().await;
         if check.is_multiple_of(PERIOD_CHECKS) {
             node.begin_sharding_period();

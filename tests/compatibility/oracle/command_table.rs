@@ -215,8 +215,7 @@ fn command_docs() {
 fn docs(connection: &mut Connection, name: &str) -> BTreeMap<String, Reply> {
     let reply = connection.call(&["COMMAND", "DOCS", name]).items();
     let fields = reply.get(1).map(Reply::items).unwrap_or_default();
-    fields
-        .chunks_exact(2)
-        .map(|pair| (pair[0].text(), pair[1].clone()))
+    (fields.as_chunks().0.iter())
+        .map(|[name, value]| (name.text(), value.clone()))
         .collect()
 }

@@ -109,12 +109,12 @@ fn hello_fields() {
             }
             let reply = connection.run(&format!("HELLO {version}"));
             let fields = reply.items();
-            let pairs = fields.chunks_exact(2).map(|pair| {
-                let value = match pair[0].text().as_str() {
-                    "id" | "version" | "modules" => pair[1].kind().to_owned(),
-                    _ => pair[1].to_string(),
+            let pairs = fields.as_chunks().0.iter().map(|[name, value]| {
+                let value = match name.text().as_str() {
+                    "id" | "version" | "modules" => value.kind().to_owned(),
+                    _ => value.to_string(),
                 };
-                (pair[0].text(), value)
+                (name.text(), value)
             });
             pairs.collect()
         };

@@ -16,7 +16,8 @@ pub fn repository() -> &'static Path {
 /// Returns the directory of the build that the running test belongs to, such as `target/debug`.
 pub(crate) fn build_directory() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test");
-    test.ancestors().nth(2).expect("it is in deps/").to_owned()
+    let directory = test.ancestors().nth(5);
+    (directory.expect("it is in build/PACKAGE/HASH/out/")).to_owned()
 }
 
 /// Returns the path of a program of this workspace.

@@ -80,9 +80,9 @@ fn released_calls_to_members_keep_their_bytes() {
     cluster.client(0).expect_ok("SET key value");
     let (mut node, host) = Earlier::connect(&cluster, 14);
     let id = &host.node.0[..];
-    let address = postcard::to_stdvec(&host.address).unwrap();
+    let address = postcard::to_vec(&host.address).unwrap();
     assert_eq!(node.call(Membership, b""), [&[1], id, &address].concat());
-    let cluster_id = postcard::to_stdvec(&host.cluster.0).unwrap();
+    let cluster_id = postcard::to_vec(&host.cluster.0).unwrap();
     assert_eq!(
         node.call(Join, b"bootstrap\0"),
         [b"bootstrap\0\x01", &cluster_id[..]].concat()

@@ -24,8 +24,10 @@ mod wal;
 use std::io;
 use std::process::ExitCode;
 
+// It only selects features.
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
+use coterie_features as _;
 
 const EXIT_CODES: &str = "\
 Exit codes:

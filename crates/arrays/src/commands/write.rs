@@ -15,7 +15,7 @@ use crate::element::Element;
 use crate::value::TAG;
 use crate::{INDEX_MAX, Span};
 
-type Few<T> = SmallVec<[T; 8]>;
+type Few<T> = SmallVec<T, 8>;
 
 /// Edits the key, or creates it with that edit. No step may empty the array, since a Redis replica would drop its expiry.
 fn change(

@@ -19,7 +19,7 @@ pub const RECEIVING: RecvFlags = RecvFlags::DONTWAIT;
 pub const SENDING: SendFlags = SendFlags::DONTWAIT.union(os::NO_SIGPIPE);
 
 /// One item for each transfer of a call.
-pub type Each<T> = SmallVec<[T; TRANSFERS_MAX]>;
+pub type Each<T> = SmallVec<T, TRANSFERS_MAX>;
 
 /// Bytes that are to move through a socket.
 pub enum Transfer<'a> {

@@ -253,7 +253,7 @@ impl Detector {
         let known: Vec<_> = std::iter::once(&own)
             .chain(self.foca.iter_membership_state())
             .collect();
-        postcard::to_stdvec(&known).unwrap_or_default()
+        postcard::to_vec(&known).unwrap_or_default()
     }
 
     /// Merges the [`state`](Self::state) of another member. Ignores states that are malformed or from other nodes.

@@ -310,18 +310,18 @@ fn who_leaves_is_down_at_once_and_returns_as_another_life() {
 fn only_members_count() {
     let mut simulation = Simulation::new(4, 7);
     simulation.until("all up", Simulation::all_up);
-    for node in 0..3 {
-        simulation.nodes[node].set_members((0..3).map(id));
+    for node in &mut simulation.nodes[..3] {
+        node.set_members((0..3).map(id));
     }
     simulation.run_until(simulation.now + Duration::from_secs(5));
-    for node in 0..3 {
-        let states: BTreeMap<_, _> = simulation.nodes[node].states();
+    for node in &simulation.nodes[..3] {
+        let states: BTreeMap<_, _> = node.states();
         assert_eq!(states.len(), 2);
         assert!(states.values().all(|state| *state == Liveness::Up));
     }
     // A member again.
-    for node in 0..3 {
-        simulation.nodes[node].set_members((0..4).map(id));
+    for node in &mut simulation.nodes[..3] {
+        node.set_members((0..4).map(id));
     }
     simulation.until("all up", Simulation::all_up);
 }

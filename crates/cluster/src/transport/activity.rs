@@ -66,7 +66,7 @@ impl Activity {
     /// Lets a tick pass. Ticks are counted instead of time, so that a node that was suspended resumes in the same state.
     pub fn count_down(&self) {
         for ticks in [&self.busy, &self.awake] {
-            let _at_zero = ticks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            let _at_zero = ticks.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         }
     }
 

@@ -137,7 +137,7 @@ fn entry_of(line: &[u8]) -> Option<(PathBuf, u8)> {
     let mut scanner = Scanner::new();
     scanner.scan(line, &Limits::default()).ok()??;
     let words: Vec<&[u8]> = scanner.request(line).iter().collect();
-    let value = |name: &[u8]| Some(words.chunks_exact(2).find(|pair| pair[0] == name)?[1]);
+    let value = |name: &[u8]| Some(words.as_chunks().0.iter().find(|[key, _]| *key == name)?[1]);
     let name = value(b"file").filter(|name| !name.contains(&b'/'))?;
     Some((OsStr::from_bytes(name).into(), *value(b"type")?.first()?))
 }

@@ -184,7 +184,7 @@ impl Engine {
                 (index < count).then_some((index, step))
             });
             while let next @ [_, ..] =
-                &SmallVec::<[_; PREFETCH_KEYS]>::from_iter(own.by_ref().take(PREFETCH_KEYS))[..]
+                &SmallVec::<_, PREFETCH_KEYS>::from_iter(own.by_ref().take(PREFETCH_KEYS))[..]
             {
                 self.apply_steps(share, next);
             }

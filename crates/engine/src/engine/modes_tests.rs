@@ -409,11 +409,11 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
         world.deliver(0);
 
         let expected = if remains { with_field } else { lasting };
-        for node in 0..2 {
-            assert!(world.nodes[node].engine.copy_of(id).is_in_step());
-            assert_eq!(world.nodes[node].seen(START_MS), expected, "node {node}");
-            world.nodes[node].restart();
-            assert_eq!(world.nodes[node].seen(START_MS), expected, "replay {node}");
+        for (number, node) in world.nodes[..2].iter_mut().enumerate() {
+            assert!(node.engine.copy_of(id).is_in_step());
+            assert_eq!(node.seen(START_MS), expected, "node {number}");
+            node.restart();
+            assert_eq!(node.seen(START_MS), expected, "replay {number}");
         }
     }
 }

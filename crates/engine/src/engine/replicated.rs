@@ -14,7 +14,7 @@ use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_act
 use crate::store::{Half, Merged, Partition, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
 
-type Guards<'a> = SmallVec<[PartitionGuard<'a>; 1]>;
+type Guards<'a> = SmallVec<PartitionGuard<'a>, 1>;
 
 /// For each actor, the offset in its log up to which everything for this node has been received: of what replicas merge, and
 /// of changes that have one order.
@@ -331,11 +331,11 @@ impl Engine {
         partition: PartitionId,
         database: DatabaseId,
         effects: &[u8],
-    ) -> Result<SmallVec<[PartitionId; 16]>, MalformedEffect> {
+    ) -> Result<SmallVec<PartitionId, 16>, MalformedEffect> {
         if partition != MANY && partition.0 >= self.store.layout().count() {
             return Err(MalformedEffect { at: 0 });
         }
-        let mut ids = SmallVec::<[PartitionId; 16]>::new();
+        let mut ids = SmallVec::<PartitionId, 16>::new();
         let mut everywhere = false;
         for effect in Effects::new(database, effects).of(Half::Merging) {
             match effect?.1.key() {

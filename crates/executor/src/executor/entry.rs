@@ -373,7 +373,7 @@ impl Execution<'_, '_> {
 /// The position of the loop in a pipeline.
 struct Cursor<'e> {
     pipeline: &'e Pipeline<'e>,
-    ends: &'e mut SmallVec<[usize; 2]>,
+    ends: &'e mut SmallVec<usize, 2>,
 }
 
 impl Cursor<'_> {

@@ -134,7 +134,7 @@ impl<B: AsRef<[u8]>> Reply<B> {
 pub struct Replies {
     pub(super) bytes: Vec<u8>,
     /// Where each reply ends.
-    pub(super) ends: SmallVec<[usize; 2]>,
+    pub(super) ends: SmallVec<usize, 2>,
 }
 
 impl Replies {

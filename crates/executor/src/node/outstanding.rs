@@ -67,7 +67,7 @@ pub struct Outstanding {
     pub timer: Timer,
     /// Whether the session executes a part of a request, or another attempt at one, which this node counts by itself.
     pub(crate) is_part: bool,
-    guards: SmallVec<[Arc<EpochGuard>; 1]>,
+    guards: SmallVec<Arc<EpochGuard>, 1>,
 }
 
 /// A change of an ordered partition, or the latest one that a reply is based on.

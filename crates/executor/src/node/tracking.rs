@@ -88,7 +88,7 @@ impl Writer {
 }
 
 /// Ids of clients, ascending.
-type Ids = SmallVec<[u64; 2]>;
+type Ids = SmallVec<u64, 2>;
 
 /// Keys and the clients that may have cached them.
 type Shard = HashMap<Box<[u8]>, Ids>;
@@ -184,7 +184,7 @@ impl Tracking {
         let mut shard = self.shard(key).lock();
         let (key, mut ids) = shard.remove_entry(key)?;
         match kept.and_then(|id| ids.binary_search(&id).ok()) {
-            Some(index) => _ = shard.insert(key, Ids::from_slice(&[ids.remove(index)])),
+            Some(index) => _ = shard.insert(key, Ids::inline([ids.remove(index)])),
             None => {
                 self.keys.fetch_sub(1, Ordering::Relaxed);
                 self.key_bytes.fetch_sub(key.len(), Ordering::Relaxed);

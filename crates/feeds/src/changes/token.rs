@@ -142,7 +142,7 @@ impl Token {
 
 impl fmt::Display for Token {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = postcard::to_stdvec(&(FORMAT, self)).map_err(|_| fmt::Error)?;
+        let mut bytes = postcard::to_vec(&(FORMAT, self)).map_err(|_| fmt::Error)?;
         let checksum = crc32fast::hash(&bytes);
         bytes.extend_from_slice(&checksum.to_le_bytes());
         formatter.write_str(&BASE64_URL_SAFE_NO_PAD.encode(bytes))
@@ -203,7 +203,7 @@ mod tests {
         #[test]
         fn fuzz_tokens(edits in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4)) {
             let token = cursor(|id| [id / 100, 1, 2, 3, 1, 5, id / 50]).token(9);
-            let mut bytes = postcard::to_stdvec(&(FORMAT, token)).unwrap();
+            let mut bytes = postcard::to_vec(&(FORMAT, token)).unwrap();
             for (at, byte) in edits {
                 *at.get_mut(&mut bytes) = byte;
             }

@@ -145,9 +145,9 @@ impl Question {
         let encoded = match answer {
             Answer::Rows(partial) => return partial.encode(memory).map_err(refusal),
             Answer::Report(bytes, _) => return Ok(bytes),
-            Answer::Names(names, _) => postcard::to_stdvec(&names),
-            Answer::Count(count) => postcard::to_stdvec(&count),
-            Answer::Series(series, _) => postcard::to_stdvec(&series),
+            Answer::Names(names, _) => postcard::to_vec(&names),
+            Answer::Count(count) => postcard::to_vec(&count),
+            Answer::Series(series, _) => postcard::to_vec(&series),
         };
         encoded.map_err(|_| MALFORMED)
     }

@@ -36,7 +36,7 @@ fn counters(node: &Node) -> Vec<(u64, u64)> {
 
 /// Executes [`ACTIVITY`].
 pub fn report(call: &mut Control<'_, '_>) -> CommandResult {
-    let encoded = postcard::to_stdvec(&counters(call.node)).map_err(CommandError::err)?;
+    let encoded = postcard::to_vec(&counters(call.node)).map_err(CommandError::err)?;
     call.reply.bulk(&encoded);
     Ok(())
 }

@@ -62,9 +62,9 @@ impl std::fmt::Display for Digest {
 pub fn digest_of(text: &[u8]) -> Digest {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut name = [0; 40];
-    for (pair, byte) in name.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
+    for ([high, low], byte) in name.as_chunks_mut().0.iter_mut().zip(Sha1::digest(text)) {
+        *high = DIGITS[usize::from(byte >> 4)];
+        *low = DIGITS[usize::from(byte & 15)];
     }
     Digest(name)
 }

@@ -160,7 +160,7 @@ fn string_field(table: &Table, name: &str) -> mlua::Result<Option<LuaString>> {
 }
 
 /// Formats text for a single line of a reply.
-fn single_line(text: &LuaString) -> SmallVec<[u8; 32]> {
+fn single_line(text: &LuaString) -> SmallVec<u8, 32> {
     let bytes = text.as_bytes();
     let trimmed = bytes
         .iter()

@@ -38,7 +38,7 @@ pub fn change<'w>(
 fn effects_of<'w>(
     call: &Call<'_, '_>,
     writes: impl Iterator<Item = (&'w [u8], Write<'w>)>,
-) -> Result<SmallVec<[Effect<'w>; 2]>, CommandError> {
+) -> Result<SmallVec<Effect<'w>, 2>, CommandError> {
     let mut effects = SmallVec::new();
     for (key, write) in writes {
         if let Write::Change(tag, _) = write {

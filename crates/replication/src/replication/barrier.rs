@@ -115,7 +115,7 @@ pub struct Barrier {
     /// The own log.
     local: Local,
     /// Replicas.
-    conditions: SmallVec<[Condition; 2]>,
+    conditions: SmallVec<Condition, 2>,
 }
 
 impl Barrier {

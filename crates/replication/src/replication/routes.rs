@@ -18,10 +18,10 @@ use crate::wal::Durability;
 const SLOW_MICROS: u32 = 10_000;
 
 /// Replicas in their order: the preferred coordinator first.
-pub type Replicas = SmallVec<[Arc<Peer>; 3]>;
+pub type Replicas = SmallVec<Arc<Peer>, 3>;
 
 /// The quorums of a write: one, and while a partition moves a second one.
-pub type WriteQuorums = SmallVec<[Quorum; 2]>;
+pub type WriteQuorums = SmallVec<Quorum, 2>;
 
 /// See the module.
 pub struct Routes {

@@ -58,7 +58,7 @@ impl Thrift {
     pub fn count_down(&self) {
         let _at_zero = self
             .awaited_ticks
-            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
     }
 
     /// Before a wait: has delayed acknowledgements requested, and ends all pauses if it needs a spare peer.

@@ -57,7 +57,7 @@ struct Line {
 
 #[derive(Clone)]
 enum Awaited {
-    Marks(SmallVec<[Condition; 2]>),
+    Marks(SmallVec<Condition, 2>),
     /// The end of a request for this leader's read index.
     ReadIndex(Arc<Peer>, Ticket),
 }
@@ -69,7 +69,7 @@ struct Waiter {
     waker: Waker,
 }
 
-type Wakers = SmallVec<[Waker; 16]>;
+type Wakers = SmallVec<Waker, 16>;
 
 impl Line {
     fn find(&self, number: u64) -> Option<usize> {

@@ -41,10 +41,8 @@ impl InfoValue {
     }
 
     fn get(&self, name: &str) -> Option<&InfoValue> {
-        self.items()
-            .chunks_exact(2)
-            .find(|pair| pair[0].is(name))
-            .map(|pair| &pair[1])
+        let mut pairs = self.items().as_chunks().0.iter();
+        pairs.find_map(|[key, value]| key.is(name).then_some(value))
     }
 
     fn get_text(&self, name: &str) -> Option<&[u8]> {

@@ -81,8 +81,8 @@ impl VectorOptions {
             ));
         }
         let (mut element, mut dimensions, mut metric, mut given) = (None, None, None, Vec::new());
-        for pair in words.chunks_exact(2) {
-            let (name, value) = (upper(pair[0]), pair[1]);
+        for &[name, value] in words.as_chunks().0 {
+            let name = upper(name);
             match name.as_str() {
                 "TYPE" => {
                     element = Some(Element::from_name(value).ok_or_else(|| bad(algorithm, &name))?)

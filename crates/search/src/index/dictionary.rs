@@ -7,7 +7,7 @@ use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use coterie_types::{CowMap, PagedVec};
 use coterie_vector::prefetch;
 use hashbrown::DefaultHashBuilder;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::CowTable;
 use super::key::Key;
@@ -52,9 +52,9 @@ impl Space {
         code.to_be_bytes()
     }
 
-    fn key(self, text: &[u8]) -> SmallVec<[u8; 64]> {
-        let mut key = SmallVec::from_slice(&self.prefix());
-        key.extend_from_slice(text);
+    fn key(self, text: &[u8]) -> SmallVec<u8, 64> {
+        let mut key = SmallVec::from(&self.prefix());
+        key.extend_from_slice_copy(text);
         key
     }
 }
@@ -98,7 +98,7 @@ impl Term {
 }
 
 /// A stem or a phonetic code, with the terms that have it and differ from it.
-type Inflections = (Key, SmallVec<[u32; 4]>);
+type Inflections = (Key, SmallVec<u32, 4>);
 
 #[derive(Clone, Default)]
 pub(crate) struct Dictionary {
@@ -205,11 +205,11 @@ impl Dictionary {
         let hashes = keys
             .take(PREFETCHED_TERMS)
             .map(|it| self.hasher.hash_one(it));
-        let hashes: SmallVec<[u64; PREFETCHED_TERMS]> = hashes.collect();
+        let hashes: SmallVec<u64, PREFETCHED_TERMS> = hashes.collect();
         let ids = hashes
             .iter()
             .filter_map(|it| self.by_hash.find(*it, |_| true));
-        let terms: SmallVec<[_; PREFETCHED_TERMS]> =
+        let terms: SmallVec<_, PREFETCHED_TERMS> =
             ids.map(|id| &self.terms[*id as usize]).collect();
         for term in &terms {
             prefetch(std::slice::from_ref(*term), 2);
@@ -295,7 +295,8 @@ impl Dictionary {
             Some((_, listed)) => listed.push(id),
             None => {
                 self.memory += STEM_OVERHEAD + stem.heap_bytes();
-                self.by_stem.insert_unique(hash, (stem, smallvec![id]));
+                self.by_stem
+                    .insert_unique(hash, (stem, SmallVec::inline([id])));
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::geo::{Circle, Point};
 use crate::value::ordered_bits;
 
 /// A document's numbers, or its latitudes and longitudes in turn.
-pub(crate) type Coordinates = SmallVec<[f64; 2]>;
+pub(crate) type Coordinates = SmallVec<f64, 2>;
 
 /// A condition on the values of a field.
 #[derive(Clone, Copy)]
@@ -82,7 +82,7 @@ impl Points {
             return;
         }
         self.by_slot.grow_to(slot as usize + 1);
-        let spilled = |values: &Coordinates| match values.len() > values.inline_size() {
+        let spilled = |values: &Coordinates| match values.len() > Coordinates::inline_size() {
             true => size_of_val(&values[..]),
             false => 0,
         };

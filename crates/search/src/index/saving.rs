@@ -96,7 +96,7 @@ pub struct Saver {
 }
 
 fn push(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
-    postcard::to_io(value, out).expect("a vector takes all bytes");
+    postcard::to_extend(value, out).expect("a vector takes all bytes");
 }
 
 #[inline]

@@ -109,7 +109,7 @@ impl<'q> Groups<'q> {
         self.rows += 1;
         for mut combination in 0..combinations {
             meter.tick(16 + 4 * columns.len() + 8 * self.reducers.len())?;
-            let mut key = SmallVec::<[&Value; 8]>::new();
+            let mut key = SmallVec::<&Value, 8>::new();
             for items in choices.clone() {
                 key.push(&items[combination % items.len()]);
                 combination /= items.len();

@@ -192,10 +192,8 @@ impl<'a> Similarity<'a> {
     }
 
     fn option(&self, name: &str) -> Option<&'a [u8]> {
-        self.options
-            .chunks_exact(2)
-            .find(|pair| upper(pair[0]) == name)
-            .map(|pair| pair[1])
+        let mut pairs = self.options.as_chunks().0.iter();
+        pairs.find_map(|&[key, value]| (upper(key) == name).then_some(value))
     }
 
     fn branch(&self, context: &Context<'a>) -> Result<Branch> {
@@ -219,10 +217,10 @@ impl<'a> Similarity<'a> {
             invalid!("Invalid vector argument, expected a parameter name starting with $")
         })?;
         let mut vector = VectorQuery::new(context.definition, field, params.get(name)?, reach)?;
-        for pair in self.options.chunks_exact(2) {
-            match upper(pair[0]).as_str() {
+        for &[option, value] in self.options.as_chunks().0 {
+            match upper(option).as_str() {
                 "K" | "RADIUS" | "YIELD_SCORE_AS" => {}
-                option => vector.set_option(option, params.resolve(pair[1])?)?,
+                option => vector.set_option(option, params.resolve(value)?)?,
             }
         }
         let mut selection =

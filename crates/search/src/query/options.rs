@@ -133,8 +133,8 @@ impl<'a> Options<'a> {
                 "Parameters must be specified in PARAM VALUE pairs"
             ));
         }
-        for pair in words.chunks_exact(2) {
-            self.context.params.add(pair[0], pair[1])?;
+        for &[name, value] in words.as_chunks().0 {
+            self.context.params.add(name, value)?;
         }
         Ok(())
     }

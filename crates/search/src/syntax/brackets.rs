@@ -166,9 +166,9 @@ impl<'a> Parser<'a> {
         };
         let place = self.add_vector(&name, vector, Reach::Nearest(count))?;
         self.vectors[place].name = Some([b"__", &*field, b"_score"].concat());
-        for pair in options.chunks_exact(2) {
-            let value = self.value(pair[1])?;
-            self.vectors[place].set_option(&upper(pair[0]), &value)?;
+        for &[option, value] in options.as_chunks().0 {
+            let value = self.value(value)?;
+            self.vectors[place].set_option(&upper(option), &value)?;
         }
         if self.arrow("{") {
             self.attributes(Some(Node::Near(place)))?;

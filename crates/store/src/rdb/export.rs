@@ -291,7 +291,7 @@ impl Envelope {
             "{} {} {}",
             tally.keys, tally.dropped_expiries, tally.unheard
         );
-        if let Some(Ok(encoded)) = self.strictest.as_ref().map(postcard::to_stdvec) {
+        if let Some(Ok(encoded)) = self.strictest.as_ref().map(postcard::to_vec) {
             put_note(REQUIREMENT, encoded, &mut out);
         }
         if self.has_ambiguous_streams {

@@ -50,9 +50,9 @@ mod tests {
     #[test]
     fn bytes_are_encoded_like_sequences_of_numbers() {
         let plain = (vec![200u8; 300], vec![vec![], vec![0u8, 128, 255]]);
-        let encoded = postcard::to_stdvec(&plain).unwrap();
+        let encoded = postcard::to_vec(&plain).unwrap();
         let whole = InOnePiece(plain.0, plain.1);
-        assert_eq!(postcard::to_stdvec(&whole).unwrap(), encoded);
+        assert_eq!(postcard::to_vec(&whole).unwrap(), encoded);
         assert_eq!(postcard::from_bytes(&encoded), Ok(whole));
     }
 }

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 /// A set of databases, as a bitmap without empty words at its end.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Databases(SmallVec<[u64; 1]>);
+pub struct Databases(SmallVec<u64, 1>);
 
 impl Databases {
     /// Returns the first `count` databases.
@@ -58,11 +58,7 @@ impl Databases {
         let (words, rest) = rest
             .split_at_checked(length * 8)
             .filter(|_| length <= 1024)?;
-        let words = words.chunks_exact(8).map(|word| {
-            let mut bytes = [0; 8];
-            bytes.copy_from_slice(word);
-            u64::from_le_bytes(bytes)
-        });
+        let words = words.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let mut databases = Databases(words.collect());
         databases.trim();
         Some((databases, rest))

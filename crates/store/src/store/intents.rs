@@ -207,7 +207,7 @@ impl Intent {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("plain data can be encoded")
+        postcard::to_vec(self).expect("plain data can be encoded")
     }
 
     /// If an effect is about an intent, returns the id of its owner, and its new state unless it has ended.

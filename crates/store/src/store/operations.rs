@@ -41,13 +41,13 @@ struct Operation {
     number: u64,
     database: DatabaseId,
     version: Version,
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     reply: Reply,
 }
 
 enum Reply {
     Missing,
-    Small(SmallVec<[u8; INLINE_REPLY_BYTES]>),
+    Small(SmallVec<u8, INLINE_REPLY_BYTES>),
     Large(Box<LargeReply>),
 }
 
@@ -183,11 +183,11 @@ impl Operations {
             number: id.number,
             database,
             version,
-            key: SmallVec::from_slice(key),
+            key: SmallVec::from(key),
             reply: match reply.filter(|it| !it.is_empty()) {
                 None => Reply::Missing,
                 Some(reply) if reply.len() <= SMALL_REPLY_BYTES => {
-                    Reply::Small(SmallVec::from_slice(&reply))
+                    Reply::Small(SmallVec::from(&*reply))
                 }
                 Some(reply) => Reply::Large(Box::new(large.add(id, settled, reply.into_owned()))),
             },

@@ -33,7 +33,7 @@ const PASSES: usize = 3;
 /// Average memory of a database's keys above which many strings lie outside their entries, or beyond [`ENTRY_LINES`].
 const LONG_KEY_BYTES: usize = 200;
 
-type Targets = SmallVec<[Target; PREFETCH_KEYS]>;
+type Targets = SmallVec<Target, PREFETCH_KEYS>;
 
 thread_local!(static POSTPONED: RefCell<Targets> = RefCell::default());
 
@@ -172,7 +172,7 @@ impl Partition {
     pub fn prefetch_locked<'p, 'k>(
         keys: impl Iterator<Item = (&'p Partition, DatabaseId, &'k [u8])>,
     ) {
-        let hashes: SmallVec<[_; PREFETCH_KEYS]> = keys
+        let hashes: SmallVec<_, PREFETCH_KEYS> = keys
             .filter_map(|(it, database, key)| Some((it.keyspace(database)?.table(), it.hash(key))))
             .collect();
         let (mut buckets, mut entries) = (Burst::default(), Burst::default());
@@ -309,7 +309,7 @@ fn elements(same: &[Target]) -> impl Iterator<Item = u64> {
 
 /// Addresses to prefetch with nothing in between. They need not be valid any more by then.
 #[derive(Default)]
-pub(super) struct Burst(SmallVec<[*const u8; (PACKED_LINES + 1) * PREFETCH_KEYS]>);
+pub(super) struct Burst(SmallVec<*const u8, { (PACKED_LINES + 1) * PREFETCH_KEYS }>);
 
 impl Burst {
     #[inline]

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::Value;
 
-type Values<'a> = SmallVec<[Option<Value<'a>>; 4]>;
+type Values<'a> = SmallVec<Option<Value<'a>>, 4>;
 
 /// Returns the first value of each name, at the name's number.
 pub(super) fn read<'a>(json: &'a [u8], names: &BTreeMap<&[u8], usize>) -> Values<'a> {
-    let mut values = smallvec![None; names.len()];
+    let mut values = smallvec::from_elem(None, names.len());
     // An error leaves the remaining fields missing. As in Redis, what follows the last field does not matter.
     let _ = serde_json::Deserializer::from_slice(json).deserialize_map(Object {
         names,

@@ -75,7 +75,7 @@ impl Filter<'_> {
 
     fn evaluate(&self, attributes: &[u8]) -> Option<bool> {
         let fields = fields::read(attributes, &self.fields);
-        let mut stack = SmallVec::<[Cow<'_, Value<'_>>; 8]>::new();
+        let mut stack = SmallVec::<Cow<'_, Value<'_>>, 8>::new();
         for step in &self.steps {
             let value = match step {
                 Step::Literal(value) => Cow::Borrowed(value),

@@ -37,7 +37,7 @@ impl Baseline {
                 .map(|it| (it.is_complete() && !is_partial).then_some(it.position))
                 .collect(),
         };
-        let bytes = postcard::to_stdvec(&baseline).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&baseline).map_err(io::Error::other)?;
         durable::replace(&engine.log().directory().join(FILE), &bytes, Readers::Usual).map(drop)
     }
 

@@ -193,7 +193,7 @@ impl Regions {
         (self.acknowledged, self.findings) = Default::default();
         self.sides[PRIMARY].take_role(Role::Primary);
         let [applied, origin] =
-            [applied, origin].map(|it| postcard::to_stdvec(&it).expect("plain data"));
+            [applied, origin].map(|it| postcard::to_vec(&it).expect("plain data"));
         let region = &mut self.sides[STANDBY].region;
         region.generation += 1;
         if is_planned {

@@ -105,7 +105,7 @@ fn add_metadata(
             ),
         }
     }
-    let bytes = postcard::to_stdvec(&histories).expect("all lengths are known");
+    let bytes = postcard::to_vec(&histories).expect("all lengths are known");
     draft.manifest.metadata = files::write(draft.files.path.join(METADATA), &bytes)?;
     Ok(())
 }

@@ -116,7 +116,7 @@ impl Metadata {
         Ok(Some(metadata))
     }
 
-    fn add(&mut self, item: Item, value: &[u8]) -> postcard::Result<()> {
+    fn add(&mut self, item: Item, value: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
         match item {
             Item::User(_) => self.users.extend([value, b"\n"].concat()),
             Item::Library(_) => self.libraries.push(value.to_vec()),

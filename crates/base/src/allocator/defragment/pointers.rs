@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::{mem, ptr};
 
-use smallvec::{Array, SmallVec};
+use smallvec::SmallVec;
 
 use super::{Defragment, Defragmenter, Progress};
 
@@ -58,7 +58,7 @@ impl<T: Defragment> Defragment for Vec<T> {
     }
 }
 
-impl<A: Array<Item: Defragment>> Defragment for SmallVec<A> {
+impl<T: Defragment, const INLINE: usize> Defragment for SmallVec<T, INLINE> {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
         if !self.spilled() {
             return self.as_mut_slice().defragment(defragmenter);

@@ -8,7 +8,6 @@ use std::io;
 use std::os::fd::AsRawFd;
 
 use io_uring::{IoUring, opcode, squeue, types};
-use smallvec::smallvec;
 
 use crate::system::transfer::{Each, RECEIVING, SENDING, TRANSFERS_MAX, Transfer};
 
@@ -37,7 +36,7 @@ pub(super) fn transfer(transfers: &mut [Transfer<'_>]) -> Option<Each<usize>> {
             pushed.expect("the queue was empty, and has room for all");
         }
         drop(queue);
-        let mut moved = smallvec![0; transfers.len()];
+        let mut moved = smallvec::from_elem(0, transfers.len());
         if let Err(error) = complete(ring, &mut moved) {
             *own = None;
             tracing::warn!(%error, "a worker thread continues without io_uring");

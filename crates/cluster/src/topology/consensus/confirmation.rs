@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use openraft::ReadPolicy;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::proposals::{ATTEMPT, Core, PAUSE};
@@ -44,7 +45,8 @@ impl Core {
 
     /// Answers [`TopologyRequest::Confirm`].
     pub(super) async fn confirm_here(&self) -> TopologyAnswer {
-        match timeout(self.election_max, self.raft.ensure_linearizable()).await {
+        let confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        match timeout(self.election_max, confirmed).await {
             Ok(Ok(_)) => TopologyAnswer::Reported(self.published.current().epoch),
             _ => TopologyAnswer::NotLeader(self.leader()),
         }

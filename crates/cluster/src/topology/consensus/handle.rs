@@ -8,14 +8,16 @@ use std::time::Duration;
 use crate::aside::try_aside;
 use crate::lock::Mutex;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
-use openraft::error::Fatal;
+use futures_util::stream;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
 use openraft::{EmptyNode, SnapshotPolicy};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::inbound;
 use super::log::LogStore;
-use super::machine::{Machine, Published};
+use super::machine::{Machine, Published, Raft};
 use super::network::Network;
 use super::patience::Patience;
 use super::proposals::{Core, ProposeError, Status, ToLeader};
@@ -23,7 +25,7 @@ use super::salvage::Salvage;
 use super::snapshots::Snapshots;
 use super::standing::{self, Life};
 use super::steward::Steward;
-use super::types::{Fetch, Raft, RaftTransport};
+use super::types::{Fetch, RaftTransport};
 use super::writer::WriterThread;
 use crate::lasting::lasting;
 use crate::topology::join::Joined;
@@ -215,7 +217,7 @@ impl TopologyHandle {
                 .initialize(std::collections::BTreeMap::from(voters));
             founded.await.map_err(|error| consensus(&error))?;
         } else {
-            let elected = handle.core.raft.trigger().elect().await;
+            let elected = handle.core.raft.trigger().elect(false).await;
             elected.map_err(|error| consensus(&error))?;
         }
         // An interrupted start may have founded the cluster already.
@@ -247,7 +249,7 @@ impl TopologyHandle {
         let alone = handle.status().voters == [node];
         if alone {
             // No other node can lead, so there is no need to wait for an election timeout.
-            let elected = handle.core.raft.trigger().elect().await;
+            let elected = handle.core.raft.trigger().elect(false).await;
             elected.map_err(|error| StartError::Consensus(error.to_string()))?;
         }
         Ok(handle)
@@ -400,7 +402,10 @@ impl TopologyHandle {
                 let reporter = Arc::new(ToLeader(Arc::clone(&core)));
                 let topology = core.published.current();
                 let participant = Participant::new(core.node, plane, reporter, topology);
-                let (topologies, leaders) = (core.published.watch(), core.raft.server_metrics());
+                let topologies = core.published.watch();
+                let leaders = stream::unfold(core.raft.server_metrics(), |mut metrics| async {
+                    metrics.changed().await.ok().map(|()| ((), metrics))
+                });
                 let mut orders = orders.lock().await;
                 participant.run(topologies, leaders, &mut orders).await;
             }
@@ -435,18 +440,16 @@ impl TopologyHandle {
     /// stays in force, and this node learns of no newer one.
     pub async fn failure(&self) -> String {
         let mut metrics = self.core.raft.metrics();
-        let failed = metrics.wait_for(|metrics| metrics.running_state.is_err());
-        let reason = match failed.await {
-            Ok(metrics) => match &metrics.running_state {
-                Err(Fatal::Stopped) => None,
-                Err(error) => Some(error.to_string()),
-                Ok(()) => Some(String::new()),
-            },
-            Err(_) => Some("its task has ended".to_owned()),
-        };
-        match reason {
-            Some(reason) => reason,
-            None => std::future::pending().await,
+        loop {
+            let state = metrics.borrow_and_update().running_state.clone();
+            match state {
+                Err(Fatal::Stopped) => return std::future::pending().await,
+                Err(error) => return error.to_string(),
+                Ok(()) if metrics.changed().await.is_err() => {
+                    return "its task has ended".to_owned();
+                }
+                Ok(()) => {}
+            }
         }
     }
 
@@ -482,6 +485,8 @@ fn config(timing: Timing) -> Result<openraft::Config, StartError> {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEEP,
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
+        // A learner may join again without its files.
+        allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };
     (config.validate()).map_err(|error| StartError::Consensus(error.to_string()))

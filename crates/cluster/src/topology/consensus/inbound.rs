@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coterie_protocol::{Epoch, NodeId};
+use openraft::async_runtime::WatchReceiver;
 
 use super::proposals::{Core, ProposeError};
 use super::types::{Report, TopologyAnswer, TopologyRequest};
@@ -125,7 +126,7 @@ fn admission(core: &Core, topology: &Topology, request: &JoinRequest) -> Result<
     let group = core
         .raft
         .server_metrics()
-        .borrow()
+        .borrow_watched()
         .membership_config
         .clone();
     let voted = group.voter_ids().any(|voter| voter == node);

@@ -15,15 +15,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::lock::Mutex;
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{LogIdOptionExt, OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use super::files;
+use super::network::BATCH_BYTES;
 use super::patience::Patience;
-use super::types::{LogId, RaftEntry, StorageError, TypeConfig, Vote};
-use super::writer::{Done, Job, Writer, WriterThread};
+use super::types::{LogId, RaftEntry, TypeConfig, Vote};
+use super::writer::{Job, Writer, WriterThread};
 use crate::transport::endpoint::encode;
 
 pub(super) const NAME: &str = "log";
@@ -241,26 +242,21 @@ impl LogStore {
         state.vote.is_none() && state.entries.is_empty() && state.purged.is_none()
     }
 
-    /// Applies records and queues them to be written: appended to the file, or with `anew` by rewriting the whole file.
-    async fn write(&self, records: Vec<Record>, anew: bool, done: Done) -> io::Result<()> {
+    /// Applies records and waits until they are on the disk: appended to the file, or with `anew` in a rewritten one.
+    async fn save(&self, records: Vec<Record>, anew: bool) -> io::Result<()> {
         let frame = (!anew).then(|| frame(&records));
         let number = self.state.lock().change(records);
-        let job = Job {
-            number,
-            frame,
-            done,
-        };
-        let sent = self.writer.send(job).await;
-        sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    /// Applies a record and waits until it is on the disk.
-    async fn save(&self, record: Record, anew: bool) -> io::Result<()> {
-        let (sender, receiver) = oneshot::channel();
-        // Sending fails only if this function was cancelled, and then nobody needs the result.
-        let done = Box::new(move |result| drop(sender.send(result)));
-        self.write(vec![record], anew, done).await?;
-        (receiver.await).unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
+        let (done, result) = oneshot::channel();
+        let sent = self
+            .writer
+            .send(Job {
+                number,
+                frame,
+                done,
+            })
+            .await;
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        result.await.map_err(|_| io::ErrorKind::BrokenPipe)?
     }
 }
 
@@ -268,7 +264,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + std::fmt::Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<RaftEntry>, StorageError> {
+    ) -> io::Result<Vec<RaftEntry>> {
         let state = self.state.lock();
         Ok(state
             .entries
@@ -276,12 +272,33 @@ impl RaftLogReader<TypeConfig> for LogStore {
             .map(|(_, entry)| entry.clone())
             .collect())
     }
+
+    /// Returns the entries of one call: as many as fit into [`BATCH_BYTES`], or a larger one alone.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> io::Result<Vec<RaftEntry>> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for (_, entry) in self.state.lock().entries.range(start..end) {
+            bytes += postcard::serialized_size(entry).map_err(io::Error::other)?;
+            if bytes > BATCH_BYTES && !batch.is_empty() {
+                break;
+            }
+            batch.push(entry.clone());
+        }
+        Ok(batch)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.state.lock().vote)
+    }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let state = self.state.lock();
         let last = state.entries.values().next_back().map(|entry| entry.log_id);
         Ok(LogState {
@@ -294,60 +311,53 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let saved = self.save(Record::Vote(*vote), false).await;
-        saved.map_err(|error| StorageIOError::write_vote(&error).into())
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.save(vec![Record::Vote(*vote)], false).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.state.lock().vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         // Synced as well: a node that has told others of an epoch must not fall back behind it after a restart.
-        let saved = self.save(Record::Committed(committed), false).await;
-        saved.map_err(|error| StorageIOError::write_logs(&error).into())
+        self.save(vec![Record::Committed(committed)], false).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.state.lock().committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        // A leader replicates entries once this returns. `salvage.rs` relies on it having them on its disk by then.
         let records = entries.into_iter().map(Record::Entry).collect();
-        let done = Box::new(move |result| callback.log_io_completed(result));
-        let sent = self.write(records, false, done).await;
-        sent.map_err(|error| StorageIOError::write_logs(&error).into())
+        self.save(records, false).await?;
+        callback.io_completed(Ok(()));
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let saved = self.save(Record::Truncate(log_id.index), false).await;
-        saved.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.save(vec![Record::Truncate(last.next_index())], false)
+            .await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let saved = self.save(Record::Purged(log_id), true).await;
-        saved.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.save(vec![Record::Purged(log_id)], true).await
     }
 }
 
 #[cfg(test)]
 mod tests {
     use coterie_protocol::NodeId;
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
+    use openraft::vote::RaftLeaderId;
 
+    use super::super::types::LeaderId;
     use super::*;
+    use crate::topology::{Amendment, Change, Entries, Topic};
 
     fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(1, NodeId::default()), index)
+        LogId::new(LeaderId::new(1, NodeId::default()), index)
     }
 
     fn entry(index: u64) -> Record {
@@ -428,6 +438,30 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn entries_are_replicated_in_batches_and_a_larger_one_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut log, _) = LogStore::open(directory.path(), Arc::default()).unwrap();
+        let entries = (0..).zip([1, 1, 1, 3, 1]).map(|(index, thirds)| {
+            let value = vec![0; BATCH_BYTES / 3 * thirds];
+            let entries = Entries::from([((Topic::Library, Vec::new()), value)]);
+            let change = Change::Amend(Amendment {
+                id: 1,
+                base: 0,
+                entries,
+            });
+            Record::Entry(RaftEntry {
+                log_id: id(index),
+                payload: EntryPayload::Normal(change),
+            })
+        });
+        log.save(entries.collect(), false).await.unwrap();
+        for (start, count) in [(0, 2), (2, 1), (3, 1), (4, 1)] {
+            let batch = log.limited_get_log_entries(start, 5).await.unwrap();
+            assert_eq!((batch[0].log_id, batch.len()), (id(start), count));
+        }
+    }
+
     /// Simulates a full disk, or a process without free file descriptors: neither appending nor creating a file works
     /// for a while.
     #[tokio::test]
@@ -455,7 +489,7 @@ mod tests {
         let (first, rest) = all.split_first().unwrap();
         let saving = tokio::spawn({
             let (log, first) = (log.clone(), first.clone());
-            async move { log.save(first, false).await }
+            async move { log.save(vec![first], false).await }
         });
         while !patience.is_stuck() {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
@@ -465,7 +499,7 @@ mod tests {
         saving.await.unwrap().unwrap();
         assert!(!patience.is_stuck());
         for record in rest {
-            log.save(record.clone(), false).await.unwrap();
+            log.save(vec![record.clone()], false).await.unwrap();
         }
         drop(log);
         thread.join().unwrap();
@@ -481,7 +515,7 @@ mod tests {
         assert!(log.is_empty());
         for record in frames().into_iter().flatten() {
             let anew = matches!(record, Record::Purged(_));
-            log.save(record, anew).await.unwrap();
+            log.save(vec![record], anew).await.unwrap();
         }
         drop(log);
         thread.join().unwrap();
@@ -495,7 +529,7 @@ mod tests {
             let entries = (2..4 + turn).collect::<Vec<_>>();
             assert_eq!(seen(&log.state.lock()).3, entries);
             assert_eq!(seen(&log.state.lock()).0, expected.vote);
-            log.save(entry(4 + turn), false).await.unwrap();
+            log.save(vec![entry(4 + turn)], false).await.unwrap();
             drop(log);
             thread.join().unwrap();
         }

@@ -4,15 +4,18 @@ use std::io;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
 use super::snapshots::{Image, Snapshots};
 use super::types::{
-    LogId, RaftEntry, Response, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
+    LogId, RaftEntry, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::topology::Topology;
+
+pub(super) type Raft = openraft::Raft<TypeConfig, Machine>;
 
 /// Newest topology that this node knows, shared with all of its parts.
 pub(super) struct Published {
@@ -85,12 +88,10 @@ impl Machine {
     }
 
     fn image(&self) -> Image {
-        let id = self.applied.map_or(0, |applied| applied.index);
         Image {
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
-                snapshot_id: id.to_string(),
             },
             topology: self.topology.clone(),
         }
@@ -102,7 +103,9 @@ impl Machine {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
                 if let [voters] = &membership.get_joint_config()[..]
-                    && self.membership.membership().get_joint_config().len() > 1
+                    && self.membership.log_id().is_some()
+                    && self.membership.membership().get_joint_config()
+                        != membership.get_joint_config()
                 {
                     tracing::info!("{} nodes vote on the topology", voters.len());
                 }
@@ -124,35 +127,35 @@ pub(super) struct Builder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let saved = self.snapshots.save(self.image.clone()).await;
-        Ok((&*saved.map_err(unwritten)?).into())
-    }
-}
+    type SnapshotData = Topology;
 
-fn unwritten(error: io::Error) -> StorageError {
-    StorageIOError::write_snapshot(None, &error).into()
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let saved = self.snapshots.save(self.image.clone()).await?;
+        Ok((&*saved).into())
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = Topology;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = RaftEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut responses = Vec::new();
-        for entry in entries {
-            responses.push(self.apply_entry(entry));
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let response = self.apply_entry(entry);
             // Published after each entry, so that watchers can see every epoch.
             self.published.publish(&self.topology);
+            if let Some(responder) = responder {
+                responder.send(response);
+            }
         }
-        Ok(responses)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -162,28 +165,21 @@ impl RaftStateMachine<TypeConfig> for Machine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Topology>, StorageError> {
-        Ok(Box::new(Topology::empty()))
-    }
-
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: Box<Topology>,
-    ) -> Result<(), StorageError> {
-        let image = Image {
-            meta: meta.clone(),
-            topology: *snapshot,
-        };
-        let saved = self.snapshots.save(image).await;
-        self.restore(&*saved.map_err(unwritten)?);
+        topology: Topology,
+    ) -> io::Result<()> {
+        let meta = meta.clone();
+        let saved = self.snapshots.save(Image { meta, topology }).await?;
+        self.restore(&saved);
         if let [voters] = &self.membership.membership().get_joint_config()[..] {
             tracing::info!("{} nodes vote on the topology", voters.len());
         }
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.snapshots.latest().map(|image| (&*image).into()))
     }
 }

@@ -5,31 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
-use openraft::error::{
-    Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError,
-    Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::task::JoinHandle;
 
-use super::types::{
-    Channel, LogId, Raft, RaftRequest, RaftTransport, Snapshot, TransportError, TypeConfig, Vote,
-};
+use super::machine::Raft;
+use super::types::{AppendAnswer, Channel, RaftRequest, RaftTransport, Snapshot, TypeConfig, Vote};
+use crate::topology::Topology;
 use crate::transport::endpoint::encode;
 
 /// Pause before a node that was not reached is called again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Size above which entries are sent in several calls, since the library gives each only the time of a heartbeat.
-const BATCH_BYTES: usize = 128 << 10;
+/// Size above which entries are sent in several calls, since each has only the time of a heartbeat.
+pub(super) const BATCH_BYTES: usize = 128 << 10;
 
-type CallError = RPCError<NodeId, EmptyNode, RaftError<NodeId>>;
+type CallError = RPCError<TypeConfig>;
 
 /// Creates a [`RaftPeer`] for each node.
 pub(super) struct Network {
@@ -43,7 +39,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         RaftPeer {
             target,
             transport: Arc::clone(&self.transport),
-            large: None,
         }
     }
 }
@@ -52,103 +47,65 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(super) struct RaftPeer {
     target: NodeId,
     transport: Arc<dyn RaftTransport>,
-    large: Option<LargeCall>,
 }
-
-/// The call with an entry that is larger than a batch, until its answer is taken.
-struct LargeCall {
-    /// The vote and the entry that were sent.
-    sent: (Vote, LogId),
-    answer: JoinHandle<Result<Vec<u8>, TransportError>>,
-}
-
-/// Error that the other node returned.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Failed(String);
 
 impl RaftPeer {
     async fn call<T: DeserializeOwned>(
         &self,
-        request: &RaftRequest,
+        request: Vec<u8>,
         time: Duration,
-    ) -> Result<T, RPCError<NodeId, EmptyNode, RaftError<NodeId>>> {
-        let call = self
-            .transport
-            .call(self.target, Channel::Raft, encode(request));
-        let answer = match tokio::time::timeout(time, call).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(Unreachable::new(&error).into()),
-            Err(_) => {
-                let error = TransportError {
-                    to: self.target,
-                    reason: "no answer in time".to_owned(),
-                };
-                return Err(Unreachable::new(&error).into());
-            }
-        };
-        decode(&answer)
-    }
-
-    /// Sends one large entry. The call outlives the library's timeout, and the next attempt waits for the same call:
-    /// one that began anew each time would never end on a slow link.
-    async fn append_large(
-        &mut self,
-        sent: (Vote, LogId),
-        rpc: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
-        self.large.take_if(|call| call.sent != sent);
-        let call = self.large.get_or_insert_with(|| {
-            let (transport, to) = (Arc::clone(&self.transport), self.target);
-            let body = encode(&RaftRequest::Append(rpc));
-            let answer = tokio::spawn(async move { transport.call(to, Channel::Raft, body).await });
-            LargeCall { sent, answer }
-        });
-        let answer = (&mut call.answer).await;
-        self.large = None;
-        match answer {
-            Ok(Ok(answer)) => decode(&answer),
-            Ok(Err(error)) => Err(Unreachable::new(&error).into()),
-            Err(error) => Err(Unreachable::new(&error).into()),
+    ) -> Result<T, CallError> {
+        let call = self.transport.call(self.target, Channel::Raft, request);
+        let answer = (tokio::time::timeout(time, call).await)
+            .map_err(|_| Unreachable::from_string("no answer in time"))?
+            .map_err(|error| Unreachable::new(&error))?;
+        match postcard::from_bytes::<Result<T, String>>(&answer) {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(reason)) => Err(Unreachable::from_string(reason).into()),
+            Err(error) => Err(NetworkError::new(&error).into()),
         }
     }
 }
 
-#[expect(clippy::result_large_err, reason = "the library defines the error")]
-fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, CallError> {
-    match postcard::from_bytes::<Result<T, String>>(answer) {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(reason)) => Err(Unreachable::new(&Failed(reason)).into()),
-        Err(error) => Err(NetworkError::new(&error).into()),
-    }
-}
+impl RaftNetworkV2<TypeConfig> for RaftPeer {
+    type SnapshotData = Topology;
 
-impl RaftNetwork<TypeConfig> for RaftPeer {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
-        let sizes = rpc.entries.iter().scan(0, |sum, entry| {
-            *sum += encode(entry).len();
-            Some(*sum)
-        });
-        let fitting = sizes.take_while(|sum| *sum <= BATCH_BYTES).count();
-        match &rpc.entries[..] {
-            all if all.len() == fitting => {
-                (self.call(&RaftRequest::Append(rpc), option.hard_ttl())).await
+    ) -> Result<AppendResult<TypeConfig>, CallError> {
+        let previous = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
+        let request = encode(&RaftRequest::Append(rpc));
+        // A large entry takes as long as the link needs: attempts with a time limit would never end on a slow one.
+        let time = match request.len() > BATCH_BYTES {
+            true => Duration::MAX,
+            false => option.hard_ttl(),
+        };
+        Ok(match self.call(request, time).await? {
+            AppendAnswer::Success => Ok(last),
+            AppendAnswer::PartialSuccess(accepted) => Ok(accepted.max(previous).min(last)),
+            AppendAnswer::Conflict => {
+                let log_id = previous.ok_or_else(|| {
+                    NetworkError::from_string("a conflict before the first entry")
+                })?;
+                Err(AppendError::Conflict { log_id, hint: None })
             }
-            [large] => self.append_large((rpc.vote, large.log_id), rpc).await,
-            _ => Err(PayloadTooLarge::new_entries_hint(fitting.max(1) as u64).into()),
-        }
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<NodeId>,
+        rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, CallError> {
-        self.call(&RaftRequest::Vote(rpc), option.hard_ttl()).await
+    ) -> Result<VoteResponse<TypeConfig>, CallError> {
+        let request = RaftRequest::Vote {
+            vote: rpc.vote,
+            last_log_id: rpc.last_log_id,
+        };
+        self.call(encode(&request), option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -157,31 +114,37 @@ impl RaftNetwork<TypeConfig> for RaftPeer {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let request = RaftRequest::Snapshot {
             vote,
             meta: snapshot.meta,
-            topology: *snapshot.snapshot,
+            topology: snapshot.snapshot,
         };
         tokio::select! {
-            answer = self.call(&request, option.hard_ttl()) => answer.map_err(|error| match error {
-                RPCError::Network(error) => StreamingError::Network(error),
-                error => StreamingError::Unreachable(Unreachable::new(&error)),
-            }),
+            answer = self.call(encode(&request), option.hard_ttl()) => Ok(answer?),
             closed = cancel => Err(closed.into()),
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(PAUSE)))
     }
 }
 
 /// Answers a call of another node's [`RaftPeer`].
 pub(super) async fn answer(raft: &Raft, request: &[u8]) -> Vec<u8> {
     match postcard::from_bytes(request) {
-        Ok(RaftRequest::Append(request)) => reply(raft.append_entries(request).await),
-        Ok(RaftRequest::Vote(request)) => reply(raft.vote(request).await),
+        Ok(RaftRequest::Append(request)) => {
+            let appended = raft.append_entries(request).await;
+            reply(appended.map(|appended| match appended {
+                Ok(_) => AppendAnswer::Success,
+                Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+                Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote),
+            }))
+        }
+        Ok(RaftRequest::Vote { vote, last_log_id }) => {
+            reply(raft.vote(VoteRequest::new(vote, last_log_id)).await)
+        }
         Ok(RaftRequest::Snapshot {
             vote,
             meta,
@@ -189,11 +152,11 @@ pub(super) async fn answer(raft: &Raft, request: &[u8]) -> Vec<u8> {
         }) => {
             let snapshot = Snapshot {
                 meta,
-                snapshot: Box::new(topology),
+                snapshot: topology,
             };
             reply(raft.install_full_snapshot(vote, snapshot).await)
         }
-        Err(error) => reply::<(), _>(Err(error)),
+        Err(_) => reply::<(), _>(Err("the request is malformed")),
     }
 }
 
@@ -203,21 +166,15 @@ pub(super) fn reply<T: Serialize, E: ToString>(result: Result<T, E>) -> Vec<u8> 
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use openraft::EntryPayload;
+    use openraft::vote::RaftLeaderId;
 
-    use openraft::{CommittedLeaderId, EntryPayload};
-    use tokio::sync::Notify;
-
-    use super::super::types::RaftEntry;
+    use super::super::types::{LeaderId, LogId, RaftEntry, TransportError};
     use super::*;
     use crate::topology::{Amendment, BoxFuture, Change, Entries, Topic};
 
-    /// Answers only when it is told to.
-    #[derive(Default)]
-    struct Slow {
-        calls: AtomicUsize,
-        arrived: Notify,
-    }
+    /// Answers after an hour.
+    struct Slow;
 
     impl RaftTransport for Slow {
         fn call(
@@ -226,53 +183,37 @@ mod tests {
             _: Channel,
             _: Vec<u8>,
         ) -> BoxFuture<'_, Result<Vec<u8>, TransportError>> {
-            self.calls.fetch_add(1, Relaxed);
             Box::pin(async {
-                self.arrived.notified().await;
-                Ok(reply::<_, String>(Ok(
-                    AppendEntriesResponse::<NodeId>::Success,
-                )))
+                tokio::time::sleep(Duration::from_hours(1)).await;
+                Ok(reply::<_, String>(Ok(AppendAnswer::Success)))
             })
         }
     }
 
-    fn large_entries(count: u64) -> AppendEntriesRequest<TypeConfig> {
-        let entries = Entries::from([((Topic::Library, Vec::new()), vec![0; BATCH_BYTES])]);
-        let (id, base) = (1, 0);
-        let change = Change::Amend(Amendment { id, base, entries });
-        let entry = |index| RaftEntry {
-            log_id: LogId::new(CommittedLeaderId::new(1, NodeId::default()), index),
-            payload: EntryPayload::Normal(change.clone()),
-        };
-        AppendEntriesRequest {
-            vote: Vote::new_committed(1, NodeId::default()),
-            prev_log_id: None,
-            entries: (0..count).map(entry).collect(),
-            leader_commit: None,
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_entry_may_take_longer_than_a_heartbeat() {
+        let node = NodeId::default();
+        let log_id = LogId::new(LeaderId::new(1, node), 0);
+        let transport = Arc::new(Slow);
+        let mut peer = Network { transport }.new_client(node, &EmptyNode {}).await;
+        for (bytes, expected) in [
+            (BATCH_BYTES / 2, None),
+            (BATCH_BYTES, Some(Ok(Some(log_id)))),
+        ] {
+            let entries = Entries::from([((Topic::Library, Vec::new()), vec![0; bytes])]);
+            let payload = EntryPayload::Normal(Change::Amend(Amendment {
+                id: 1,
+                base: 0,
+                entries,
+            }));
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(1, node),
+                prev_log_id: None,
+                entries: vec![RaftEntry { log_id, payload }],
+                leader_commit: None,
+            };
+            let option = RPCOption::new(Duration::from_millis(250));
+            assert_eq!(peer.append_entries(request, option).await.ok(), expected);
         }
-    }
-
-    #[tokio::test]
-    async fn a_large_entry_is_sent_alone_and_once_however_long_it_takes() {
-        let slow = Arc::new(Slow::default());
-        let transport = slow.clone();
-        let mut peer = Network { transport }
-            .new_client(NodeId::default(), &EmptyNode {})
-            .await;
-        let time = Duration::from_millis(1);
-        let both = peer
-            .append_entries(large_entries(2), RPCOption::new(time))
-            .await;
-        assert!(matches!(both, Err(RPCError::PayloadTooLarge(_))));
-        for _ in 0..3 {
-            let attempt = peer.append_entries(large_entries(1), RPCOption::new(time));
-            assert!(tokio::time::timeout(time, attempt).await.is_err());
-        }
-        slow.arrived.notify_one();
-        let last = peer
-            .append_entries(large_entries(1), RPCOption::new(time))
-            .await;
-        assert!(last.unwrap().is_success());
-        assert_eq!(slow.calls.load(Relaxed), 1);
     }
 }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::{Epoch, NodeId};
-use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, ServerState};
 use tokio::sync::{Notify, mpsc};
 
 use super::handle::Liveness;
-use super::machine::Published;
+use super::machine::{Published, Raft};
 use super::patience::Patience;
-use super::types::{Channel, Fetch, Raft, RaftTransport, Report, TopologyAnswer, TopologyRequest};
+use super::types::{Channel, Fetch, RaftTransport, Report, TopologyAnswer, TopologyRequest};
 use crate::topology::moves::mover::Mover;
 use crate::topology::moves::participant::Reporter;
 use crate::topology::plane::BoxFuture;
@@ -74,24 +75,23 @@ pub(super) struct Core {
 
 impl Core {
     pub(super) fn is_leader(&self) -> bool {
-        self.raft.server_metrics().borrow().state == ServerState::Leader
+        self.raft.server_metrics().borrow_watched().state == ServerState::Leader
     }
 
     pub(super) fn leader(&self) -> Option<NodeId> {
-        self.raft.server_metrics().borrow().current_leader
+        self.raft.server_metrics().borrow_watched().current_leader
     }
 
     pub(super) fn status(&self) -> Status {
-        let metrics = self.raft.metrics().borrow().clone();
+        let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let has_quorum = match metrics.current_leader {
             // A node that can't write to its disk can't agree to changes.
             _ if self.patience.is_stuck() || metrics.running_state.is_err() => false,
             Some(leader) if leader == self.node => {
-                let longest = self.election_max.as_millis() as u64;
-                let heard = metrics.millis_since_quorum_ack;
-                voters == [self.node] || heard.is_some_and(|millis| millis < longest)
+                let heard = metrics.last_quorum_acked;
+                voters == [self.node] || heard.is_some_and(|at| at.elapsed() < self.election_max)
             }
             Some(leader) => (self.live)(leader),
             None => false,
@@ -101,7 +101,7 @@ impl Core {
             term: metrics.current_term,
             voters,
             changing: membership.get_joint_config().len() > 1,
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             last_index: metrics.last_log_index.unwrap_or(0),
             applied_index: metrics.last_applied.map_or(0, |id| id.index),
             has_quorum,
@@ -151,7 +151,7 @@ impl Core {
     /// Returns the node to ask: this node if it leads; otherwise the known leader in every other turn, if it is alive,
     /// and else one live voter after the other.
     pub(super) fn whom_to_ask(&self, turn: usize) -> Option<NodeId> {
-        let metrics = self.raft.server_metrics().borrow().clone();
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
         let known = metrics.current_leader;
         if known == Some(self.node)
             || turn.is_multiple_of(2) && known.is_some_and(|node| (self.live)(node))
@@ -203,15 +203,20 @@ impl Core {
 
     /// Proposes a change on this node, which only succeeds on the leader.
     pub(super) async fn propose_here(&self, change: &Change, within: Duration) -> TopologyAnswer {
-        use openraft::error::{ClientWriteError, RaftError};
+        use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
+        let no_quorum =
+            || TopologyAnswer::Unavailable("the leader can't reach a quorum".to_owned());
         let write = self.raft.client_write(change.clone());
         match tokio::time::timeout(within, write).await {
             Ok(Ok(written)) => TopologyAnswer::Proposed(written.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                TopologyAnswer::NotLeader(to.leader_id)
+                match to.reason {
+                    ForwardReason::LeaseExpired => no_quorum(),
+                    _ => TopologyAnswer::NotLeader(to.leader_id),
+                }
             }
             Ok(Err(error)) => TopologyAnswer::Unavailable(error.to_string()),
-            Err(_) => TopologyAnswer::Unavailable("the leader can't reach a quorum".to_owned()),
+            Err(_) => no_quorum(),
         }
     }
 
@@ -229,8 +234,9 @@ impl Core {
     ) -> TopologyAnswer {
         let call = self.transport.call(to, Channel::Topology, encode(request));
         match tokio::time::timeout(within, call).await {
-            Ok(Ok(answer)) => postcard::from_bytes(&answer)
-                .unwrap_or_else(|error| TopologyAnswer::Unavailable(error.to_string())),
+            Ok(Ok(answer)) => postcard::from_bytes(&answer).unwrap_or_else(|_| {
+                TopologyAnswer::Unavailable(format!("the answer of node {to} is malformed"))
+            }),
             Ok(Err(error)) => TopologyAnswer::Unavailable(error.to_string()),
             Err(_) => TopologyAnswer::Unavailable(format!("node {to} does not answer")),
         }

@@ -9,12 +9,13 @@ use std::path::Path;
 use std::{fs, io};
 
 use coterie_protocol::NodeId;
-use openraft::{CommittedLeaderId, EmptyNode, EntryPayload, Membership};
+use openraft::vote::RaftLeaderId;
+use openraft::{EmptyNode, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
 use super::log::{self, Soundness, State};
 use super::snapshots::{self, Image};
-use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
+use super::types::{LeaderId, LogId, SnapshotMeta, StoredMembership, Vote};
 use super::voters::choose_voters;
 use super::{files, standing};
 use crate::topology::Topology;
@@ -68,11 +69,13 @@ impl Salvage {
         let members: BTreeSet<NodeId> = topology.members.keys().copied().collect();
         let nobody = NodeId::default();
         let voters = choose_voters(topology, &members, nobody, |_| true, |_| true);
-        let first = Some(LogId::new(CommittedLeaderId::new(1, nobody), 1));
+        let first = Some(LogId::new(LeaderId::new(1, nobody), 1));
         let meta = SnapshotMeta {
             last_log_id: first,
-            last_membership: StoredMembership::new(first, Membership::new(vec![voters], members)),
-            snapshot_id: topology.cluster.to_string(),
+            last_membership: StoredMembership::new(
+                first,
+                Membership::new_with_defaults(vec![voters], members),
+            ),
         };
         let mut log = State::default();
         (log.vote, log.committed, log.purged) = (Some(Vote::new(2, own)), first, first);
@@ -228,9 +231,11 @@ mod tests {
     /// Returns the files of one of five voters, whose log ends with an entry of this term and index.
     fn files((term, index): (u64, u64), voted: u64, of_log: Soundness) -> Salvage {
         let mut log = State::default();
-        let log_id = LogId::new(CommittedLeaderId::new(term, node(1)), index);
-        let payload =
-            EntryPayload::Membership(Membership::new(vec![(0..5).map(node).collect()], None));
+        let log_id = LogId::new(LeaderId::new(term, node(1)), index);
+        let payload = EntryPayload::Membership(Membership::new_with_defaults(
+            vec![(0..5).map(node).collect()],
+            [],
+        ));
         log.entries.insert(index, RaftEntry { log_id, payload });
         log.vote = Some(Vote::new_committed(voted, node(0)));
         Salvage {

@@ -29,7 +29,7 @@ impl From<&Image> for Snapshot {
     fn from(image: &Image) -> Snapshot {
         Snapshot {
             meta: image.meta.clone(),
-            snapshot: Box::new(image.topology.clone()),
+            snapshot: image.topology.clone(),
         }
     }
 }
@@ -93,18 +93,15 @@ impl Snapshots {
 #[cfg(test)]
 mod tests {
     use coterie_protocol::NodeId;
-    use openraft::{CommittedLeaderId, LogId};
+    use openraft::vote::RaftLeaderId;
 
+    use super::super::types::{LeaderId, LogId};
     use super::*;
 
     fn image(index: u64) -> Image {
         Image {
             meta: SnapshotMeta {
-                last_log_id: Some(LogId::new(
-                    CommittedLeaderId::new(1, NodeId::default()),
-                    index,
-                )),
-                snapshot_id: index.to_string(),
+                last_log_id: Some(LogId::new(LeaderId::new(1, NodeId::default()), index)),
                 ..SnapshotMeta::default()
             },
             topology: Topology::empty(),
@@ -124,13 +121,10 @@ mod tests {
         for saved in all.collect::<Vec<_>>() {
             saved.await.unwrap();
         }
-        let id = |snapshots: &Snapshots| snapshots.latest().unwrap().meta.snapshot_id.clone();
-        assert_eq!(id(&snapshots), "20");
-        assert_eq!(
-            snapshots.save(image(5)).await.unwrap().meta.snapshot_id,
-            "20"
-        );
-        assert_eq!(id(&open()), "20");
+        let newest = image(20).meta;
+        assert_eq!(snapshots.latest().unwrap().meta, newest);
+        assert_eq!(snapshots.save(image(5)).await.unwrap().meta, newest);
+        assert_eq!(open().latest().unwrap().meta, newest);
     }
 
     #[tokio::test]

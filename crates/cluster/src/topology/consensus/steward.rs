@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode, ServerState};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -84,7 +85,7 @@ impl Steward {
 
     fn group_change(&self) -> Option<ChangeMembers<NodeId, EmptyNode>> {
         let topology = self.core.published.current();
-        let metrics = self.core.raft.metrics().borrow().clone();
+        let metrics = self.core.raft.metrics().borrow_watched().clone();
         let stored = &metrics.membership_config;
         let membership = stored.membership();
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();

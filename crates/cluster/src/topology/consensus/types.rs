@@ -1,6 +1,9 @@
 //! Types for the consensus library, and the messages between nodes.
 
+use std::fmt;
+
 use coterie_protocol::{Epoch, NodeId, PartitionId};
+use openraft::alias;
 use serde::{Deserialize, Serialize};
 
 use crate::topology::plane::BoxFuture;
@@ -13,21 +16,26 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = NodeId,
         Node = openraft::EmptyNode,
-        SnapshotData = Topology,
 );
 
 /// Result of a change: the epoch after it, or the reason why it was refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Response(pub Result<Epoch, Refusal>);
 
-pub type Raft = openraft::Raft<TypeConfig>;
-pub type RaftEntry = openraft::Entry<TypeConfig>;
-pub type LogId = openraft::LogId<NodeId>;
-pub type Vote = openraft::Vote<NodeId>;
-pub type StorageError = openraft::StorageError<NodeId>;
-pub type StoredMembership = openraft::StoredMembership<NodeId, openraft::EmptyNode>;
-pub type SnapshotMeta = openraft::SnapshotMeta<NodeId, openraft::EmptyNode>;
-pub type Snapshot = openraft::Snapshot<TypeConfig>;
+pub type RaftEntry = alias::EntryOf<TypeConfig>;
+pub type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub type LogId = alias::LogIdOf<TypeConfig>;
+pub type Vote = alias::VoteOf<TypeConfig>;
+pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub type Snapshot = alias::SnapshotOf<TypeConfig, Topology>;
+
+/// Writes a change for the library's log lines, without its content, which can have the hashes of passwords.
+impl fmt::Display for Change {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a change of the topology")
+    }
+}
 
 /// Kind of a call, which selects the method that handles it on the other node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,16 +67,30 @@ pub trait RaftTransport: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Vec<u8>, TransportError>>;
 }
 
-/// Call of the consensus library to another node.
+/// Call of the consensus library to another node. Released versions read it, too.
 #[derive(Serialize, Deserialize)]
 pub(super) enum RaftRequest {
     Append(openraft::raft::AppendEntriesRequest<TypeConfig>),
-    Vote(openraft::raft::VoteRequest<NodeId>),
+    Vote {
+        vote: Vote,
+        last_log_id: Option<LogId>,
+    },
     Snapshot {
         vote: Vote,
         meta: SnapshotMeta,
         topology: Topology,
     },
+}
+
+/// The answer to [`RaftRequest::Append`].
+#[derive(Serialize, Deserialize)]
+pub(super) enum AppendAnswer {
+    Success,
+    /// Only the entries up to this one were accepted.
+    PartialSuccess(Option<LogId>),
+    /// The log lacks the entry before those that were sent.
+    Conflict,
+    HigherVote(Vote),
 }
 
 /// Other calls between nodes.

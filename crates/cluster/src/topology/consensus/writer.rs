@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crate::lock::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::files;
 use super::log::State;
@@ -17,16 +17,14 @@ use crate::lasting::vital_thread;
 /// Maximum number of batches that wait to be written.
 const QUEUE: usize = 256;
 
-/// Called when a batch is on disk, or could not be written.
-pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
-
 /// A change of the log's [`State`], to be written.
 pub(super) struct Job {
     /// Value of [`State::changes`] after the change.
     pub(super) number: u64,
     /// Frame to append to the file; `None` to rewrite the whole file.
     pub(super) frame: Option<Vec<u8>>,
-    pub(super) done: Done,
+    /// Is told when the change is on disk, or could not be written.
+    pub(super) done: oneshot::Sender<io::Result<()>>,
 }
 
 /// Thread of the writer. Ends when the last sender is gone and everything is written.
@@ -60,7 +58,8 @@ impl Writer {
             let written = patience.until_done("the topology's log", || self.write(&waiting));
             let error = written.err().map(|error| error.kind());
             for job in waiting.drain(..) {
-                (job.done)(error.map_or(Ok(()), |kind| Err(kind.into())));
+                // Sending fails only if the caller was cancelled, and then nobody needs the result.
+                let _ = job.done.send(error.map_or(Ok(()), |kind| Err(kind.into())));
             }
         }
     }

@@ -2,10 +2,12 @@
 //! partitions that it no longer holds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::{Epoch, NodeId, PartitionId};
+use futures_util::{Stream, StreamExt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -87,13 +89,14 @@ impl Participant {
         }
     }
 
-    /// Runs until the topology is no longer published. `leaders` must change whenever there is another leader.
-    pub async fn run<L: PartialEq>(
+    /// Runs until the topology is no longer published. `leaders` must yield whenever there is another leader.
+    pub async fn run(
         mut self,
         mut topologies: watch::Receiver<Arc<Topology>>,
-        mut leaders: watch::Receiver<L>,
+        leaders: impl Stream<Item = ()>,
         orders: &mut mpsc::Receiver<Vec<Fetch>>,
     ) {
+        let mut leaders = pin!(leaders);
         topologies.mark_changed();
         loop {
             self.report();
@@ -106,8 +109,8 @@ impl Participant {
                     let topology = Arc::clone(&topologies.borrow_and_update());
                     self.take_over(topology);
                 }
-                changed = leaders.changed() => {
-                    if changed.is_err() {
+                changed = leaders.next() => {
+                    if changed.is_none() {
                         return;
                     }
                     self.news = true;

@@ -54,7 +54,8 @@ pub struct Endpoint<Q, R> {
 /// Returns the default encoding of a message.
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
     // Most are short, and would otherwise be reallocated several times.
-    postcard::to_extend(message, Vec::with_capacity(128)).expect("plain data can be encoded")
+    postcard::serialize_with_flavor(message, Vec::with_capacity(128))
+        .expect("plain data can be encoded")
 }
 
 impl<Q: Serialize + DeserializeOwned, R: Serialize + DeserializeOwned> Endpoint<Q, R> {

@@ -9,7 +9,7 @@ use crate::topology::{Common, Entries, Topic};
 /// Returns the entries for changes.
 pub fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {
     let entry = |change: Change| {
-        let value = postcard::to_stdvec(&change).ok()?;
+        let value = postcard::to_vec(&change).ok()?;
         Some(((Topic::Library, change.name), value))
     };
     changes.into_iter().filter_map(entry).collect()

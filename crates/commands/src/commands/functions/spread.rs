@@ -46,7 +46,7 @@ pub fn tell_again(node: &Node, peer: NodeId) {
 
 async fn tell(peer: Arc<Peer>, changes: Vec<Change>) {
     for change in changes {
-        let (Some(link), Ok(body)) = (peer.link(), postcard::to_stdvec(&change)) else {
+        let (Some(link), Ok(body)) = (peer.link(), postcard::to_vec(&change)) else {
             return;
         };
         if let Err(error) = link.call(Service::Functions, &body).await {

@@ -43,7 +43,7 @@ fn set_fields<'a>(
         element,
         value,
     });
-    let effects: SmallVec<[Effect<'_>; 1]> = sets.collect();
+    let effects: SmallVec<Effect<'_>, 1> = sets.collect();
     // The log repeats the key for each field, so more room may be needed than was reserved for the arguments.
     call.reserve(&effects, 0)?;
     let added = call.transaction.apply_counting(call.database, &effects);

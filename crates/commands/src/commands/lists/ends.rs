@@ -57,7 +57,7 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
             .apply(call.database, &change.to_effect(key));
         notify_push(call, key, end);
     } else {
-        let mut values: SmallVec<[&[u8]; 1]> = request.iter().skip(2).collect();
+        let mut values: SmallVec<&[u8], 1> = request.iter().skip(2).collect();
         if end == End::Left {
             values.reverse();
         }
@@ -81,7 +81,7 @@ fn changes_at<'v>(
     end: End,
     values: &[&'v [u8]],
     actor: Actor,
-) -> SmallVec<[ListChange<'v>; 1]> {
+) -> SmallVec<ListChange<'v>, 1> {
     let index = match end {
         End::Left => 0,
         End::Right => list.map_or(0, ListView::len),
@@ -95,7 +95,7 @@ fn apply_push(
     end: End,
     changes: &[ListChange<'_>],
 ) -> CommandResult {
-    let effects: SmallVec<[Effect<'_>; 1]> =
+    let effects: SmallVec<Effect<'_>, 1> =
         changes.iter().map(|change| change.to_effect(key)).collect();
     // For a single effect, the room reserved for the arguments is enough.
     if effects.len() > 1 {

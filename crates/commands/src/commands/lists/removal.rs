@@ -18,7 +18,7 @@ pub struct Removal<'c> {
     /// Whether a single element is deleted as a range too, which drops a shelf of its own unread.
     only_ranges: bool,
     /// First and last position of each run of neighbours.
-    runs: SmallVec<[(Position, Position); 2]>,
+    runs: SmallVec<(Position, Position), 2>,
 }
 
 impl<'c> Removal<'c> {
@@ -74,7 +74,7 @@ impl<'c> Removal<'c> {
                     last,
                 },
             });
-        let effects: SmallVec<[Effect<'_>; 2]> = effects.collect();
+        let effects: SmallVec<Effect<'_>, 2> = effects.collect();
         call.load_shelves_for(call.database, &effects)?;
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);

@@ -28,7 +28,8 @@ use crate::topology::Entries;
 const AMENDMENT_BYTES: usize = 1 << 20;
 
 pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (epoch, metadata) = postcard::from_bytes(call.request.arg(1)).map_err(CommandError::err)?;
+    let (epoch, metadata) = postcard::from_bytes(call.request.arg(1))
+        .map_err(|_| CommandError::err("the metadata is malformed"))?;
     Ok(call.defer_ok(adopt_all(call.node.clone(), epoch, metadata)))
 }
 

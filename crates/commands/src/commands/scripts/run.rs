@@ -132,7 +132,7 @@ fn execute(
         is_known,
     } = find(node, request, is_by_name)?;
     let declared = declared_by(&text)?;
-    let words: SmallVec<[&[u8]; 8]> = request.iter().skip(3).collect();
+    let words: SmallVec<&[u8], 8> = request.iter().skip(3).collect();
     let (keys, arguments) = words.split_at(count);
     run_in(
         unit,

@@ -24,7 +24,7 @@ pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {
         .iter()
         .skip(2)
         .filter(|member| !present.is_some_and(|set| set.contains(member)));
-    let effects: SmallVec<[Effect<'_>; 1]> = new.map(|member| added(key, member)).collect();
+    let effects: SmallVec<Effect<'_>, 1> = new.map(|member| added(key, member)).collect();
     let mut count = 0;
     if !effects.is_empty() {
         call.reserve(&effects, 0)?;
@@ -47,7 +47,7 @@ fn change_members(call: &mut Call<'_, '_>, removes: bool) -> CommandResult {
     // In a replicated database, members without a change are written too: another replica may differ.
     let is_replicated = call.transaction.is_replicated();
     let present = set(call)?;
-    let mut effects: SmallVec<[Effect<'_>; 1]> = SmallVec::new();
+    let mut effects: SmallVec<Effect<'_>, 1> = SmallVec::new();
     let mut changed = 0;
     let mut seen = HashSet::new();
     let is_single = request.len() == 3;

@@ -63,7 +63,7 @@ fn parse_and_add(call: &mut Call<'_, '_>, mut options: Options) -> CommandResult
         let score = parse_f64(pairs.arg(index)).ok_or(CommandError::NotFloat)?;
         Ok((score, pairs.arg(index + 1)))
     };
-    let members: Result<SmallVec<[_; 1]>, CommandError> =
+    let members: Result<SmallVec<_, 1>, CommandError> =
         (0..pairs.len()).step_by(2).map(pair).collect();
     add(call, options, &members?)
 }
@@ -133,7 +133,7 @@ pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) 
     let is_replicated = call.transaction.is_replicated();
     let set = sorted_set(call)?;
     let mut packing = Packing::of(set, &node.config.load());
-    let mut writes: SmallVec<[(&[u8], f64); 1]> = SmallVec::new();
+    let mut writes: SmallVec<(&[u8], f64), 1> = SmallVec::new();
     // Index in `writes` of each member, since a member may be given more than once.
     let mut written: HashMap<&[u8], usize> = HashMap::new();
     let (mut added, mut updated, mut latest) = (0, 0, None);
@@ -181,8 +181,8 @@ pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) 
 
 fn write(call: &mut Call<'_, '_>, key: &[u8], writes: &[(&[u8], f64)]) -> CommandResult {
     let encoded = |(_, score): &(&[u8], f64)| Score::encode(*score);
-    let scores: SmallVec<[[u8; 8]; 1]> = writes.iter().map(encoded).collect();
-    let effects: SmallVec<[Effect<'_>; 1]> = writes
+    let scores: SmallVec<[u8; 8], 1> = writes.iter().map(encoded).collect();
+    let effects: SmallVec<Effect<'_>, 1> = writes
         .iter()
         .zip(&scores)
         .map(|((member, _), score)| scored(key, member, score))

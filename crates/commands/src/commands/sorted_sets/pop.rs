@@ -82,7 +82,7 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         found.into_iter(),
     );
     if let Some((member, _)) = found {
-        let member = SmallVec::<[u8; 64]>::from_slice(&member);
+        let member = SmallVec::<u8, 64>::from(&*member);
         change(call, &[removed(key, &member)])?;
         call.notify_taken(EventClasses::SORTED_SET, end.event(), key);
     }

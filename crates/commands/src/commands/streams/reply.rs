@@ -11,11 +11,11 @@ use crate::store::{Fields, StreamId, StreamView};
 
 /// Writes an id as a bulk string, `ms-sequence`.
 pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
-    let mut text: SmallVec<[u8; 48]> = SmallVec::new();
+    let mut text: SmallVec<u8, 48> = SmallVec::new();
     let mut digits = itoa::Buffer::new();
-    text.extend_from_slice(digits.format(id.ms).as_bytes());
+    text.extend_from_slice_copy(digits.format(id.ms).as_bytes());
     text.push(b'-');
-    text.extend_from_slice(digits.format(id.sequence).as_bytes());
+    text.extend_from_slice_copy(digits.format(id.sequence).as_bytes());
     reply.bulk(&text);
 }
 

@@ -129,6 +129,13 @@ fn a_rewrite_adds_to_the_same_document() {
     );
 }
 
+#[test]
+fn control_characters_that_a_rewrite_leaves_unescaped_are_read() {
+    let config = from_file("masterauth: \"a\u{7f}\u{80}\"").unwrap();
+    assert_eq!(config.masterauth, Secret::new("a\u{7f}\u{80}"));
+    assert!(rewritten(&config, "").unwrap().contains("a\u{7f}\u{80}"));
+}
+
 proptest! {
     #[test]
     fn fuzz_a_rewritten_file_reads_back(value in "[-0-9a-c.'\"\\[\\],{}:?&*!|>~#é\r\n ]{0,12}", zone in "\\PC{0,8}") {

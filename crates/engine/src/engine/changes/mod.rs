@@ -49,7 +49,7 @@ pub struct ChangeRecord {
     /// Its end in this node's log.
     pub end: LogOffset,
     /// In ascending order of their partitions.
-    pub sections: SmallVec<[ChangeSection; 1]>,
+    pub sections: SmallVec<ChangeSection, 1>,
 }
 
 /// The reason why a partition's history can't be read on.

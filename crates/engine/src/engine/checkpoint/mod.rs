@@ -308,9 +308,8 @@ pub(super) fn layout_payload(layout: Partitions) -> Vec<u8> {
 /// Splits a checkpoint's metadata into the received offsets and the state of retention.
 fn split_metadata(metadata: &[u8]) -> (&[u8], &[u8]) {
     let rest = metadata.get(LAYOUT_BYTES..).unwrap_or_default();
-    let last = rest
-        .chunks_exact(MARK_BYTES)
-        .position(|mark| mark == BEFORE_RETENTION);
+    let (marks, _) = rest.as_chunks::<MARK_BYTES>();
+    let last = marks.iter().position(|mark| *mark == BEFORE_RETENTION);
     rest.split_at(last.map_or(rest.len(), |last| (last + 1) * MARK_BYTES))
 }
 
@@ -320,9 +319,9 @@ pub(super) fn decode_retention(metadata: &[u8]) -> Retention {
 
 /// Returns the received offsets in a checkpoint's metadata, by actor.
 pub(super) fn decode_received(metadata: &[u8]) -> impl Iterator<Item = (Half, Actor, LogOffset)> {
-    let marks = split_metadata(metadata).0.chunks_exact(MARK_BYTES);
+    let (marks, _) = split_metadata(metadata).0.as_chunks::<MARK_BYTES>();
     let mut half = Half::Merging;
-    marks.filter_map(move |mark| {
+    marks.iter().filter_map(move |mark| {
         let (actor, offset) = mark.split_first_chunk()?;
         let offset = u64::from_le_bytes(*offset.first_chunk()?);
         let actor = Actor(u16::from_le_bytes(*actor));

@@ -53,12 +53,7 @@ impl StartBody {
 }
 
 pub(in crate::engine) fn numbers<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
-    let mut numbers = [0; N];
-    let mut chunks = bytes.chunks_exact(8);
-    for number in &mut numbers {
-        *number = u64::from_le_bytes(chunks.next()?.try_into().ok()?);
-    }
-    Some(numbers)
+    Some(bytes.as_chunks().0.first_chunk()?.map(u64::from_le_bytes))
 }
 
 /// Appends what is known of a copy.

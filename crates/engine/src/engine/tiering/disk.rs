@@ -100,7 +100,7 @@ impl Tiering {
         if cold > 0
             && self
                 .evictable_bytes
-                .fetch_update(Relaxed, Relaxed, take)
+                .try_update(Relaxed, Relaxed, take)
                 .is_ok_and(|left| left <= cold)
         {
             self.pressure.set_stuck(None);

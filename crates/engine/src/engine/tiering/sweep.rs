@@ -12,7 +12,7 @@ pub(super) type Lock<'l, 's> = &'l dyn Fn(PartitionId) -> Option<PartitionGuard<
 pub(super) struct Found {
     pub partition: PartitionId,
     pub database: DatabaseId,
-    pub key: SmallVec<[u8; 32]>,
+    pub key: SmallVec<u8, 32>,
 }
 
 /// The position of a sweep. It can repeat keys, and miss those that `SWAPDB` moves,

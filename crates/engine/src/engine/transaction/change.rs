@@ -225,7 +225,7 @@ impl Transaction<'_> {
         undo.push(Undo::Key {
             guard: index,
             database,
-            key: SmallVec::from_slice(effect.key().unwrap_or_default()),
+            key: SmallVec::from(effect.key().unwrap_or_default()),
             before,
         });
     }

@@ -56,7 +56,7 @@ pub enum Scope<'i, 'k> {
 /// rolls its changes back. One over a single key makes at most one change for a command, which is complete by itself.
 pub struct Transaction<'a> {
     engine: &'a Engine,
-    guards: SmallVec<[PartitionGuard<'a>; 1]>,
+    guards: SmallVec<PartitionGuard<'a>, 1>,
     /// Whether some of them may lack keys, which another transaction has.
     is_narrow: bool,
     /// For a long write in a cluster, the version at which its changes begin in each locked partition.
@@ -146,7 +146,7 @@ impl<'a> Transaction<'a> {
         let kept = adapt(engine, &mut guards, moment);
         Self::of(
             engine,
-            SmallVec::from_buf(guards),
+            SmallVec::inline(guards),
             (None, false),
             kept,
             payload,
@@ -156,7 +156,7 @@ impl<'a> Transaction<'a> {
     #[inline(always)]
     fn of(
         engine: &'a Engine,
-        guards: SmallVec<[PartitionGuard<'a>; 1]>,
+        guards: SmallVec<PartitionGuard<'a>, 1>,
         (undo, is_narrow): (Option<Vec<Undo>>, bool),
         (actor, moment): (Option<Actor>, Moment),
         payload: &'a mut Vec<u8>,
@@ -392,8 +392,8 @@ fn adapt(
 fn lock_all<'a>(
     store: &'a Store,
     ids: &mut dyn Iterator<Item = PartitionId>,
-) -> SmallVec<[PartitionGuard<'a>; 1]> {
-    let mut ids: SmallVec<[PartitionId; 16]> = ids.collect();
+) -> SmallVec<PartitionGuard<'a>, 1> {
+    let mut ids: SmallVec<PartitionId, 16> = ids.collect();
     ids.sort_unstable();
     ids.dedup();
     ids.into_iter().map(|id| store.lock(id)).collect()

@@ -25,7 +25,7 @@ pub(super) enum Undo {
     Key {
         guard: usize,
         database: DatabaseId,
-        key: SmallVec<[u8; 40]>,
+        key: SmallVec<u8, 40>,
         before: Aside,
     },
     /// Restores the keys of a database that was cleared in one partition.

@@ -68,7 +68,7 @@ pub(crate) fn load_declared(
     if matches!(spec.key_specs, [only] if only.flags.contains(KeyFlags::LOADED_BY_HANDLER)) {
         return Ok(());
     }
-    let mut stubs = SmallVec::<[&[u8]; 4]>::new();
+    let mut stubs = SmallVec::<&[u8], 4>::new();
     for_each_value(spec, request, |key| match transaction.find(database, key) {
         Some(entry) if entry.is_cold() => stubs.push(key),
         // The spiller can't unload them while a script holds the key.

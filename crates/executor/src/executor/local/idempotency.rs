@@ -46,7 +46,7 @@ pub(crate) struct Once {
     operation: Operation,
     /// Requests that may still arrive, and must not be executed then. This one is among them if it was sent before.
     given_up: Vec<u64>,
-    key: SmallVec<[u8; 48]>,
+    key: SmallVec<u8, 48>,
 }
 
 impl Once {
@@ -61,7 +61,7 @@ impl Once {
         Some(Once {
             given_up: operation.all_given_up(),
             operation,
-            key: SmallVec::from_slice(keys.next()?),
+            key: SmallVec::from(keys.next()?),
         })
     }
 

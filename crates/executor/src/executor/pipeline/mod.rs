@@ -19,7 +19,7 @@ use super::table::Command;
 use neighbours::{Keyed, may_share};
 
 /// Requests whose data was prefetched together.
-pub type Requests<'r> = SmallVec<[(Request<'r>, Prepared); PREFETCH_KEYS]>;
+pub type Requests<'r> = SmallVec<(Request<'r>, Prepared), PREFETCH_KEYS>;
 
 /// A front end's decision about its next request.
 pub enum Next {

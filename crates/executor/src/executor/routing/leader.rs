@@ -85,7 +85,7 @@ impl Router<'_> {
 
 /// Returns who has to have a change before it is answered: majorities, and as many as its level asks for.
 fn deciding(route: &Route, level: Option<topology::Quorum>) -> WriteQuorums {
-    let mut quorums = WriteQuorums::from_slice(route.majorities());
+    let mut quorums = WriteQuorums::from(route.majorities());
     if let Some(level) = level.filter(|level| *level != topology::Quorum::Majority) {
         for quorum in &mut quorums {
             quorum.need = quorum

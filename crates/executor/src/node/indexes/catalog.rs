@@ -68,7 +68,7 @@ impl Catalog {
 
     pub fn encode(&self) -> Vec<u8> {
         // Only a sequence of unknown length could fail.
-        postcard::to_stdvec(self).unwrap_or_default()
+        postcard::to_vec(self).unwrap_or_default()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Catalog> {

@@ -112,7 +112,7 @@ impl SearchMetadata {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.catalog.encode();
         if !self.lexicon.is_empty() {
-            bytes.extend(postcard::to_stdvec(&*self.lexicon).expect("all its lengths are known"));
+            bytes.extend(postcard::to_vec(&*self.lexicon).expect("all its lengths are known"));
         }
         bytes
     }

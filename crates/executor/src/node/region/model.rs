@@ -170,7 +170,7 @@ fn explore(may_promote: bool, flaw: Flaw) -> Result<usize, &'static str> {
             sent |= 1 << known.unwrap_or(steps.len());
             steps.extend(known.is_none().then(|| step.clone()));
         }
-        if !seen.insert((postcard::to_stdvec(&world.sides).unwrap(), sent)) {
+        if !seen.insert((postcard::to_vec(&world.sides).unwrap(), sent)) {
             continue;
         }
         world.check(may_promote)?;

@@ -131,8 +131,8 @@ fn field<'r>(pairs: &'r mut Reply, name: &str) -> Option<&'r mut Reply> {
         return None;
     };
     let is_name = |it: &Reply| matches!(it, Reply::SimpleString(it) | Reply::BulkString(it) if it == name.as_bytes());
-    let pair = pairs.chunks_exact_mut(2).find(|pair| is_name(&pair[0]));
-    pair.map(|pair| &mut pair[1])
+    let mut pairs = pairs.as_chunks_mut().0.iter_mut();
+    pairs.find_map(|[key, value]| is_name(key).then_some(value))
 }
 
 /// Returns the name of a field as a query has it.

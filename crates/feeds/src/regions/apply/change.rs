@@ -67,7 +67,7 @@ pub(super) struct Piece {
 /// Pieces that take effect together.
 #[derive(Default, Debug)]
 pub(super) struct Change {
-    pub pieces: SmallVec<[Piece; 1]>,
+    pub pieces: SmallVec<Piece, 1>,
     /// When the primary sent it, in Unix milliseconds by its clock.
     pub sent_ms: u64,
 }
@@ -105,7 +105,7 @@ impl Target<'_> {
         sent_ms: u64,
     ) -> Result<Change, ApplyError> {
         cursor.advance(item);
-        let mut pieces = SmallVec::<[Piece; 1]>::new();
+        let mut pieces = SmallVec::<Piece, 1>::new();
         let (partition, database, effects) = match *item {
             Item::Transaction(sections) => {
                 for it in sections.iter() {

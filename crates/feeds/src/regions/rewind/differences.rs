@@ -106,11 +106,11 @@ impl Differences {
 
     /// Encodes the cursor of the promotion in the new primary's history, then each partition with its keys as deletions.
     pub fn encode(&self, origin: &Cursor) -> Vec<u8> {
-        let encoded = postcard::to_stdvec(origin).and_then(|out| {
+        let encoded = postcard::to_vec(origin).and_then(|out| {
             self.partitions
                 .iter()
                 .try_fold(out, |out, (partition, (keys, _))| {
-                    postcard::to_extend(&(partition, keys.deletions()), out)
+                    postcard::serialize_with_flavor(&(partition, keys.deletions()), out)
                 })
         });
         encoded.expect("plain data can be encoded")

@@ -78,7 +78,7 @@ impl SeriesQuestion {
             .iter()
             .position(|it| *it == kind)
             .expect("all kinds are listed");
-        let header = postcard::to_stdvec(&(place, round)).expect("plain data can be encoded");
+        let header = postcard::to_vec(&(place, round)).expect("plain data can be encoded");
         let mut words = OwnedRequest::new(&[QUESTION, &header]);
         request.iter().for_each(|word| words.push(word));
         words

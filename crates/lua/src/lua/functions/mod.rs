@@ -162,7 +162,7 @@ impl Functions {
         };
         // Writes are serialized, so the last one stores the latest changes.
         let _writing = self.writing.lock();
-        let changes = postcard::to_stdvec(&self.changes()).map_err(io::Error::other)?;
+        let changes = postcard::to_vec(&self.changes()).map_err(io::Error::other)?;
         let bytes = [&crc32fast::hash(&changes).to_le_bytes(), &changes[..]].concat();
         durable::replace(&directory.join(FILE), &bytes, Readers::Usual).map(drop)
     }

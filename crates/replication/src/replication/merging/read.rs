@@ -62,7 +62,7 @@ impl Replication {
         keys: &[ReadKey],
         deadline: Instant,
     ) -> Result<Vec<usize>, TimedOut> {
-        let mut quorums: SmallVec<[Quorum; 2]> = SmallVec::new();
+        let mut quorums: SmallVec<Quorum, 2> = SmallVec::new();
         for key in keys {
             if !quorums.contains(&key.quorum) {
                 quorums.push(key.quorum);

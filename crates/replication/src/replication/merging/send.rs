@@ -181,7 +181,7 @@ impl<'a> Stream<'a> {
         // Loaded after the limit: a record before it, of a partition that has just moved to the peer, was written
         // under routes as new as these, or newer.
         let routes = self.replication.routes();
-        let mut batches: SmallVec<[Outgoing; 1]> = SmallVec::new();
+        let mut batches: SmallVec<Outgoing, 1> = SmallVec::new();
         let mut bytes = 0;
         let bit = self.peer.bit();
         let end = reader.read(|record| {

@@ -165,7 +165,7 @@ impl Replication {
             extension,
         };
         let message = Renewal::Asked(wanted, health).encode();
-        postcard::to_extend(&(report, is_heartbeat, extension), message)
+        postcard::serialize_with_flavor(&(report, is_heartbeat, extension), message)
             .expect("a vector takes everything")
     }
 
@@ -251,8 +251,9 @@ impl Replication {
                     return;
                 };
                 let extension = grant.extension;
-                let message = postcard::to_extend(&extension, Renewal::Granted(grant).encode())
-                    .expect("a vector takes everything");
+                let message =
+                    postcard::serialize_with_flavor(&extension, Renewal::Granted(grant).encode())
+                        .expect("a vector takes everything");
                 // If it is lost, the lease is asked for again.
                 match link {
                     Some(link) => drop(link.push(Service::Order, &message[LEASE.len()..])),

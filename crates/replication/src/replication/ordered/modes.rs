@@ -48,7 +48,7 @@ pub async fn run(replication: Arc<Replication>) {
     replication.joined().await;
     let mut timer = replication.transport.activity().ticks(LOOK_EVERY);
     let mut postponed_until = Instant::now();
-    for tick in 0u64.. {
+    for tick in 0..u64::MAX {
         timer
             .tick_fast_if(replication.engine.store().is_merging())
             .await;

@@ -133,7 +133,7 @@ pub enum Renewal {
 impl Renewal {
     /// Returns it as a datagram, which begins with [`LEASE`].
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, LEASE.to_vec()).expect("a vector takes everything")
+        postcard::serialize_with_flavor(self, LEASE.to_vec()).expect("a vector takes everything")
     }
 }
 

@@ -88,7 +88,7 @@ struct Outcomes {
     read: usize,
     encoding: Encoding,
     /// The number of elements that each open array still lacks.
-    open: SmallVec<[i64; 8]>,
+    open: SmallVec<i64, 8>,
     closing: &'static [u8],
 }
 

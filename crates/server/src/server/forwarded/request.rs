@@ -245,7 +245,7 @@ impl Forwarded {
         let mut memory = std::mem::take(&mut self.session.outstanding.memory);
         let (outstanding, (from, call)) = (std::mem::take(&mut self.session.outstanding), self.to);
         // A read may have to be executed again, and a later write must wait for that.
-        let _turn = Some(turn).filter(|_| !outstanding.reads.is_empty());
+        let _turn = (!outstanding.reads.is_empty()).then_some(turn);
         match executed {
             Executed::Replied => {
                 commit::wait(outstanding, node, &self.session.origin, &mut self.out).await;

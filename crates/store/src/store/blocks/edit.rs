@@ -9,7 +9,7 @@ use super::{step, varint};
 use crate::store::effect::Kind;
 
 /// A few varints.
-type Bytes = SmallVec<[u8; 64]>;
+type Bytes = SmallVec<u8, 64>;
 
 /// A change of a block. Its ranges count from the start of the shared names.
 pub struct Edit {

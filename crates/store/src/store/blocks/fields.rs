@@ -18,7 +18,7 @@ const ENCODED: u8 = 2;
 const SHARED_BYTES_MAX: usize = 4096;
 
 /// Packed texts, which need no allocation unless they are long.
-pub type Buffer = SmallVec<[u8; 256]>;
+pub type Buffer = SmallVec<u8, 256>;
 
 /// The names and values of a stream's entry, which it yields in turn.
 #[derive(Clone)]
@@ -93,7 +93,7 @@ fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 fn put_text(out: &mut Buffer, text: &[u8]) {
     varint::put(out, text.len() as u128);
-    out.extend_from_slice(text);
+    out.extend_from_slice_copy(text);
 }
 
 /// Returns the names to share in a block that begins with this entry.
@@ -115,7 +115,7 @@ pub fn pack(mut shared: &[u8], encoded: &[u8], out: &mut Buffer) {
     while !texts.next.is_empty() {
         let (Some(name), Some(_)) = (texts.next(), texts.next()) else {
             out.push(ENCODED);
-            return out.extend_from_slice(encoded);
+            return out.extend_from_slice_copy(encoded);
         };
         are_shared &= take_text(&mut shared) == Some(name);
     }

@@ -24,10 +24,10 @@ fn is_coded(stored: &[u8]) -> bool {
 
 /// The stored form of a value; `None` if that is the value itself.
 #[inline]
-pub fn coded(value: &[u8]) -> Option<SmallVec<[u8; 16]>> {
+pub fn coded(value: &[u8]) -> Option<SmallVec<u8, 16>> {
     if is_coded(value) {
-        let mut escaped = SmallVec::from_elem(ESCAPE, 1);
-        escaped.extend_from_slice(value);
+        let mut escaped = SmallVec::inline([ESCAPE]);
+        escaped.extend_from_slice_copy(value);
         return Some(escaped);
     }
     let number = u128::try_from(parse_i64(value)?)
@@ -37,7 +37,7 @@ pub fn coded(value: &[u8]) -> Option<SmallVec<[u8; 16]>> {
     let start = (number.leading_zeros() as usize - 1) / 8;
     let start = start - usize::from(bytes[start] | INTEGER == ESCAPE);
     bytes[start] |= INTEGER;
-    Some(SmallVec::from_slice(&bytes[start..]))
+    Some(SmallVec::from(&bytes[start..]))
 }
 
 /// The value that a stored form stands for.

@@ -16,7 +16,7 @@ use crate::tier::{Address, FileId};
 #[derive(Default)]
 struct Records {
     /// The key of each such shelf. After `RENAME` or `COPY`, it is not the one in the record.
-    holders: BTreeMap<Address, SmallVec<[Arc<[u8]>; 1]>>,
+    holders: BTreeMap<Address, SmallVec<Arc<[u8]>, 1>>,
     /// The first number of each chunk among them. A value can have too many chunks to search for an address.
     chunks: BTreeMap<Address, u64>,
     /// A shared record counts once, but each lost shelf counts.

@@ -136,7 +136,7 @@ impl Partition {
             })
         });
         if !stays {
-            self.cold.loaded.push((database, SmallVec::from_slice(key)));
+            self.cold.loaded.push((database, SmallVec::from(key)));
         }
         Ok(())
     }

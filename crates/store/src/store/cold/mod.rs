@@ -100,7 +100,7 @@ impl Shared {
 pub(super) struct Cold {
     pub shared: Arc<Shared>,
     /// Keys to unload when the partition is unlocked. One that `SWAPDB` has moved stays loaded, like a hot one.
-    pub loaded: Vec<(DatabaseId, SmallVec<[u8; 32]>)>,
+    pub loaded: Vec<(DatabaseId, SmallVec<u8, 32>)>,
     hits: u64,
     misses: u64,
 }

@@ -265,13 +265,13 @@ pub fn insert_changes<'v>(
     index: usize,
     values: &[&'v [u8]],
     actor: Actor,
-) -> SmallVec<[ListChange<'v>; 1]> {
+) -> SmallVec<ListChange<'v>, 1> {
     let order = |index: Option<usize>| list?.order_at(index?);
     let (low, high) = (order(index.checked_sub(1)), order(Some(index)));
     let Some(orders) = orders(low, high, values.len()) else {
         return renumbered(list, index, values, actor);
     };
-    let mut changes: SmallVec<_> = (values.iter().zip(orders))
+    let mut changes: SmallVec<_, _> = (values.iter().zip(orders))
         .map(|(value, order)| set(order, actor, Cow::Borrowed(*value)))
         .collect();
     if low.is_none() && high.is_some() {
@@ -319,7 +319,7 @@ fn renumbered<'v>(
     index: usize,
     values: &[&'v [u8]],
     actor: Actor,
-) -> SmallVec<[ListChange<'v>; 1]> {
+) -> SmallVec<ListChange<'v>, 1> {
     let Some(list) = list else {
         return SmallVec::new();
     };
@@ -374,12 +374,12 @@ fn moved<'v>(
     values: &[&'v [u8]],
     orders: impl Iterator<Item = i64>,
     actor: Actor,
-) -> SmallVec<[ListChange<'v>; 1]> {
+) -> SmallVec<ListChange<'v>, 1> {
     let owned = |value: Text<'_>| Cow::Owned(value.to_vec());
     let before = list.values_at(window.start..index).map(owned);
     let after = list.values_at(index..window.end).map(owned);
     let new = values.iter().map(|value| Cow::Borrowed(*value));
-    let mut changes: SmallVec<[ListChange<'v>; 1]> = (before.chain(new).chain(after).zip(orders))
+    let mut changes: SmallVec<ListChange<'v>, 1> = (before.chain(new).chain(after).zip(orders))
         .map(|(value, order)| set(order, actor, value))
         .collect();
     let taken: HashSet<[u8; 10]> = (changes.iter())
@@ -401,7 +401,7 @@ fn renumbered_all<'v>(
     index: usize,
     values: &[&'v [u8]],
     actor: Actor,
-) -> SmallVec<[ListChange<'v>; 1]> {
+) -> SmallVec<ListChange<'v>, 1> {
     let length = list.len();
     let count = length + values.len();
     let order = |index: usize| list.order_at(index);

@@ -95,7 +95,7 @@ impl Run {
         out.extend_from_slice(&self.encoded());
     }
 
-    fn encoded(self) -> SmallVec<[u8; 2]> {
+    fn encoded(self) -> SmallVec<u8, 2> {
         debug_assert!(self.length() > 0);
         let less = self.length().saturating_sub(1);
         let mut bytes = SmallVec::new();
@@ -139,7 +139,7 @@ pub fn raise(
         return Ok(Raised::Not);
     }
     let parts = split(run, index - first, value);
-    let encoded: SmallVec<[u8; 8]> = parts.iter().flat_map(|part| part.encoded()).collect();
+    let encoded: SmallVec<u8, 8> = parts.iter().flat_map(|part| part.encoded()).collect();
     let end = (at + run.bytes()).min(sketch.len());
     let grown = sketch.len() + encoded.len() - run.bytes();
     if encoded.len() > run.bytes() && grown > bytes_max {
@@ -181,7 +181,7 @@ fn find(sketch: &[u8], index: usize) -> Option<Place> {
 }
 
 /// Splits a run so that the register at `offset` in it gets another value.
-fn split(run: Run, offset: usize, value: u8) -> SmallVec<[Run; 3]> {
+fn split(run: Run, offset: usize, value: u8) -> SmallVec<Run, 3> {
     let rest = |count: usize| match run {
         Run::Value { value, .. } => Run::Value { value, count },
         _ => Run::zeros(count),

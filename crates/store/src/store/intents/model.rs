@@ -127,7 +127,7 @@ impl Model {
             Some(Transition::Commit(status)) if status.is_applied() => {
                 let drops =
                     self.has(Bug::DropsEvidence) && matches!(status, Status::Applied { .. });
-                (logged.status, logged.has_changes) = (Some(status).filter(|_| !drops), true);
+                (logged.status, logged.has_changes) = ((!drops).then_some(status), true);
             }
             Some(Transition::Commit(status)) => {
                 (logged.status, logged.has_changes) = (Some(status), true);

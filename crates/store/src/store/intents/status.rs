@@ -132,7 +132,7 @@ impl Status {
         let state = intent.encode();
         match self {
             Status::Active | Status::Prepared { .. } | Status::Decided { .. } => state,
-            _ => postcard::to_extend(self, state).expect("plain data can be encoded"),
+            _ => postcard::serialize_with_flavor(self, state).expect("plain data can be encoded"),
         }
     }
 
@@ -234,14 +234,11 @@ mod tests {
         for status in [Status::Prepared { home }, Status::Decided { participants }] {
             let intent = intent(&status);
             assert_eq!(status.encode(&intent), intent.encode());
-            assert_eq!(
-                postcard::to_stdvec(&status),
-                postcard::to_stdvec(&intent.phase)
-            );
+            assert_eq!(postcard::to_vec(&status), postcard::to_vec(&intent.phase));
         }
         assert_eq!(
-            postcard::to_stdvec(&(Answer::Absent, Answer::Decided)),
-            postcard::to_stdvec(&(false, true))
+            postcard::to_vec(&(Answer::Absent, Answer::Decided)),
+            postcard::to_vec(&(false, true))
         );
     }
 

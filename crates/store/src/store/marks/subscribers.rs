@@ -46,7 +46,7 @@ impl Heads {
 pub(in crate::store) struct Subscribers {
     all: Vec<Marks>,
     /// The places in `all` of the subscriptions with each prefix.
-    by_prefix: BTreeMap<Arc<[u8]>, SmallVec<[usize; 1]>>,
+    by_prefix: BTreeMap<Arc<[u8]>, SmallVec<usize, 1>>,
     /// Those of all their prefixes; `None` without a subscription.
     pub(super) heads: Option<Heads>,
     /// Whether there are subscriptions for items that need to hear of the present change.

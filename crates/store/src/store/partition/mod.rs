@@ -74,7 +74,7 @@ pub struct Partition {
     pub(super) seed: u64,
     pub(super) clock: HybridClock,
     time: Time,
-    pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
+    pub(super) databases: SmallVec<Option<Box<Keyspace>>, 2>,
     /// Number of swaps of databases and copies of keys. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
     /// No key or field expires before this time, Unix milliseconds.

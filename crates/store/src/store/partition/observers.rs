@@ -44,7 +44,7 @@ pub(super) enum Cause {
 /// The removal of an expired key, or of expired fields.
 pub(super) struct Removal {
     pub database: DatabaseId,
-    pub key: SmallVec<[u8; 40]>,
+    pub key: SmallVec<u8, 40>,
     /// Version of the key's last change.
     pub version: Version,
     pub kind: Kind,
@@ -60,7 +60,7 @@ impl Removal {
     pub fn of(database: DatabaseId, entry: &Entry, cause: Cause) -> Self {
         Removal {
             database,
-            key: SmallVec::from_slice(entry.key()),
+            key: SmallVec::from(entry.key()),
             version: entry.version(),
             kind: entry.kind(),
             cause,

@@ -59,7 +59,10 @@ impl Dictionary {
             rest: &reply[end..],
             checksum: xxh3_64(reply),
         })?;
-        Some(postcard::to_extend(&delta, vec![DELTA]).expect("plain data can be encoded"))
+        Some(
+            postcard::serialize_with_flavor(&delta, vec![DELTA])
+                .expect("plain data can be encoded"),
+        )
     }
 
     /// Returns the reply that a record has, encoded or not; `None` if the leader had other strings.

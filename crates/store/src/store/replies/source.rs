@@ -204,7 +204,7 @@ pub struct Source<'a> {
 
 impl<'a> Source<'a> {
     pub fn encode(selections: &[Selection<'_>]) -> Vec<u8> {
-        postcard::to_stdvec(selections).expect("plain data can be encoded")
+        postcard::to_vec(selections).expect("plain data can be encoded")
     }
 
     pub fn decode(&self) -> Option<Vec<Selection<'a>>> {

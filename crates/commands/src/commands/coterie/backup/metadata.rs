@@ -24,7 +24,7 @@ pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
         if !shows_users {
             history.hide_users();
         }
-        let bytes = postcard::to_stdvec(&history).map_err(CommandError::err)?;
+        let bytes = postcard::to_vec(&history).map_err(CommandError::err)?;
         Ok(vec![("history", Field::Bytes(bytes))])
     });
     reply(call, answer)

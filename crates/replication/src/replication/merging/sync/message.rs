@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn states_are_encoded_like_any_sequence() {
         let states = vec![7u8; 300];
-        let answer = postcard::to_stdvec(&Answer::States(Epoch(3), states.clone())).unwrap();
-        let plain = postcard::to_stdvec(&(3u8, Epoch(3), &states)).unwrap();
+        let answer = postcard::to_vec(&Answer::States(Epoch(3), states.clone())).unwrap();
+        let plain = postcard::to_vec(&(3u8, Epoch(3), &states)).unwrap();
         assert_eq!(answer, plain);
         let read = postcard::from_bytes(&plain).unwrap();
         assert!(matches!(read, Answer::States(Epoch(3), read) if read == states));
@@ -156,7 +156,7 @@ mod tests {
             &states,
             Vec::<(DatabaseId, Vec<u8>)>::new(),
         );
-        let plain = postcard::to_stdvec(&plain).unwrap();
-        assert_eq!(postcard::to_stdvec(&request).unwrap(), plain);
+        let plain = postcard::to_vec(&plain).unwrap();
+        assert_eq!(postcard::to_vec(&request).unwrap(), plain);
     }
 }

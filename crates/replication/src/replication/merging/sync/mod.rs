@@ -18,6 +18,7 @@ use coterie_protocol::{NodeId, PartitionId, Version};
 use crate::replication::Replication;
 use crate::replication::compression::{compress, expand};
 use crate::replication::peers::{OWN, Peer};
+use crate::transport::endpoint::encode;
 use crate::transport::{CallError, Inbound, Service};
 use message::Omitted;
 pub use message::{Answer, Request};
@@ -53,8 +54,8 @@ pub enum SyncError {
     Unreadable,
 }
 
-impl From<postcard::Error> for SyncError {
-    fn from(_: postcard::Error) -> Self {
+impl<P, F> From<postcard::DeserializerError<P, F>> for SyncError {
+    fn from(_: postcard::DeserializerError<P, F>) -> Self {
         SyncError::Malformed
     }
 }
@@ -90,7 +91,7 @@ impl Replication {
         request: &Request<'_>,
     ) -> Result<(Answer, Omitted), SyncError> {
         let link = peer.link().ok_or(SyncError::Unreachable(peer.id))?;
-        let body = postcard::to_stdvec(request)?;
+        let body = encode(request);
         let body = compress(&body, link.status().version).await.unwrap_or(body);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.call(Service::Sync, &body));
         let answer = answer.await.map_err(|_| SyncError::TimedOut)??;
@@ -174,7 +175,7 @@ impl Replication {
             .partition()
             .is_some_and(|partition| !self.is_held(partition))
         {
-            return Ok(postcard::to_stdvec(&Answer::NotHere)?);
+            return Ok(encode(&Answer::NotHere));
         }
         let mut trailer = None;
         let answer = match request {
@@ -219,8 +220,8 @@ impl Replication {
             }
         };
         let answer = match trailer {
-            Some(omitted) => postcard::to_stdvec(&(answer, omitted))?,
-            None => postcard::to_stdvec(&answer)?,
+            Some(omitted) => encode(&(answer, omitted)),
+            None => encode(&answer),
         };
         Ok(compress(&answer, from.version()).await.unwrap_or(answer))
     }

@@ -28,7 +28,7 @@ pub(super) const TAG: u8 = 19;
 pub(in crate::replication) const RECEIPT: u8 = 0x69;
 
 /// Partitions with the terms of their changes. One partition stands for a whole group.
-type Terms = SmallVec<[(PartitionId, Term); 1]>;
+type Terms = SmallVec<(PartitionId, Term), 1>;
 
 /// Replies that their origin releases together.
 #[derive(Default)]
@@ -89,7 +89,7 @@ pub(super) struct Received {
     number: u64,
     pub terms: Terms,
     /// Each with the id of the process that has made the call.
-    pub replies: SmallVec<[(u64, CallId, Bytes); 1]>,
+    pub replies: SmallVec<(u64, CallId, Bytes), 1>,
 }
 
 impl Received {

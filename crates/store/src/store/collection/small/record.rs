@@ -30,7 +30,7 @@ const THOUSAND: f64 = 1000.0;
 pub const RECORD_BYTES_MAX: usize = 10 + 2 * ELEMENT_BYTES_MAX;
 
 /// A record that is being written.
-pub type Buffer = SmallVec<[u8; 256]>;
+pub type Buffer = SmallVec<u8, 256>;
 
 /// The form of a collection's records.
 #[derive(Clone, Copy, PartialEq)]
@@ -63,7 +63,7 @@ pub fn integer_of(bytes: &[u8]) -> i64 {
 }
 
 fn put_integer(number: i64, out: &mut Buffer) {
-    out.extend_from_slice(&number.to_be_bytes()[8 - width_of(number)..]);
+    out.extend_from_slice_copy(&number.to_be_bytes()[8 - width_of(number)..]);
 }
 
 /// A score as a number of these parts of 1, if that is exact to the bit, and shorter.
@@ -81,11 +81,11 @@ fn scaled(score: &[u8], parts: f64) -> Option<i64> {
 /// Appends the record of an element, unless the shape is [`Shape::Integers`].
 pub fn encode(shape: Shape, (name, value, at): (&[u8], &[u8], Option<u64>), out: &mut Buffer) {
     if shape == Shape::Members {
-        return out.extend_from_slice(name);
+        return out.extend_from_slice_copy(name);
     }
     if let Some(at) = at {
         out.push(TIMED);
-        out.extend_from_slice(&at.to_ne_bytes());
+        out.extend_from_slice_copy(&at.to_ne_bytes());
     }
     let is_score = shape == Shape::Scored;
     let integer = if is_score {
@@ -104,12 +104,12 @@ pub fn encode(shape: Shape, (name, value, at): (&[u8], &[u8], Option<u64>), out:
         }
         None => {
             out.push(flag | name.len() as u8);
-            out.extend_from_slice(name);
+            out.extend_from_slice_copy(name);
         }
     }
     match integer.or_else(|| is_score.then(|| scaled(value, THOUSAND))?) {
         Some(number) => put_integer(number, out),
-        None => out.extend_from_slice(value),
+        None => out.extend_from_slice_copy(value),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use coterie_protocol::Version;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{COPIED_BYTES_MAX, LEN_MAX, Small, SmallMut};
 use crate::store::blocks::name_of;
@@ -19,7 +19,7 @@ type Element = (Vec<u8>, Option<(Vec<u8>, Option<u64>)>);
 
 /// Some elements and their key before a change.
 pub struct SavedElements {
-    elements: SmallVec<[Element; 1]>,
+    elements: SmallVec<Element, 1>,
     extent: Extent,
     expire_at: Option<u64>,
     version: Version,
@@ -32,19 +32,17 @@ impl SavedElements {
         let small = entry.small().filter(|small| is_costly_to_copy(*small))?;
         let elements = match (*effect, small.kind()) {
             (Effect::ElementSet { kind, element, .. }, own) if kind == own => {
-                smallvec![saved(small, element)?]
+                SmallVec::inline([saved(small, element)?])
             }
             (Effect::ElementDelete { kind, element, .. }, own)
                 if kind == own && small.len() > 1 =>
             {
-                smallvec![saved(small, element)?]
+                SmallVec::inline([saved(small, element)?])
             }
             (
                 Effect::FieldUntil { field, .. } | Effect::FieldExpireAt { field, .. },
                 Kind::Hash,
-            ) if small.len() > 1 => {
-                smallvec![saved(small, field)?]
-            }
+            ) if small.len() > 1 => SmallVec::inline([saved(small, field)?]),
             (
                 Effect::RangeDelete {
                     kind: Kind::List, ..

@@ -19,7 +19,7 @@ type Pair<'a> = (&'a [u8], &'a [u8]);
 /// Returns the bytes that setting these elements one by one would result in. `None` if they may exceed the limits, or
 /// don't come each once and in the order in which they are stored.
 pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<Buffer> {
-    let pairs: SmallVec<[Pair<'a>; 16]> = pairs.take(LEN_MAX.get() + 1).collect();
+    let pairs: SmallVec<Pair<'a>, 16> = pairs.take(LEN_MAX.get() + 1).collect();
     let (first, _) = pairs.first().filter(|_| pairs.len() <= LEN_MAX.get())?;
     if kind == Kind::List {
         return list(&pairs);
@@ -52,8 +52,8 @@ pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<B
         _ => return None,
     };
     let mut out = Buffer::with_capacity(bytes_max);
-    out.extend_from_slice(&extent.header(kind as u8));
-    out.extend_from_slice(&(pairs.len() as u16).to_le_bytes());
+    out.extend_from_slice_copy(&extent.header(kind as u8));
+    out.extend_from_slice_copy(&(pairs.len() as u16).to_le_bytes());
     match shape {
         Shape::Integers => put_integers(&pairs, &mut out)?,
         _ => put_records(shape, &pairs, &mut out)?,
@@ -72,10 +72,10 @@ fn are_ranked(pairs: &[Pair<'_>]) -> bool {
 
 fn put_integers(pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()> {
     let numbers = pairs.iter().map(|(name, _)| parse_i64(name));
-    let numbers: SmallVec<[i64; 16]> = numbers.collect::<Option<_>>()?;
+    let numbers: SmallVec<i64, 16> = numbers.collect::<Option<_>>()?;
     let width = numbers.iter().copied().map(width_of).max()?;
     for number in &numbers {
-        out.extend_from_slice(&number.to_be_bytes()[8 - width..]);
+        out.extend_from_slice_copy(&number.to_be_bytes()[8 - width..]);
     }
     numbers.is_sorted_by(|one, next| one < next).then_some(())
 }
@@ -95,10 +95,10 @@ fn put_records(shape: Shape, pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()>
     let high_sizes = &high_sizes[..pairs.len()];
     if high_sizes.iter().any(|high| *high > 0) {
         out[0] |= WIDE;
-        out.extend_from_slice(high_sizes);
+        out.extend_from_slice_copy(high_sizes);
     }
-    out.extend_from_slice(&sizes[..pairs.len()]);
-    out.extend_from_slice(&tags[..pairs.len()]);
+    out.extend_from_slice_copy(&sizes[..pairs.len()]);
+    out.extend_from_slice_copy(&tags[..pairs.len()]);
     Some(())
 }
 
