@@ -8,7 +8,6 @@ use std::time::Duration;
 use crate::aside::try_aside;
 use crate::lock::Mutex;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
-use futures_util::stream;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{EmptyNode, SnapshotPolicy};
@@ -365,6 +364,12 @@ impl TopologyHandle {
         self.core.mover.lock().drained(node)
     }
 
+    /// Loses what a leader of a released version loses when it restarts and resumes its term.
+    #[cfg(test)]
+    pub(crate) fn forget_reports(&self, moves_at_once: usize) {
+        *self.core.mover.lock() = Mover::new(moves_at_once);
+    }
+
     /// Returns the status of the consensus, as far as this node knows.
     pub fn status(&self) -> Status {
         self.core.status()
@@ -402,10 +407,7 @@ impl TopologyHandle {
                 let reporter = Arc::new(ToLeader(Arc::clone(&core)));
                 let topology = core.published.current();
                 let participant = Participant::new(core.node, plane, reporter, topology);
-                let topologies = core.published.watch();
-                let leaders = stream::unfold(core.raft.server_metrics(), |mut metrics| async {
-                    metrics.changed().await.ok().map(|()| ((), metrics))
-                });
+                let (topologies, leaders) = (core.published.watch(), core.leader_changes());
                 let mut orders = orders.lock().await;
                 participant.run(topologies, leaders, &mut orders).await;
             }
@@ -487,6 +489,8 @@ fn config(timing: Timing) -> Result<openraft::Config, StartError> {
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
         // A learner may join again without its files.
         allow_log_reversion: Some(true),
+        // A former leader that campaigned at its start would depose a successor with a lower id.
+        enable_leader_restore: Some(false),
         ..openraft::Config::default()
     };
     (config.validate()).map_err(|error| StartError::Consensus(error.to_string()))

@@ -260,7 +260,12 @@ impl LogStore {
     }
 }
 
-impl RaftLogReader<TypeConfig> for LogStore {
+/// Reads the log. It must not keep the writer alive: a task that replicates may outlast the shutdown.
+pub(super) struct LogReader {
+    state: Arc<Mutex<State>>,
+}
+
+impl RaftLogReader<TypeConfig> for LogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + std::fmt::Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -296,7 +301,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = LogStore;
+    type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let state = self.state.lock();
@@ -307,8 +312,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
-    async fn get_log_reader(&mut self) -> LogStore {
-        self.clone()
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader {
+            state: Arc::clone(&self.state),
+        }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
@@ -441,7 +448,7 @@ mod tests {
     #[tokio::test]
     async fn entries_are_replicated_in_batches_and_a_larger_one_alone() {
         let directory = tempfile::tempdir().unwrap();
-        let (mut log, _) = LogStore::open(directory.path(), Arc::default()).unwrap();
+        let (mut log, thread) = LogStore::open(directory.path(), Arc::default()).unwrap();
         let entries = (0..).zip([1, 1, 1, 3, 1]).map(|(index, thirds)| {
             let value = vec![0; BATCH_BYTES / 3 * thirds];
             let entries = Entries::from([((Topic::Library, Vec::new()), value)]);
@@ -456,8 +463,11 @@ mod tests {
             })
         });
         log.save(entries.collect(), false).await.unwrap();
+        let mut reader = log.get_log_reader().await;
+        drop(log);
+        thread.join().unwrap();
         for (start, count) in [(0, 2), (2, 1), (3, 1), (4, 1)] {
-            let batch = log.limited_get_log_entries(start, 5).await.unwrap();
+            let batch = reader.limited_get_log_entries(start, 5).await.unwrap();
             assert_eq!((batch[0].log_id, batch.len()), (id(start), count));
         }
     }

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::{Epoch, NodeId};
+use futures_util::{Stream, stream};
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use openraft::{Instant as _, ServerState};
 use tokio::sync::{Notify, mpsc};
 
 use super::handle::Liveness;
 use super::machine::{Published, Raft};
 use super::patience::Patience;
-use super::types::{Channel, Fetch, RaftTransport, Report, TopologyAnswer, TopologyRequest};
+use super::types::{
+    Channel, Fetch, RaftTransport, Report, TopologyAnswer, TopologyRequest, TypeConfig,
+};
 use crate::topology::moves::mover::Mover;
 use crate::topology::moves::participant::Reporter;
 use crate::topology::plane::BoxFuture;
@@ -82,6 +86,22 @@ impl Core {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
+    /// Yields whenever the leader or its term changes. The library's metrics change with each heartbeat.
+    pub(super) fn leader_changes(&self) -> impl Stream<Item = ()> + use<> {
+        let leadership = |it: &RaftServerMetrics<TypeConfig>| (it.vote, it.current_leader);
+        let metrics = self.raft.server_metrics();
+        let known = leadership(&metrics.borrow_watched());
+        stream::unfold((metrics, known), move |(mut metrics, known)| async move {
+            loop {
+                let latest = leadership(&metrics.borrow_and_update());
+                if latest != known {
+                    return Some(((), (metrics, latest)));
+                }
+                metrics.changed().await.ok()?;
+            }
+        })
+    }
+
     pub(super) fn status(&self) -> Status {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
@@ -111,7 +131,7 @@ impl Core {
     pub(super) async fn propose(&self, change: Change) -> Result<Epoch, ProposeError> {
         let deadline = tokio::time::Instant::now() + self.propose_within;
         let mut uncertain = false;
-        let mut reason = "no leader is known".to_owned();
+        let mut reason = "no leader with a quorum is known".to_owned();
         let mut hint = None;
         let mut turn = 0;
         loop {
@@ -203,20 +223,15 @@ impl Core {
 
     /// Proposes a change on this node, which only succeeds on the leader.
     pub(super) async fn propose_here(&self, change: &Change, within: Duration) -> TopologyAnswer {
-        use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
-        let no_quorum =
-            || TopologyAnswer::Unavailable("the leader can't reach a quorum".to_owned());
+        use openraft::errors::{ClientWriteError, RaftError};
         let write = self.raft.client_write(change.clone());
         match tokio::time::timeout(within, write).await {
             Ok(Ok(written)) => TopologyAnswer::Proposed(written.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                match to.reason {
-                    ForwardReason::LeaseExpired => no_quorum(),
-                    _ => TopologyAnswer::NotLeader(to.leader_id),
-                }
+                TopologyAnswer::NotLeader(to.leader_id)
             }
             Ok(Err(error)) => TopologyAnswer::Unavailable(error.to_string()),
-            Err(_) => no_quorum(),
+            Err(_) => TopologyAnswer::Unavailable("the leader can't reach a quorum".to_owned()),
         }
     }
 

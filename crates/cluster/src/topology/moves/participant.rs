@@ -18,8 +18,8 @@ use crate::topology::{Step, Topology};
 
 /// Time after which a report that did not arrive is sent again.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Interval at which a report is repeated while partitions move. The leader keeps reports only in memory, and if it
-/// restarts within the election timeout, it resumes its term without any sign to the others.
+/// Interval at which a report is repeated while partitions move. The leader keeps reports only in memory, and if one
+/// of a released version restarts within the election timeout, it resumes its term without any sign to the others.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// Sends reports to the leader.

@@ -34,6 +34,8 @@ pub(super) struct Net {
     cuts: Mutex<BTreeSet<(NodeId, NodeId)>>,
     pub(super) messages: AtomicU64,
     pub(super) bytes: AtomicU64,
+    /// Calls on [`Channel::Topology`], which keep a node from becoming idle.
+    pub(super) topology_calls: AtomicU64,
 }
 
 impl Net {
@@ -70,7 +72,10 @@ impl RaftTransport for Wire {
             self.net.count(&body);
             let answer = match channel {
                 Channel::Raft => target.handle_raft(self.from, &body).await,
-                Channel::Topology => target.handle_topology(self.from, &body).await,
+                Channel::Topology => {
+                    self.net.topology_calls.fetch_add(1, Ordering::Relaxed);
+                    target.handle_topology(self.from, &body).await
+                }
             };
             // The network may have been cut before the answer.
             self.net.reach(self.from, to).ok_or_else(lost)?;

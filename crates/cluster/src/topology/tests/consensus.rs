@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use coterie_protocol::{DatabaseId, Epoch};
 
-use super::cluster::{CLUSTER, Cluster, PARTITIONS, until};
+use super::cluster::{CLUSTER, Cluster, PARTITIONS, PATIENCE, until};
 use super::{describe, node};
 use crate::topology::{
     Change, JoinError, Policy, ProposeError, Quorum, Refusal, StartError, TopologyHandle,
@@ -121,6 +121,23 @@ async fn the_leader_dies_and_comes_back() {
     })
     .await;
     cluster.agreed().await;
+    cluster.shutdown().await;
+}
+
+/// A campaign at its start would depose a successor with the same term and a lower id.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_leader_does_not_campaign_when_it_restarts() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.until_voters(3).await;
+    let leader = cluster.leader().await;
+    let former = cluster.handle(leader);
+    cluster.kill(leader).await;
+    let term = former.status().term;
+    cluster.cut(&[leader], &[1, 2, 3]);
+    (cluster.timing.election_min, cluster.timing.election_max) = (PATIENCE, 2 * PATIENCE);
+    let restarted = cluster.restart(leader).await;
+    until("its first status", || restarted.status().term > 0).await;
+    assert_eq!(restarted.status().term, term);
     cluster.shutdown().await;
 }
 

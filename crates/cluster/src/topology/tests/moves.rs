@@ -520,7 +520,22 @@ async fn anyone_dies_when_there_is_no_way_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn moves_go_on_after_the_leader_restarts_within_its_term() {
+async fn heartbeats_cause_no_reports() {
+    let (cluster, world, writers) = start(3).await;
+    let (net, mut calls) = (&cluster.net, Vec::new());
+    // The first rounds may still have reports about the last move.
+    while calls.last() != Some(&0) {
+        assert!(calls.len() < 5, "calls in each round: {calls:?}");
+        let before = net.topology_calls.load(Ordering::Relaxed);
+        let end = net.messages.load(Ordering::Relaxed) + 60;
+        until("heartbeats", || net.messages.load(Ordering::Relaxed) >= end).await;
+        calls.push(net.topology_calls.load(Ordering::Relaxed) - before);
+    }
+    finish(cluster, world, writers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn moves_go_on_after_the_leader_loses_its_reports_within_its_term() {
     let mut cluster = Cluster::new();
     (cluster.timing.election_min, cluster.timing.election_max) = (PATIENCE, 2 * PATIENCE);
     let (cluster, world, writers) = start_in(cluster, 3).await;
@@ -534,8 +549,7 @@ async fn moves_go_on_after_the_leader_restarts_within_its_term() {
     })
     .await;
     let term = cluster.handle(2).status().term;
-    world.kill(&cluster, 1).await;
-    world.restart(&cluster, 1).await;
+    cluster.handle(1).forget_reports(cluster.moves_at_once);
     world.attach(&cluster, 4);
     settled(&cluster).await;
     assert_eq!(cluster.handle(2).status().term, term);
