@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 PUBLIC_CRATES = ("coterie", "coterie_client", "coterie_grpc", "coterie_protocol")
-FORMAT_VERSION = 57
+FORMAT_VERSION = 61
 LIST = Path(__file__).with_name("public.txt")
 HEADER = """\
 # Written by check.py --record. Each line has the paths of a module, type or trait, and then its members.

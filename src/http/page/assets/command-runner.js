@@ -31,7 +31,7 @@ async function isWanted(name, commands) {
   try {
     for (const words of commands) risks.push(riskOf(upperCase(words)) ?? (mayEdit() ? await overwrites(words) : undefined));
   } catch (error) {
-    throw new Error(`Not run, since the value that it replaces can't be checked: ${/** @type {Error} */ (error).message}`);
+    throw new Error(`Not run, since the value that it replaces can't be checked: ${/** @type {Error} */ (error).message}`, { cause: error });
   }
   if (database !== session.database) throw new Error(OTHER_DATABASE);
   const lines = commands.filter((_, index) => risks[index]).map((it) => shown(lineOf(it)));
