@@ -58,7 +58,8 @@ const WAITS: [(Fault, Ms); 5] = [
     (Fault::Stop, 60),
     (Fault::Kill, 150),
     (Fault::Freeze, 300),
-    (Fault::Cut, 300),
+    // Requests go through a third node after at most 260 ms, and the writes of a pipeline then wait for their syncs.
+    (Fault::Cut, 320),
     (Fault::Reject, 300),
 ];
 
