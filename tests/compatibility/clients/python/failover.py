@@ -37,5 +37,6 @@ served(lambda: master.set("after", "2"))
 equal(served(lambda: master.get("before")), "1")
 equal(served(lambda: replica.get("after")), "2")
 assert sentinel.discover_master("mymaster") != first
-assert first not in sentinel.discover_slaves("mymaster")
+# The next leader may be elected before the killed node counts as down.
+eventually("the killed node to be avoided", lambda: first not in sentinel.discover_slaves("mymaster"))
 print("done", flush=True)
