@@ -68,16 +68,20 @@ fn log_seeds() -> Vec<Vec<u8>> {
 
 fn checkpoint_seeds() -> Vec<Vec<u8>> {
     let seed = |fixture: Fixture| {
-        save(&fixture.node.engine);
+        assert!(try_save(&fixture.node.engine));
         fs::read(&Checkpoint::list(fixture.directory.path()).unwrap()[0]).unwrap()
     };
-    samples().map(seed).collect()
+    let mut seeds: Vec<_> = samples().map(seed).collect();
+    let mut with_highest_id = seeds[0].clone();
+    with_highest_id[16..24].fill(0xff);
+    seeds.push(with_highest_id);
+    seeds
 }
 
-fn save(engine: &Engine) {
-    engine
-        .checkpoint(engine.checkpoints().claim().unwrap())
-        .unwrap();
+/// Makes a checkpoint. Returns whether that has succeeded.
+fn try_save(engine: &Engine) -> bool {
+    let claim = engine.checkpoints().claim().unwrap();
+    engine.checkpoint(claim).is_ok()
 }
 
 fn number_at(bytes: &[u8], at: usize) -> Option<usize> {
@@ -206,10 +210,9 @@ fn checkpoint(input: &[u8]) -> bool {
     fs::write(path.join(format!("checkpoint-{id:020}.ckpt")), bytes).unwrap();
     let Ok(engine) = open(path) else { return false };
     data(&engine);
-    if id < u64::MAX {
-        save(&engine);
-        drop(engine);
-        data(&open(path).expect("the next checkpoint opens"));
-    }
+    // A checkpoint with a lower id would be ignored, although the log before it is deleted.
+    assert_eq!(try_save(&engine), id < u64::MAX);
+    drop(engine);
+    data(&open(path).expect("the newest checkpoint opens"));
     true
 }

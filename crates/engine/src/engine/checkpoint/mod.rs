@@ -105,7 +105,8 @@ pub struct Checkpoints {
     pub(super) directory: PathBuf,
     /// See [`Manifest::is_local`].
     has_local_values: bool,
-    next_id: AtomicU64,
+    /// The highest id so far. Recovery takes the file with the highest, so ids must never wrap around.
+    last_id: AtomicU64,
     turn: Arc<Turn>,
     backup_turn: Arc<Turn>,
     entries: AtomicU64,
@@ -124,7 +125,7 @@ impl Checkpoints {
         Checkpoints {
             directory,
             has_local_values,
-            next_id: AtomicU64::new(last_id + 1),
+            last_id: AtomicU64::new(last_id),
             turn: Arc::default(),
             backup_turn: Arc::default(),
             entries: AtomicU64::new(0),
@@ -158,6 +159,13 @@ impl Checkpoints {
     pub fn claim_for_backup(&self) -> Option<CheckpointClaim> {
         let is_taken = self.backup_turn.running.swap(true, Ordering::AcqRel);
         (!is_taken).then(|| CheckpointClaim(self.backup_turn.clone(), Walker::Backup))
+    }
+
+    fn next_id(&self) -> Result<u64, FileError> {
+        let last = (self.last_id)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |id| id.checked_add(1))
+            .map_err(|_| FileError::Misuse("the ids of checkpoints are used up"))?;
+        Ok(last + 1)
     }
 
     /// Returns the current status.
@@ -226,7 +234,7 @@ impl Engine {
 
     /// Returns the position of the log when the checkpoint began, and the size of the file in bytes.
     fn write_checkpoint(&self, rest: &mut dyn FnMut()) -> Result<(LogOffset, u64), FileError> {
-        let id = self.checkpoints.next_id.fetch_add(1, Ordering::Relaxed);
+        let id = self.checkpoints.next_id()?;
         // Everything in the log before this point is applied when its partition can be locked, so the walk will see it.
         let log_start = self.log.appended();
         self.renew_prior_votes();
