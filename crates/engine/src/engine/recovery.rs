@@ -156,12 +156,12 @@ pub(super) fn open(
     values::recover(&options.directory, &tiering, manifest, keeps_unlisted).map_err(failed)?;
     let expected = Arc::new(Expected::new(store.account()));
     let for_log = expected.clone();
-    let last_id = checkpoint.as_ref().map_or(0, |c| c.id());
+    let last_id = checkpoint.as_ref().and_then(Checkpoint::id_in_name);
     let checkpoints = Checkpoints::new(
         options.directory.clone(),
         has_local_values,
         start,
-        last_id,
+        last_id.unwrap_or(0),
         expected,
     );
     let working_memory = store.working_memory().clone();

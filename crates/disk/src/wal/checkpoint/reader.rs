@@ -7,7 +7,7 @@ use coterie_protocol::{PartitionId, Version};
 
 use super::{
     BLOCK_HEADER_BYTES, CheckpointError, END_MAGIC, FOOTER_BYTES, FORMAT_VERSION, HEADER_BYTES,
-    INDEX_ENTRY_BYTES, MAGIC, block_checksum, file_name, ids, is_temporary,
+    INDEX_ENTRY_BYTES, MAGIC, block_checksum, file_name, ids, is_temporary, parse_file_name,
 };
 use crate::wal::files::{Files, SystemFiles};
 use crate::wal::offset::LogOffset;
@@ -115,6 +115,12 @@ impl Checkpoint {
     /// Returns the id that it was created with.
     pub fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Returns the id in the file's name, which decides whether it is the newest. It differs if the file was renamed.
+    #[doc(hidden)]
+    pub fn id_in_name(&self) -> Option<u64> {
+        parse_file_name(self.path.file_name()?.to_str()?)
     }
 
     /// The file.

@@ -1,6 +1,7 @@
 //! Changes at each step of a checkpoint that is being written.
 
 use super::*;
+use crate::wal::checkpoint::Checkpoint;
 
 fn change(key: u8, kind: Kind) -> Step {
     Step::One(Change {
@@ -42,6 +43,22 @@ fn what_expired_during_a_checkpoint_does_not_come_back() {
         world.restart();
         assert_eq!(world.state(), before);
     }
+}
+
+#[test]
+fn a_renamed_checkpoint_is_superseded_by_the_next_one() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = || Checkpoint::list(directory.path()).expect("a listing");
+    let mut world = World::new(directory.path());
+    world.checkpoint(&[hash(0, 0..1)], 1);
+    let renamed = directory.path().join(format!("checkpoint-{:020}.ckpt", 7));
+    std::fs::rename(&files()[0], &renamed).expect("a new name");
+    world.restart();
+    world.checkpoint(&[hash(1, 0..1)], 1);
+    assert!(!files().contains(&renamed), "recovery would take it again");
+    let before = world.state();
+    world.restart();
+    assert_eq!(world.state(), before);
 }
 
 #[test]
