@@ -5,6 +5,9 @@
 //! changes, it leaves the table and its clients receive an invalidation. Clients in broadcast mode receive one for
 //! every changed key with one of their prefixes.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -108,7 +111,7 @@ pub struct Tracking {
     emptied: Notify,
     /// Number of emptied partitions so far, and of those that clients were told of.
     emptyings: AtomicUsize,
-    told_emptyings: AtomicUsize,
+    told_emptyings: Mutex<usize, { place::TABLE }>,
     /// Whether a client may cache what it has read from a follower on this node.
     follower_reads: AtomicBool,
 }
@@ -125,7 +128,7 @@ impl Default for Tracking {
             key_bytes: zero(),
             emptied: Notify::default(),
             emptyings: zero(),
-            told_emptyings: zero(),
+            told_emptyings: Mutex::default(),
             follower_reads: AtomicBool::new(false),
         }
     }
@@ -227,8 +230,10 @@ impl Tracking {
     ) {
         let mut changed = BTreeSet::new();
         for key in keys {
-            self.invalidate_read(clients, origin, key, limit);
-            changed.insert(key);
+            // A client that was told may have read the key again already.
+            if changed.insert(key) {
+                self.invalidate_read(clients, origin, key, limit);
+            }
         }
         for (prefix, listeners) in &*self.prefixes.read() {
             let keys: Vec<&[u8]> = changed
@@ -287,11 +292,12 @@ impl Tracking {
 
     /// Tells clients of the partitions that were emptied since the last call.
     pub(super) fn clear_if_emptied(&self, clients: &Registry, limit: &OutputBufferLimit) {
+        // Held throughout, so that a concurrent caller neither returns before its client is told, nor tells it again.
+        let mut told = self.told_emptyings.lock();
         let emptyings = self.emptyings.load(Ordering::Acquire);
-        if self.told_emptyings.load(Ordering::Acquire) < emptyings {
+        if *told < emptyings {
             self.clear(clients, limit);
-            // Only now, so that a concurrent caller does not return before its client is told.
-            self.told_emptyings.fetch_max(emptyings, Ordering::AcqRel);
+            *told = emptyings;
         }
     }
 
