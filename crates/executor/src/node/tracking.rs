@@ -6,7 +6,7 @@
 //! every changed key with one of their prefixes.
 
 #[cfg(test)]
-mod tests;
+mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
