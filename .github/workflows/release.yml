@@ -1,4 +1,4 @@
-# Publishes the archives, the Debian packages, the image and the Helm chart for a tag such as v0.1.15.
+# Publishes the archives, the Debian packages, the image and the Helm chart for a tag such as v0.1.16.
 name: Release
 
 on:

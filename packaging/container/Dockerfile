@@ -1,4 +1,4 @@
-# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.15 .
+# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.16 .
 FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .

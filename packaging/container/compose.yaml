@@ -21,7 +21,7 @@ x-environment: &environment
   COTERIE_HTTP_PORT: "9121"
 
 x-node: &node
-  image: coterie:0.1.15
+  image: coterie:0.1.16
   restart: unless-stopped
   mem_limit: 2404m
   stop_grace_period: 1m

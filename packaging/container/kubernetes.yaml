@@ -30,7 +30,7 @@ spec:
             matchLabels: {app: coterie}
       containers:
         - name: coterie
-          image: coterie:0.1.15
+          image: coterie:0.1.16
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

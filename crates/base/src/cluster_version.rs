@@ -23,6 +23,7 @@ const FORMATS: &[(u16, &str)] = &[
     (16, "8.8.0"),
     (18, "8.8.0"),
     (19, "8.8.0"),
+    (20, "8.8.0"),
 ];
 
 /// A version of Coterie that this build knows. Version 0.1.N has data format N.

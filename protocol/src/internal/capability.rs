@@ -100,6 +100,8 @@ capabilities! {
     Restoring = 19,
     /// A database that begins to merge leaves its expired keys behind.
     ExpiryAtSwitch = 19,
+    /// A cluster presents itself as one Redis in every layout, and shards only on command.
+    OneRedis = 20,
 }
 
 impl Capability {

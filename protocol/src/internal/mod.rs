@@ -65,7 +65,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 19;
+pub const NEWEST_VERSION: u16 = 20;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
