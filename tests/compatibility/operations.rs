@@ -143,7 +143,7 @@ fn a_cluster_is_started_watched_and_backed_up() {
     back_up_off_site(&shell);
     export_and_import(&shell, lines[0]);
     let upgrade = blocks(include_str!("../../docs/guides/upgrade.md"), "sh");
-    assert_eq!(upgrade.len(), 6);
+    assert_eq!(upgrade.len(), 5);
     for line in &upgrade {
         shell.run_until(line, |output| output.status.success());
     }

@@ -226,10 +226,10 @@ fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
     assert_refuses(&first, "COTERIE_TEST_OLDER");
 }
 
-/// The last release carries expired keys over, whose deadlines would then apply to later increments.
+/// Version 0.1.11 carries expired keys over, whose deadlines would then apply to later increments.
 #[test]
 fn a_database_begins_to_merge_once_the_last_node_is_upgraded() {
-    let (first, mut second) = mixed_pair("COTERIE_TEST_LAST_RELEASE");
+    let (first, mut second) = mixed_pair("COTERIE_TEST_FORMAT_11");
     wait_for(&first, "COTERIE.LAYOUT SET sharded", "OK");
     let mut client = first.connect();
     wait_until("each node leads half", || {
@@ -251,7 +251,7 @@ fn a_database_begins_to_merge_once_the_last_node_is_upgraded() {
 
 #[test]
 fn a_node_without_module_values_does_not_join_during_an_upgrade() {
-    let (first, _second) = mixed_pair("COTERIE_TEST_LAST_RELEASE");
+    let (first, _second) = mixed_pair("COTERIE_TEST_FORMAT_11");
     first.connect().expect_ok("JSON.SET document $ 1");
     assert_refuses(&first, "COTERIE_TEST_FORMAT_8");
 }

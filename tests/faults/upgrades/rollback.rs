@@ -7,9 +7,10 @@ use std::os::unix::fs::symlink;
 use coterie_harness::{Cluster, Connection, Link, Options, Program, Server, Setup, wait_until};
 
 use super::load::Load;
-use super::{format_of, older, server_in, upgrade, wait_for};
+use super::{format_of, joining, mixed_pair, older, server_in, upgrade, wait_for};
 
 const LAST_RELEASE: &str = "COTERIE_TEST_LAST_RELEASE";
+const FORMAT_11: &str = "COTERIE_TEST_FORMAT_11";
 const FINALIZED: &str = concat!("coterie_cluster_version:", env!("CARGO_PKG_VERSION"));
 
 /// Restarts one node after the other with a program; `None` for this version.
@@ -80,18 +81,14 @@ fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
     }
 }
 
-fn hold_upgrade_roll_back_and_finalize(mut setup: Setup) {
-    let old = Some(server_in(LAST_RELEASE));
+fn upgrade_roll_back_and_finalize(mut setup: Setup, variable: &str) {
+    let old = Some(server_in(variable));
     setup.executable = old.clone();
     let mut cluster = Cluster::start(setup);
     let (load, last) = (Load::start(&cluster), cluster.len() - 1);
     change_metadata(&cluster, "before");
     load.advance();
 
-    cluster.operate(
-        0,
-        &["upgrade", "hold", "--dir", cluster.dir(0).to_str().unwrap()],
-    );
     roll(&mut cluster, &load, None);
     check(&cluster, &load, &["before"]);
     wait_until("the hold", || {
@@ -107,10 +104,7 @@ fn hold_upgrade_roll_back_and_finalize(mut setup: Setup) {
 
     roll(&mut cluster, &load, None);
     let said = cluster.operate(last, &["upgrade", "finalize"]);
-    assert!(
-        said.contains("is finalized") && said.contains("not held"),
-        "{said}"
-    );
+    assert!(said.contains("is finalized"), "{said}");
     load.advance();
     check(&cluster, &load, &["before", "upgraded", "rolled_back"]);
     drop(load);
@@ -132,7 +126,7 @@ fn hold_upgrade_roll_back_and_finalize(mut setup: Setup) {
 
 #[test]
 fn three_nodes_go_back_to_the_last_release_under_load() {
-    hold_upgrade_roll_back_and_finalize(Setup::new(3, Link::Loopback));
+    upgrade_roll_back_and_finalize(Setup::new(3, Link::Loopback), LAST_RELEASE);
 }
 
 #[test]
@@ -140,7 +134,7 @@ fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request
     let mut setup = Setup::new(6, Link::Loopback)
         .sharded()
         .flag("partitions", "32");
-    setup.executable = Some(server_in(LAST_RELEASE));
+    setup.executable = Some(server_in(FORMAT_11));
     let mut cluster = Cluster::start(setup);
     let holders = |cluster: &Cluster| {
         Vec::from_iter(
@@ -153,15 +147,11 @@ fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request
     };
     let (before, load) = (holders(&cluster), Load::start(&cluster));
     roll(&mut cluster, &load, None);
-    cluster.eventually(|| {
-        let info = cluster.client(0).run("INFO server").text()
-            + &cluster.client(0).run("CLUSTER INFO").text();
-        info.contains(FINALIZED).then_some(()).ok_or(info)
-    });
+    cluster.operate(0, &["upgrade", "finalize"]);
     load.advance();
     cluster.wait_until_settled(6);
     assert_eq!(holders(&cluster), before);
-    // The last release places partitions by the random ids of the nodes, and now and then makes few sets.
+    // Version 0.1.11 places partitions by the random ids of the nodes, and now and then makes few sets.
     let is_scattered = BTreeSet::from_iter(&before).len() > 6;
     let status = cluster.operate(0, &["cluster", "status"]);
     assert_eq!(status.contains("would merge"), is_scattered, "{status}");
@@ -176,8 +166,8 @@ fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request
 }
 
 #[test]
-fn a_lone_node_goes_back_to_the_last_release_under_load() {
-    hold_upgrade_roll_back_and_finalize(Setup::new(1, Link::Loopback));
+fn a_lone_node_goes_back_to_data_format_11_under_load() {
+    upgrade_roll_back_and_finalize(Setup::new(1, Link::Loopback), FORMAT_11);
 }
 
 #[test]
@@ -185,7 +175,7 @@ fn the_later_password_wins_during_a_hold_and_across_a_rollback() {
     let release = |is_old: bool, password: &str| {
         let setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
         Setup {
-            executable: is_old.then(|| server_in(LAST_RELEASE)),
+            executable: is_old.then(|| server_in(FORMAT_11)),
             ..setup.flag("user", &format!("app on >{password} +@all"))
         }
     };
@@ -200,7 +190,6 @@ fn the_later_password_wins_during_a_hold_and_across_a_rollback() {
         }
     };
     let mut cluster = Cluster::start(release(true, "first"));
-    fs::write(cluster.dir(0).join("HOLD-UPGRADE"), "").unwrap();
     restart(&mut cluster, &[0, 1], release(false, "first"));
     restart(&mut cluster, &[0], release(false, "second"));
     cluster.client(1).expect_ok("ACL SETUSER app -flushall");
@@ -228,7 +217,7 @@ fn follow(standby: &Server, primary: &Server) -> String {
 }
 
 #[test]
-fn an_upgrade_is_finalized_once_all_members_and_the_standby_run_it() {
+fn an_upgrade_can_be_finalized_once_all_members_and_the_standby_run_it() {
     let [mut first, mut standby] = [0; 2].map(|_| Server::start(older(LAST_RELEASE)));
     let mut second =
         Server::start(older(LAST_RELEASE).flag("join", &format!("127.0.0.1:{}", first.port())));
@@ -253,6 +242,8 @@ fn an_upgrade_is_finalized_once_all_members_and_the_standby_run_it() {
     assert_eq!([&first, &second, &standby].map(format_of), [&format[..]; 3]);
 
     second.restart();
+    wait_for_obstacle(&first, "held");
+    first.connect().expect_ok("COTERIE.UPGRADE FINALIZE");
     for server in [&first, &second, &standby] {
         wait_for(server, "INFO server", FINALIZED);
         assert_ne!(format_of(server), format);
@@ -274,7 +265,6 @@ fn an_old_or_held_cluster_does_not_become_the_standby_of_a_finalized_cluster() {
         "COTERIE.REGION SWITCHOVER",
         "could not read data of version",
     );
-    fs::write(old.dir().join("HOLD-UPGRADE"), "").unwrap();
     upgrade(&mut old);
     wait_for(&new, "COTERIE.REGION SWITCHOVER", "Its upgrade is held");
     old.connect().expect_ok("SET still primary");
@@ -300,7 +290,7 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
         symlink(program, &path).unwrap();
     };
     install(server_in(LAST_RELEASE));
-    let mut options = older(LAST_RELEASE).launcher(&["env", "COTERIE_HOLD_UPGRADE=yes"]);
+    let mut options = older(LAST_RELEASE);
     options.executable = Some(path.display().to_string());
     let server = Server::start(options);
     server.connect().expect_ok("ACL SETUSER unsaved on >secret");
@@ -332,7 +322,7 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
 fn edits_replace_earlier_commands_during_a_hold_and_leave_no_new_override() {
     let release = |is_old: bool, password: &str, limit: &str| {
         let mut setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
-        setup.executable = is_old.then(|| server_in(LAST_RELEASE));
+        setup.executable = is_old.then(|| server_in(FORMAT_11));
         setup
             .flag("user", &format!("app on >{password} +@all"))
             .flag("lua-time-limit", limit)
@@ -341,10 +331,6 @@ fn edits_replace_earlier_commands_during_a_hold_and_leave_no_new_override() {
     cluster
         .client(0)
         .expect_ok("ACL SETUSER app resetpass >leaked -flushall");
-    cluster.operate(
-        0,
-        &["upgrade", "hold", "--dir", cluster.dir(0).to_str().unwrap()],
-    );
     for (is_old, configured, in_force, limit) in [
         (false, "first", "leaked", "1000"),
         (false, "new", "new", "2000"),
@@ -378,4 +364,35 @@ fn edits_replace_earlier_commands_during_a_hold_and_leave_no_new_override() {
             "{said}"
         );
     }
+}
+
+#[test]
+fn an_upgraded_cluster_keeps_what_it_announces_also_when_it_is_sharded() {
+    let (first, mut second) = mixed_pair(LAST_RELEASE);
+    upgrade(&mut second);
+    let third = Server::start(joining(
+        Options::new(Program::Subject).flag("partitions", "4"),
+        &first,
+    ));
+    let expect = |mode: &str| {
+        for server in [&first, &second, &third] {
+            wait_for(server, "INFO server", mode);
+            wait_for(server, "CLUSTER INFO", "cluster_state:ok");
+            wait_for(server, "KEYS *", "key");
+        }
+    };
+    expect("redis_mode:cluster");
+    let mut client = first.connect();
+    client.expect_ok("CONFIG SET cluster-enabled no");
+    let refusal = client.run("COTERIE.LAYOUT SET sharded");
+    assert!(
+        refusal.is_error("ERR The previous version ignores"),
+        "{refusal}"
+    );
+    client.expect_ok("COTERIE.UPGRADE FINALIZE");
+    client.expect_ok("COTERIE.LAYOUT SET sharded");
+    for server in [&first, &second, &third] {
+        wait_for(server, "INFO cluster", "cluster_layout_configured:sharded");
+    }
+    expect("redis_mode:standalone");
 }

@@ -23,23 +23,28 @@ fn is_finalized(server: &Server) -> bool {
 }
 
 #[test]
-fn a_new_cluster_has_nothing_to_finalize_and_keeps_a_hold_for_the_next_upgrade() {
-    let first = Server::start(options().launcher(&["env", "COTERIE_HOLD_UPGRADE=yes"]));
+fn a_new_cluster_has_nothing_to_finalize() {
+    let first = Server::start(options());
     let mut second = join(&first);
     assert!(is_finalized(&first) && is_finalized(&second));
-    second.connect().expect_ok("COTERIE.UPGRADE HOLD");
     second.kill();
     second.restart();
-    assert!(is_finalized(&second) && second.dir().join(HOLD).exists());
+    assert!(is_finalized(&second));
 }
 
 #[test]
-fn a_node_that_joins_a_held_cluster_takes_its_version_and_its_hold() {
+fn an_upgrade_is_held_without_a_request_and_a_node_that_joins_takes_its_version() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(HOLD), "").unwrap();
     let first = Server::start(options().dir(folder.path()));
+    fs::remove_file(folder.path().join(HOLD)).unwrap();
     let second = join(&first);
-    wait_until("the hold is copied", || second.dir().join(HOLD).exists());
+    wait_until("only the operator's order is missing", || {
+        let status = second.connect().run("COTERIE.UPGRADE STATUS").items();
+        status
+            .last()
+            .is_some_and(|it| it.text().starts_with("The upgrade is held"))
+    });
     let format = |server: &Server| fs::read_to_string(server.dir().join("FORMAT")).unwrap();
     for server in [&first, &second] {
         assert!(!is_finalized(server) && format(server).contains("version 11"));
@@ -55,6 +60,5 @@ fn a_node_that_joins_a_held_cluster_takes_its_version_and_its_hold() {
     first.connect().expect_ok(new_rule);
     for server in [&first, &second] {
         assert!(is_finalized(server) && !format(server).contains("version 11"));
-        assert!(!server.dir().join(HOLD).exists());
     }
 }

@@ -1,14 +1,11 @@
-//! `coterie-ctl upgrade`: holds an upgrade, so that it can be rolled back, and finalizes it.
+//! `coterie-ctl upgrade`: tells whether an upgrade can be rolled back, and finalizes it.
 
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use coterie_config::config::replace_file;
-use coterie_disk::wal::Format;
-use coterie_executor::executor::upgrade::HOLD_FILE;
 use serde_json::json;
 
 use crate::Error;
@@ -22,46 +19,32 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Keeps the next upgrade from being finalized by itself, so that it can be rolled back
+    /// Does nothing, since every upgrade is held
+    #[command(hide = true)]
     Hold {
-        /// Write the hold into this data directory of any member instead, which also works for 0.1.11 and stopped nodes
-        #[arg(long, value_name = "DIR")]
+        #[arg(long)]
         dir: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
     },
     /// Shows whether the last upgrade can still be rolled back
     Status(Question),
-    /// Makes the upgrade permanent, and ends the hold
+    /// Makes the upgrade permanent
     Finalize(Target),
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
-    #[error(
-        "this node runs 0.1.11 or earlier. To hold its upgrade, run 'coterie-ctl upgrade hold --dir DIR' on its machine"
-    )]
+    #[error("this node runs 0.1.11 or earlier. Upgrade it first")]
     OlderNode,
-    #[error("{0} is not a data directory")]
-    NoData(PathBuf),
-    #[error(
-        "{0} has data format {1}, to which an upgrade can't be rolled back. Take a backup instead"
-    )]
-    OlderData(PathBuf, u32),
-    #[error("can't write {0}: {1}")]
-    Write(PathBuf, io::Error),
 }
 
 pub fn run(command: &Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
     match command {
-        Command::Hold { dir, target } => {
-            match dir {
-                Some(directory) => hold_in(directory)?,
-                None => drop(connect(target)?.call(&["COTERIE.UPGRADE", "HOLD"])?),
-            }
+        Command::Hold { .. } => {
             writeln!(
                 output,
-                "The upgrade is held until you run coterie-ctl upgrade finalize."
+                "Every upgrade is held until you run coterie-ctl upgrade finalize."
             )?;
         }
         Command::Status(question) => {
@@ -82,15 +65,6 @@ fn connect(target: &Target) -> Result<Client, Error> {
         Some(_) => Ok(client),
         None => Err(UpgradeError::OlderNode.into()),
     }
-}
-
-fn hold_in(directory: &Path) -> Result<(), Error> {
-    let format = Format::read(directory)?.ok_or_else(|| UpgradeError::NoData(directory.into()))?;
-    if format.version < coterie_base::cluster_version::ClusterVersion::OLDEST_WRITTEN {
-        return Err(UpgradeError::OlderData(directory.into(), format.version.format()).into());
-    }
-    let path = directory.join(HOLD_FILE);
-    Ok(replace_file(&path, &[]).map_err(|error| UpgradeError::Write(path, error))?)
 }
 
 fn status(client: &mut Client, is_json: bool, output: &mut dyn Write) -> Result<(), Error> {
@@ -115,14 +89,5 @@ fn status(client: &mut Client, is_json: bool, output: &mut dyn Write) -> Result<
         }
         None => format!("Version {cluster} is finalized."),
     };
-    writeln!(output, "{}", escaped(state.as_bytes()))?;
-    Ok(writeln!(
-        output,
-        "Upgrades are {}.",
-        if is_held {
-            "held"
-        } else {
-            "not held by this cluster"
-        }
-    )?)
+    Ok(writeln!(output, "{}", escaped(state.as_bytes()))?)
 }

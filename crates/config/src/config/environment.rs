@@ -41,7 +41,6 @@ const SECURITY_WORDS: [&str; 15] = [
 pub(super) struct Environment {
     pub file: Option<PathBuf>,
     pub log_filter: Option<String>,
-    pub holds_upgrades: bool,
     pub assignments: Vec<Assignment>,
     pub warnings: Vec<String>,
 }
@@ -81,10 +80,6 @@ pub(super) fn parse(
             .map_err(|_| ConfigError::NotText(format!("environment variable {name}")))?;
         if name == "COTERIE_LOG" {
             environment.log_filter = Some(text);
-        } else if name == "COTERIE_HOLD_UPGRADE" {
-            // It is no setting, because an earlier version would not start with that in its flags or file. A typo holds.
-            let words = ["", "no", "false", "0"];
-            environment.holds_upgrades = !words.iter().any(|it| text.eq_ignore_ascii_case(it));
         } else if is_service_link(&name, &text) {
             links.push(name);
         } else if let Some(entry) = entries().find(|entry| variable(entry.name()) == name) {

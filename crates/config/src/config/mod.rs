@@ -118,8 +118,6 @@ struct Sources {
     input: Vec<u8>,
     /// The value of `COTERIE_LOG`, a filter that stands in for `loglevel` at start.
     log_filter: Option<String>,
-    /// The value of `COTERIE_HOLD_UPGRADE`.
-    holds_upgrades: bool,
     /// See [`Config::keep_redis_version`].
     kept_redis_version: Option<RedisVersion>,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
@@ -156,12 +154,6 @@ impl Config {
     #[doc(hidden)]
     pub fn warnings(&self) -> &[String] {
         &self.origin.warnings
-    }
-
-    /// Returns whether the environment leaves it to the operator to finalize upgrades.
-    #[doc(hidden)]
-    pub fn holds_upgrades(&self) -> bool {
-        self.origin.holds_upgrades
     }
 
     /// Returns whether the node is meant to share a cluster with those in `join`.
@@ -207,7 +199,6 @@ impl Config {
             loading.config.origin.input = bytes;
         }
         loading.config.origin.log_filter = environment.log_filter;
-        loading.config.origin.holds_upgrades = environment.holds_upgrades;
         loading.config.origin.warnings = environment.warnings;
         for assignment in &environment.assignments {
             loading.set(assignment)?;

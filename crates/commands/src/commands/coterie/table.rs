@@ -480,9 +480,9 @@ const UPGRADE: &[CommandSpec] = &[
     command(
         "coterie.upgrade|hold",
         2,
-        Handler::Deferred(super::upgrade::hold),
+        Handler::Control(super::upgrade::hold),
         CHANGES,
-        "Keeps an upgrade from being finalized by itself.",
+        "Does nothing, since every upgrade is held.",
         &[],
     ),
     command(

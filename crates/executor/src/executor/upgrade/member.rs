@@ -9,7 +9,6 @@ use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::version::DATA_FORMAT;
 use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints};
-use coterie_config::config::replace_file;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
@@ -20,8 +19,8 @@ use crate::node::Node;
 use crate::node::agreed_value::remove_file;
 use crate::node::cluster_view::own_id;
 
-/// The file whose presence holds upgrades. Unlike a setting or an agreed value, it can be given to a node of 0.1.11.
-pub const HOLD_FILE: &str = "HOLD-UPGRADE";
+/// The file with which a new cluster begins with the oldest version that this one can write for.
+pub(super) const HOLD_FILE: &str = "HOLD-UPGRADE";
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 const STEP: Endpoint<Step, Result<Progress, String>> = Endpoint {
@@ -32,10 +31,10 @@ const STEP: Endpoint<Step, Result<Progress, String>> = Endpoint {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) enum Step {
     Report,
+    /// Only versions before 0.1.16 send this step and the next, which have no effect.
     Hold,
-    /// Repeats another member's hold, unless that has ended meanwhile.
     CopyHold,
-    /// Keeps programs before this data format out, and ends the hold.
+    /// Keeps programs before this data format out.
     Prepare(u32),
 }
 
@@ -52,12 +51,9 @@ pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
 /// Takes a step on this node, and returns the state after it. Blocks on the disk.
 pub(super) fn take(node: &Node, step: Step) -> io::Result<Progress> {
     let _turn = node.extensions.get::<Turn>().0.lock();
-    let (log, config) = (node.engine.log(), node.config.load_full());
-    let hold = config.dir.join(HOLD_FILE);
+    let log = node.engine.log();
     match step {
-        Step::Report => {}
-        Step::CopyHold if hold.exists() || log.format().version == ClusterVersion::NEWEST => {}
-        Step::Hold | Step::CopyHold => replace_file(&hold, &[])?,
+        Step::Report | Step::Hold | Step::CopyHold => {}
         Step::Prepare(format) => {
             let version = ClusterVersion::of_format(format);
             let version = version.ok_or_else(|| io::Error::other("it has been rolled back"))?;
@@ -67,15 +63,13 @@ pub(super) fn take(node: &Node, step: Step) -> io::Result<Progress> {
     }
     let format = log.format();
     Ok(Progress {
-        running: DATA_FORMAT,
         prepared: format.version.format(),
         created: format.created.format(),
-        has_hold_file: hold.try_exists()?,
-        has_hold_variable: config.holds_upgrades(),
+        ..Progress::at(ClusterVersion::NEWEST)
     })
 }
 
-pub(super) async fn take_here(node: &Arc<Node>, step: Step) -> Result<Progress, Obstacle> {
+async fn take_here(node: &Arc<Node>, step: Step) -> Result<Progress, Obstacle> {
     let (own, node) = (own_id(node.engine.log().id()), node.clone());
     let taken = aside(move || take(&node, step)).await;
     taken.map_err(|error| Obstacle::Unwritable(own, error.to_string()))

@@ -20,8 +20,8 @@ use super::{CommandError, CommandResult, consensus};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::node::version::VERSION;
-pub use member::{HOLD_FILE, register};
-use member::{Step, others, take_everywhere, take_here};
+pub use member::register;
+use member::{HOLD_FILE, Step, others, take_everywhere};
 use rule::Linked;
 pub use rule::{Obstacle, Progress};
 
@@ -58,10 +58,8 @@ pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
     let version = node.engine.cluster_version();
     let remedy = match or_oldest(standby) {
         it if it.running < version.format() => "Upgrade and start all of its nodes first",
-        // It would follow this cluster's version despite its hold.
-        it if it.prepared < version.format() && it.has_hold() => {
-            "Its upgrade is held, so finalize that first"
-        }
+        // It would follow this cluster's version, and could no longer go back.
+        it if it.prepared < version.format() => "Its upgrade is held, so finalize that first",
         _ => return Ok(()),
     };
     Err(CommandError::err(format_args!(
@@ -85,7 +83,8 @@ fn linked(node: &Node) -> Linked {
 /// Gives a new cluster this version, since it has none to go back to, unless it has the hold file. Blocks on the disk.
 pub fn begin_cluster(node: &Node) -> io::Result<()> {
     let own = member::take(node, Step::Report)?;
-    if own.created < DATA_FORMAT || own.prepared == DATA_FORMAT || own.has_hold_file {
+    let is_held = node.config.load().dir.join(HOLD_FILE).try_exists()?;
+    if own.created < DATA_FORMAT || own.prepared == DATA_FORMAT || is_held {
         return Ok(());
     }
     member::take(node, Step::Prepare(DATA_FORMAT))?;
@@ -110,13 +109,7 @@ pub async fn survey(
     ))
 }
 
-/// Holds the current upgrade, or the next. One member suffices, and the others copy its hold during the upgrade.
-pub async fn hold(node: &Arc<Node>) -> CommandResult {
-    let held = take_everywhere(node, &others(node), Step::Hold).await;
-    held.map(drop).map_err(CommandError::err)
-}
-
-/// Finalizes the upgrade despite any hold, and ends the hold even if there is no upgrade.
+/// Finalizes the upgrade on the order of an operator.
 pub async fn finalize(node: &Arc<Node>) -> CommandResult {
     let verdict = survey(node, true).await.and_then(|it| it.1);
     verdict.map_err(CommandError::err)?;
@@ -129,11 +122,11 @@ pub async fn finalize(node: &Arc<Node>) -> CommandResult {
     })
 }
 
-/// Finalizes the upgrade as soon as nothing speaks against it.
+/// Completes an upgrade that the primary, or an interrupted order, has begun to finalize.
 pub async fn finalize_when_ready(node: Arc<Node>) {
     let mut logged = String::new();
     while node.engine.cluster_version() < NEWEST {
-        let failure = match is_due(&node).await {
+        let failure = match survey(&node, false).await.and_then(|it| it.1) {
             Ok(()) => prepare_and_commit(&node)
                 .await
                 .err()
@@ -146,15 +139,6 @@ pub async fn finalize_when_ready(node: Arc<Node>) {
         }
         sleep(CHECK_EVERY).await;
     }
-}
-
-async fn is_due(node: &Arc<Node>) -> Result<(), Obstacle> {
-    let (own, verdict) = survey(node, false).await?;
-    if own.has_hold_file {
-        // The hold then outlasts the replacement of the members that were given it.
-        take_here(node, Step::CopyHold).await?;
-    }
-    verdict
 }
 
 async fn prepare_and_commit(node: &Arc<Node>) -> CommandResult {

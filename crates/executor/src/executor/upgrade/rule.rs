@@ -14,8 +14,8 @@ pub struct Progress {
     pub prepared: u32,
     /// The oldest version that has created a directory.
     pub created: u32,
-    pub has_hold_file: bool,
-    pub has_hold_variable: bool,
+    /// Versions before 0.1.16 tell here whether a file or a variable holds their upgrade. All upgrades are held now.
+    pub(super) holds: [bool; 2],
 }
 
 impl Progress {
@@ -26,8 +26,7 @@ impl Progress {
             running: format,
             prepared: format,
             created: format,
-            has_hold_file: false,
-            has_hold_variable: false,
+            holds: [true; 2],
         }
     }
 
@@ -36,13 +35,8 @@ impl Progress {
             running: self.running.min(other.running),
             prepared: self.prepared.min(other.prepared),
             created: self.created.min(other.created),
-            has_hold_file: self.has_hold_file || other.has_hold_file,
-            has_hold_variable: self.has_hold_variable || other.has_hold_variable,
+            ..self
         }
-    }
-
-    pub fn has_hold(self) -> bool {
-        self.has_hold_file || self.has_hold_variable
     }
 
     fn is_prepared(self) -> bool {
@@ -81,16 +75,14 @@ pub enum Obstacle {
     Primary,
 }
 
-/// Checks that the members, all of which run this version, may give up going back. An operator's order overrides holds.
+/// Checks that the members, all of which run this version, may give up going back. That takes an operator's order.
 pub(super) fn may_prepare(own: Progress, linked: Linked, is_ordered: bool) -> Result<(), Obstacle> {
-    let holds = |side: Progress| side.has_hold() && !side.is_prepared() && !is_ordered;
     match linked {
         _ if own.is_prepared() => Ok(()),
         Linked::Primary(_) => may_commit(linked),
         Linked::Standby(standby) if standby.running < DATA_FORMAT => Err(Obstacle::Standby),
-        Linked::Standby(standby) if holds(standby) => Err(Obstacle::Held),
-        _ if holds(own) => Err(Obstacle::Held),
-        _ => Ok(()),
+        _ if is_ordered => Ok(()),
+        _ => Err(Obstacle::Held),
     }
 }
 
@@ -107,42 +99,32 @@ pub(super) fn may_commit(linked: Linked) -> Result<(), Obstacle> {
 mod tests {
     use super::*;
 
-    /// Returns a side before the upgrade, after it, with a hold, and prepared despite that hold.
-    fn stages() -> [Progress; 4] {
+    /// Returns a side before the upgrade, after it, and prepared.
+    fn stages() -> [Progress; 3] {
         let old = Progress::at(ClusterVersion::OLDEST_WRITTEN);
-        let upgraded = Progress {
+        let held = Progress {
             running: DATA_FORMAT,
             ..old
         };
-        let held = Progress {
-            has_hold_variable: true,
-            ..upgraded
+        let prepared = Progress {
+            prepared: DATA_FORMAT,
+            ..held
         };
-        [
-            old,
-            upgraded,
-            held,
-            Progress {
-                prepared: DATA_FORMAT,
-                ..held
-            },
-        ]
+        [old, held, prepared]
     }
 
     #[test]
-    fn one_member_of_either_side_holds_until_the_operator_finalizes() {
-        let [old, upgraded, held, prepared] = stages();
-        let partly = prepared.merge(upgraded);
-        for (own, standby) in [
-            (upgraded.merge(held), upgraded),
-            (upgraded, held),
-            (partly, upgraded),
-        ] {
-            assert_eq!(
-                may_prepare(own, Linked::Standby(standby), false),
-                Err(Obstacle::Held)
-            );
-            assert_eq!(may_prepare(own, Linked::Standby(standby), true), Ok(()));
+    fn an_upgrade_is_held_until_the_operator_finalizes() {
+        let [old, held, prepared] = stages();
+        for own in [held, prepared.merge(held)] {
+            for linked in [
+                Linked::None,
+                Linked::Standby(held),
+                Linked::Standby(prepared),
+            ] {
+                assert_eq!(may_prepare(own, linked, false), Err(Obstacle::Held));
+                assert_eq!(may_prepare(own, linked, true), Ok(()));
+            }
             assert_eq!(
                 may_prepare(own, Linked::Standby(old), true),
                 Err(Obstacle::Standby)
@@ -152,9 +134,9 @@ mod tests {
 
     #[test]
     fn the_primary_prepares_first_and_commits_after_the_standby_has_prepared() {
-        let [_, upgraded, held, prepared] = stages();
+        let [_, held, prepared] = stages();
         assert_eq!(
-            may_prepare(upgraded, Linked::Primary(held), true),
+            may_prepare(held, Linked::Primary(held), true),
             Err(Obstacle::Primary)
         );
         assert_eq!(may_prepare(prepared, Linked::Standby(held), false), Ok(()));
