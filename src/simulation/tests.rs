@@ -44,8 +44,8 @@ const SEEDS: u64 = 100;
 /// Number of seeds among which one must show an injected bug, unless `SIMULATION_SEEDS` says otherwise.
 const SEARCHED_SEEDS: u64 = 10_000;
 
-/// The default of `failure-timeout-ms`.
-const DEFAULT_TIMEOUT: Ms = 160;
+/// The minimum of `failure-timeout-ms`.
+const SHORTEST_TIMEOUT: Ms = 160;
 
 /// One run in this many writes the oldest format, as before an upgrade is finalized.
 const OLD_FORMAT_EVERY: u64 = 3;
@@ -76,11 +76,11 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, move || match seed % SINGLE_FAULT_EVERY {
         0 => {
             let (fault, limit) = one_of(&WAITS);
-            three_nodes(DEFAULT_TIMEOUT).run_one(fault, limit)
+            three_nodes(SHORTEST_TIMEOUT).run_one(fault, limit)
         }
         // Some faults are shorter than this timeout, and some longer.
         15 => World::new(500).run(),
-        _ => World::new(DEFAULT_TIMEOUT).run(),
+        _ => World::new(SHORTEST_TIMEOUT).run(),
     })
 }
 
@@ -88,19 +88,19 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Verdict {
 fn run_transactions(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let layouts = Layouts::choose();
-        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_transactions(layouts)
+        World::with_layouts(layouts, SHORTEST_TIMEOUT).run_transactions(layouts)
     })
 }
 
 fn repeated_move(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
-        World::of(4, 2, one_of(&[1, 4, 8]), DEFAULT_TIMEOUT).run_repeated_move()
+        World::of(4, 2, one_of(&[1, 4, 8]), SHORTEST_TIMEOUT).run_repeated_move()
     })
 }
 
 fn broken_pipeline(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
-        three_nodes(DEFAULT_TIMEOUT).run_broken_pipeline()
+        three_nodes(SHORTEST_TIMEOUT).run_broken_pipeline()
     })
 }
 
@@ -254,7 +254,7 @@ fn a_longer_failure_timeout_delays_only_the_failover_of_a_silent_node() {
     for (seed, (fault, limit)) in seeds.flat_map(|seed| WAITS.map(|wait| (seed, wait))) {
         let limit = match fault {
             Fault::Stop | Fault::Kill => limit,
-            _ => limit + TIMEOUT - DEFAULT_TIMEOUT,
+            _ => limit + TIMEOUT - SHORTEST_TIMEOUT,
         };
         let verdict = simulate(seed, None, move || {
             three_nodes(TIMEOUT).run_one(fault, limit)
@@ -267,7 +267,7 @@ fn a_longer_failure_timeout_delays_only_the_failover_of_a_silent_node() {
 fn a_node_with_a_stale_topology_hands_over_without_errors() {
     for seed in few_seeds() {
         let verdict = simulate(seed, None, || {
-            three_nodes(DEFAULT_TIMEOUT).run_stale_topology(450)
+            three_nodes(SHORTEST_TIMEOUT).run_stale_topology(450)
         });
         assert_eq!(verdict.err(), None, "seed {seed}");
     }
@@ -294,7 +294,7 @@ fn a_large_value_excuses_a_pause() {
     for (seed, scenario) in seeds.flat_map(|seed| scenarios.map(|it| (seed, it))) {
         let after = |bytes| {
             simulate(seed, None, move || {
-                scenario(three_nodes(DEFAULT_TIMEOUT), 750, bytes)
+                scenario(three_nodes(SHORTEST_TIMEOUT), 750, bytes)
             })
             .err()
         };

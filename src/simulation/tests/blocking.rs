@@ -4,13 +4,13 @@ use coterie_config::config::Durability;
 
 use super::stretch::in_either_layout;
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Run, Verdict, World, few_seeds, is_found_by, simulate, sweep,
+    Flaw, Run, SHORTEST_TIMEOUT, Verdict, World, few_seeds, is_found_by, simulate, sweep,
     three_nodes,
 };
 
 fn with_synced_writes(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Verdict {
     simulate(seed, flaw, move || {
-        let world = three_nodes(DEFAULT_TIMEOUT).with_durability(Durability::Always);
+        let world = three_nodes(SHORTEST_TIMEOUT).with_durability(Durability::Always);
         scenario(in_either_layout(world, seed))
     })
 }

@@ -2,12 +2,12 @@
 
 use coterie_base::seams::unit_tests::quick_or_full;
 
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, SEEDS, Verdict, World, seeds, simulate, sweep};
+use super::{Flaw, Layouts, SEEDS, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
 
 fn wrong_clocks(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let layouts = Layouts::choose();
-        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_wrong_clocks(layouts)
+        World::with_layouts(layouts, SHORTEST_TIMEOUT).run_wrong_clocks(layouts)
     })
 }
 

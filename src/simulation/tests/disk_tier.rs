@@ -1,9 +1,9 @@
 //! Values on disk change no guarantee, and damaged ones are repaired.
 
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, one_of, seeds, simulate, sweep};
+use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, World, one_of, seeds, simulate, sweep};
 
 fn three_with_tier(seed: u64, latency: u64) -> World {
-    let world = World::of(3, 2, latency, DEFAULT_TIMEOUT).with_tier(3);
+    let world = World::of(3, 2, latency, SHORTEST_TIMEOUT).with_tier(3);
     if seed.is_multiple_of(2) {
         world
     } else {
@@ -17,10 +17,10 @@ fn cold(seed: u64, flaw: Option<Flaw>) -> Verdict {
         match seed % 7 {
             0 => three_with_tier(seed, 1).run_rewind(),
             1 => three_with_tier(seed, 1).run_catch_up(),
-            2 | 3 => World::with_layouts(layouts, DEFAULT_TIMEOUT)
+            2 | 3 => World::with_layouts(layouts, SHORTEST_TIMEOUT)
                 .with_tier(machines)
                 .run_transactions(layouts),
-            _ => World::new(DEFAULT_TIMEOUT).with_tier(machines).run(),
+            _ => World::new(SHORTEST_TIMEOUT).with_tier(machines).run(),
         }
     })
 }

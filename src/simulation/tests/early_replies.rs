@@ -5,7 +5,7 @@ use coterie_config::config::Durability;
 use super::follower_reads::in_a_layout;
 use super::stretch::{ROUND_TRIP, in_either_layout, sites};
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Run, World, few_seeds, is_found_by, simulate, sweep, three_nodes,
+    Flaw, Run, SHORTEST_TIMEOUT, World, few_seeds, is_found_by, simulate, sweep, three_nodes,
 };
 
 #[test]
@@ -22,7 +22,7 @@ fn a_write_through_a_follower_takes_one_round_trip() {
 fn nodes_2_ms_apart_need_no_setting_for_one_round_trip() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, move || {
-            let world = three_nodes(DEFAULT_TIMEOUT).stretched(2, 0);
+            let world = three_nodes(SHORTEST_TIMEOUT).stretched(2, 0);
             in_either_layout(world.with_durability(Durability::Everysec), seed)
                 .run_writes_through_followers(4)
         })

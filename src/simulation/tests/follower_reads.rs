@@ -3,7 +3,7 @@
 use coterie_config::config::Layout;
 
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Run, Verdict, World, few_seeds, is_found, is_found_by, simulate, sweep,
+    Flaw, Run, SHORTEST_TIMEOUT, Verdict, World, few_seeds, is_found, is_found_by, simulate, sweep,
     three_nodes,
 };
 
@@ -14,8 +14,8 @@ pub(super) fn in_a_layout(
     scenario: fn(World) -> Verdict,
 ) -> Verdict {
     simulate(seed, flaw, move || match seed % 2 {
-        0 => scenario(three_nodes(DEFAULT_TIMEOUT).in_single_layout()),
-        _ => scenario(three_nodes(DEFAULT_TIMEOUT)),
+        0 => scenario(three_nodes(SHORTEST_TIMEOUT).in_single_layout()),
+        _ => scenario(three_nodes(SHORTEST_TIMEOUT)),
     })
 }
 
@@ -54,7 +54,7 @@ fn keys_expire_by_the_time_of_the_leader() {
 fn a_follower_forwards_a_read_that_meets_an_intent() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, || {
-            World::of(3, 4, 1, DEFAULT_TIMEOUT)
+            World::of(3, 4, 1, SHORTEST_TIMEOUT)
                 .in_layout(Layout::Sharded)
                 .run_reads_past_intents()
         })
@@ -67,7 +67,7 @@ fn a_follower_forwards_a_read_that_meets_an_intent() {
 fn a_follower_reads_no_key_that_a_transaction_has_locked_at_the_leader() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, || {
-            World::of(3, 4, 1, DEFAULT_TIMEOUT)
+            World::of(3, 4, 1, SHORTEST_TIMEOUT)
                 .in_layout(Layout::Sharded)
                 .run_reads_past_active_intents()
         })
@@ -80,7 +80,7 @@ fn a_follower_reads_no_key_that_a_transaction_has_locked_at_the_leader() {
 fn a_read_of_several_keys_misses_no_transaction_that_began_after_its_read_index() {
     fn run_in(layout: Layout, seed: u64, flaw: Option<Flaw>) -> Verdict {
         simulate(seed, flaw, move || {
-            let world = World::of(3, 4, 1, DEFAULT_TIMEOUT);
+            let world = World::of(3, 4, 1, SHORTEST_TIMEOUT);
             world.in_layout(layout).run_reads_past_later_intents()
         })
     }

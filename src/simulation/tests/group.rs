@@ -1,12 +1,12 @@
 //! A group keeps its transactions whole, unless one of its rules is broken.
 
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Verdict, WAITS, World, few_seeds, is_found_by, simulate, three_nodes,
+    Flaw, SHORTEST_TIMEOUT, Verdict, WAITS, World, few_seeds, is_found_by, simulate, three_nodes,
 };
 use crate::simulation::world::group::Partial;
 
 fn group() -> World {
-    three_nodes(DEFAULT_TIMEOUT).in_single_layout()
+    three_nodes(SHORTEST_TIMEOUT).in_single_layout()
 }
 
 fn partial_replica(seed: u64, flaw: Option<Flaw>) -> Verdict {

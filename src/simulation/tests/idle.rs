@@ -2,14 +2,14 @@
 
 use coterie_protocol::internal::Capability;
 
-use super::{DEFAULT_TIMEOUT, Fault, Ms, World, few_seeds, one_of, simulate, three_nodes};
+use super::{Fault, Ms, SHORTEST_TIMEOUT, World, few_seeds, one_of, simulate, three_nodes};
 
 /// A ping, a pong and a heartbeat, twice a second.
 const PACKETS_PER_LINK: usize = 6;
 
 /// Returns a cluster of either layout, in which some nodes may hold no replica of a key.
 fn cluster() -> World {
-    let world = World::of(one_of(&[3, 5]), 4, 1, DEFAULT_TIMEOUT);
+    let world = World::of(one_of(&[3, 5]), 4, 1, SHORTEST_TIMEOUT);
     match one_of(&[true, false]) {
         true => world.in_single_layout(),
         false => world,
@@ -27,7 +27,7 @@ fn an_idle_cluster_sends_little_and_keeps_its_leaders() {
 #[test]
 fn leases_are_renewed_for_older_peers() {
     let verdict = simulate(0, None, || {
-        three_nodes(DEFAULT_TIMEOUT)
+        three_nodes(SHORTEST_TIMEOUT)
             .with_version(Capability::IdleLeaders.since() - 1)
             .run_idle(100)
     });
@@ -72,7 +72,7 @@ fn a_frozen_leader_is_replaced_without_any_request() {
 fn faults_of_an_idle_cluster_leave_a_linearizable_history() {
     for seed in few_seeds().start * 2..few_seeds().end * 2 {
         let verdict = simulate(seed, None, || {
-            World::new(DEFAULT_TIMEOUT).run_faults_while_idle()
+            World::new(SHORTEST_TIMEOUT).run_faults_while_idle()
         });
         assert_eq!(verdict.err(), None, "seed {seed}");
     }

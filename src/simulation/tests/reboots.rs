@@ -4,12 +4,12 @@ use coterie_config::config::Durability::{self, Always, Everysec};
 use coterie_config::config::Layout;
 
 use super::{
-    DEFAULT_TIMEOUT, Fault, Flaw, SEEDS, Verdict, World, is_found_by, quick_or_full, seeds,
+    Fault, Flaw, SEEDS, SHORTEST_TIMEOUT, Verdict, World, is_found_by, quick_or_full, seeds,
     simulate, sweep, three_nodes,
 };
 
 fn group(durability: Durability) -> World {
-    three_nodes(DEFAULT_TIMEOUT)
+    three_nodes(SHORTEST_TIMEOUT)
         .with_durability(durability)
         .in_single_layout()
 }
@@ -23,8 +23,8 @@ fn late_leader(seed: u64, flaw: Option<Flaw>) -> Verdict {
 fn random_reboots_lose_nothing() {
     let run = |seed, flaw| {
         simulate(seed, flaw, move || match seed % 2 {
-            0 => World::new(DEFAULT_TIMEOUT).run_reboots(),
-            _ => three_nodes(DEFAULT_TIMEOUT)
+            0 => World::new(SHORTEST_TIMEOUT).run_reboots(),
+            _ => three_nodes(SHORTEST_TIMEOUT)
                 .in_single_layout()
                 .run_reboots(),
         })
@@ -42,7 +42,7 @@ fn replicas_that_may_lack_writes_wait_for_the_third() {
 fn a_candidate_that_has_lost_its_own_vote_is_elected() {
     let run = |seed, flaw| {
         simulate(seed, flaw, || {
-            let world = three_nodes(DEFAULT_TIMEOUT).with_durability(Always);
+            let world = three_nodes(SHORTEST_TIMEOUT).with_durability(Always);
             world.in_layout(Layout::Sharded).run_lost_vote()
         })
     };
@@ -54,7 +54,7 @@ fn a_candidate_that_has_lost_its_own_vote_is_elected() {
 fn a_deposed_leader_overtakes_the_vote_of_a_replica_that_answers_late() {
     let run = |seed, flaw| {
         simulate(seed, flaw, || {
-            let world = three_nodes(DEFAULT_TIMEOUT).in_layout(Layout::Sharded);
+            let world = three_nodes(SHORTEST_TIMEOUT).in_layout(Layout::Sharded);
             world.run_vote_of_late_replica()
         })
     };

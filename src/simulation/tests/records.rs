@@ -1,12 +1,12 @@
 //! Records that omit values lose neither data nor replies, whatever happens to the cluster.
 
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, seeds, simulate, sweep};
+use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
 use crate::simulation::world::workload::Workload;
 
 fn small_records(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let layouts = Layouts::choose();
-        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_small_records(Workload::choose(layouts))
+        World::with_layouts(layouts, SHORTEST_TIMEOUT).run_small_records(Workload::choose(layouts))
     })
 }
 

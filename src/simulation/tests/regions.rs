@@ -1,14 +1,14 @@
 //! A standby always has a prefix of its primary's history, and no half transaction after a promotion.
 
 use super::Layouts::{Sharded, Single};
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, is_found_by, seeds, simulate, sweep};
+use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, is_found_by, seeds, simulate, sweep};
 use crate::simulation::world::regions::Regions;
 use crate::simulation::world::workload::Workload;
 
 fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let [primary, standby] = [(); 2].map(|()| Workload::choose(Layouts::choose()));
-        Regions::new(primary, standby, DEFAULT_TIMEOUT).run()
+        Regions::new(primary, standby, SHORTEST_TIMEOUT).run()
     })
 }
 
@@ -16,7 +16,7 @@ fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
 fn steady(seed: u64) -> Regions {
     let [primary, standby] =
         [seed, seed / 2].map(|it| Workload::steady([Single, Sharded][it as usize % 2]));
-    Regions::new(primary, standby, DEFAULT_TIMEOUT)
+    Regions::new(primary, standby, SHORTEST_TIMEOUT)
 }
 
 fn lost_nodes(seed: u64, flaw: Option<Flaw>) -> Verdict {
@@ -30,7 +30,7 @@ fn promotion(seed: u64, flaw: Option<Flaw>) -> Verdict {
 fn interrupted_batch(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let [primary, standby] = [Single, Sharded].map(Workload::steady);
-        Regions::new(primary, standby, DEFAULT_TIMEOUT).run_interrupted_batch()
+        Regions::new(primary, standby, SHORTEST_TIMEOUT).run_interrupted_batch()
     })
 }
 

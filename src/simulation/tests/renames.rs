@@ -1,12 +1,12 @@
 //! Renames leave all replicas equal, whatever happens to the cluster.
 
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, seeds, simulate, sweep};
+use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
 use crate::simulation::world::workload::Workload;
 
 fn renames(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let layouts = Layouts::choose();
-        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_renames(Workload::choose(layouts))
+        World::with_layouts(layouts, SHORTEST_TIMEOUT).run_renames(Workload::choose(layouts))
     })
 }
 

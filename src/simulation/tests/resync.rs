@@ -1,11 +1,11 @@
 //! Partial resynchronizations succeed, unless one of their rules is broken.
 
-use super::{DEFAULT_TIMEOUT, Fault, Flaw, Verdict, World, few_seeds, simulate};
+use super::{Fault, Flaw, SHORTEST_TIMEOUT, Verdict, World, few_seeds, simulate};
 use crate::simulation::world::resync::Interruption;
 
 /// Returns what goes wrong in a scenario, with the layout that a seed chooses.
 fn run(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Option<String> {
-    let world = |partitions| World::of(3, partitions, 1, DEFAULT_TIMEOUT);
+    let world = |partitions| World::of(3, partitions, 1, SHORTEST_TIMEOUT);
     simulate(seed, flaw, move || {
         scenario(match seed % 3 {
             0 => world(1),
@@ -55,7 +55,7 @@ fn a_key_that_expired_only_on_a_former_leader_comes_back() {
 }
 
 fn group() -> World {
-    World::of(3, 4, 1, DEFAULT_TIMEOUT).in_single_layout()
+    World::of(3, 4, 1, SHORTEST_TIMEOUT).in_single_layout()
 }
 
 fn holds_in_a_group(scenario: fn(World) -> Verdict) {

@@ -2,11 +2,11 @@
 
 use coterie_config::config::Durability;
 
-use super::{DEFAULT_TIMEOUT, Fault, Layouts, Run, World, few_seeds, simulate, sweep};
+use super::{Fault, Layouts, Run, SHORTEST_TIMEOUT, World, few_seeds, simulate, sweep};
 use crate::simulation::world::scale::Healing;
 
 fn grown(nodes: usize, partitions: u16) -> (World, [usize; 2]) {
-    let (world, last_join) = World::grown(nodes, partitions, DEFAULT_TIMEOUT);
+    let (world, last_join) = World::grown(nodes, partitions, SHORTEST_TIMEOUT);
     (world.with_durability(Durability::Everysec), last_join)
 }
 
@@ -37,7 +37,7 @@ fn a_lost_node_is_replaced_with_few_copies() {
 fn faults_in_two_replica_sets_leave_a_serializable_history() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, || {
-            let (world, _) = World::grown(6, 4, DEFAULT_TIMEOUT);
+            let (world, _) = World::grown(6, 4, SHORTEST_TIMEOUT);
             world.run_transactions(Layouts::Sharded)
         })
     };

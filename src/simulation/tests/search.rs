@@ -4,7 +4,7 @@ use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_config::config::Layout;
 
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
+    Flaw, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate, sweep,
     three_nodes,
 };
 use crate::simulation::world::regions::Regions;
@@ -14,26 +14,26 @@ use crate::simulation::world::workload::Workload;
 fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, move || {
         let (layouts, tiered) = (Layouts::choose(), if seed % 3 == 2 { 5 } else { 0 });
-        (World::with_layouts(layouts, DEFAULT_TIMEOUT).with_tier(tiered)).run_search(layouts)
+        (World::with_layouts(layouts, SHORTEST_TIMEOUT).with_tier(tiered)).run_search(layouts)
     })
 }
 
 fn standby(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let [primary, standby] = [(); 2].map(|()| Workload::steady(Layouts::choose()));
-        Regions::new(primary, standby, DEFAULT_TIMEOUT).run_search()
+        Regions::new(primary, standby, SHORTEST_TIMEOUT).run_search()
     })
 }
 
 fn eventual(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
-        World::new(DEFAULT_TIMEOUT).run_eventual_search()
+        World::new(SHORTEST_TIMEOUT).run_eventual_search()
     })
 }
 
 fn stalled_intents(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
-        three_nodes(DEFAULT_TIMEOUT)
+        three_nodes(SHORTEST_TIMEOUT)
             .in_layout(Layout::Sharded)
             .run_search_past_intents()
     })
@@ -44,7 +44,7 @@ fn lost_writes(seed: u64, flaw: Option<Flaw>) -> Verdict {
 }
 
 fn group() -> World {
-    three_nodes(DEFAULT_TIMEOUT).in_single_layout()
+    three_nodes(SHORTEST_TIMEOUT).in_single_layout()
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn queries_agree_with_a_scan() {
 fn a_new_leader_of_a_group_waits_for_the_transactions_that_it_inherits() {
     let run = |seed, flaw| {
         simulate(seed, flaw, || {
-            three_nodes(DEFAULT_TIMEOUT)
+            three_nodes(SHORTEST_TIMEOUT)
                 .in_layout(Layout::Sharded)
                 .run_search_past_inherited_intents()
         })
@@ -104,7 +104,7 @@ fn a_seed_gives_the_same_history_twice() {
         .map(std::time::Duration::from_millis)
         .map(|real_time| {
             simulate(1, None, move || {
-                World::new(DEFAULT_TIMEOUT)
+                World::new(SHORTEST_TIMEOUT)
                     .stalling(real_time)
                     .run_eventual_search()
             })

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{
-    DEFAULT_TIMEOUT, Fault, Flaw, Ms, Run, SEEDS, World, is_found_by, one_of, seeds, simulate,
+    Fault, Flaw, Ms, Run, SEEDS, SHORTEST_TIMEOUT, World, is_found_by, one_of, seeds, simulate,
     sweep, three_nodes,
 };
 
@@ -24,7 +24,7 @@ pub(super) fn in_either_layout(world: World, seed: u64) -> World {
 
 /// Returns three sites. Each packet takes half the round trip, give or take `jitter`.
 pub(super) fn sites(seed: u64, jitter: Ms, setting: Ms) -> World {
-    let world = World::of(3, 4, 2 * jitter + 1, DEFAULT_TIMEOUT);
+    let world = World::of(3, 4, 2 * jitter + 1, SHORTEST_TIMEOUT);
     in_either_layout(world, seed).stretched(ROUND_TRIP / 2 - jitter, setting)
 }
 
@@ -87,7 +87,7 @@ fn leaders_move_to_their_zone() {
 
 pub(super) fn shortened_lease(seed: u64, flaw: Option<Flaw>) -> super::Verdict {
     simulate(seed, flaw, move || {
-        three_nodes(DEFAULT_TIMEOUT)
+        three_nodes(SHORTEST_TIMEOUT)
             .stretched(0, 400)
             .run_shortened_lease(seed % 2 == 1)
     })
@@ -104,7 +104,7 @@ fn a_lease_outlasts_a_lower_setting_and_a_restart() {
 fn every_history_has_one_order_with_any_settings() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, move || {
-            let world = in_either_layout(World::new(DEFAULT_TIMEOUT), seed);
+            let world = in_either_layout(World::new(SHORTEST_TIMEOUT), seed);
             world
                 .stretched(one_of(&[0, 10, 40]), ROUND_TRIP)
                 .run_with_changing_settings()

@@ -1,7 +1,7 @@
 //! The change feed has no gap, whatever happens to the cluster.
 
 use super::{
-    DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
+    Flaw, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate, sweep,
 };
 use crate::simulation::world::workload::Workload;
 
@@ -10,7 +10,7 @@ fn a_consumer_ends_with_the_data_and_needs_no_reset() {
     let run: Run = |seed, flaw| {
         simulate(seed, flaw, || {
             let layouts = Layouts::choose();
-            World::with_layouts(layouts, DEFAULT_TIMEOUT).run_subscriptions(layouts)
+            World::with_layouts(layouts, SHORTEST_TIMEOUT).run_subscriptions(layouts)
         })
     };
     sweep(run, seeds(2));
@@ -18,7 +18,7 @@ fn a_consumer_ends_with_the_data_and_needs_no_reset() {
 
 #[test]
 fn a_drain_waits_for_a_consumer_and_a_failed_link_does_not_stop_it() {
-    let world = || World::of(4, 2, 1, DEFAULT_TIMEOUT).in_single_layout();
+    let world = || World::of(4, 2, 1, SHORTEST_TIMEOUT).in_single_layout();
     assert_eq!(
         simulate(0, None, move || world().run_drain_with_consumer()).err(),
         None
@@ -28,13 +28,13 @@ fn a_drain_waits_for_a_consumer_and_a_failed_link_does_not_stop_it() {
 fn watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
         let layouts = Layouts::choose();
-        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_watchers(Workload::choose(layouts))
+        World::with_layouts(layouts, SHORTEST_TIMEOUT).run_watchers(Workload::choose(layouts))
     })
 }
 
 fn isolated_watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, || {
-        let world = World::of(3, 2, 1, DEFAULT_TIMEOUT).in_single_layout();
+        let world = World::of(3, 2, 1, SHORTEST_TIMEOUT).in_single_layout();
         world.run_isolated_watchers(Workload::steady(Layouts::Single))
     })
 }

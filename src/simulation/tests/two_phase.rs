@@ -4,7 +4,7 @@ use coterie_config::config::{Durability, Layout};
 use coterie_executor::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 
 use super::{
-    DEFAULT_TIMEOUT, Flaw, OLD_FORMAT_EVERY, Run, few_seeds, is_found_by, simulate, sweep,
+    Flaw, OLD_FORMAT_EVERY, Run, SHORTEST_TIMEOUT, few_seeds, is_found_by, simulate, sweep,
 };
 use crate::simulation::world::two_phase::{HOME, PARTICIPANT, Schedule, Seen};
 
@@ -23,7 +23,7 @@ fn expect_with(
     expected: &'static str,
 ) {
     let verdict = simulate(seed, flaw, move || {
-        match schedule(Schedule::with(durability, DEFAULT_TIMEOUT)?)? {
+        match schedule(Schedule::with(durability, SHORTEST_TIMEOUT)?)? {
             seen if seen == expected => Ok(Vec::new()),
             seen => Err(format!("{seen} instead of {expected}")),
         }
@@ -161,7 +161,7 @@ fn recovery_commits_what_one_participant_has_applied() {
 fn an_acknowledged_transaction_survives_the_loss_of_all_power() {
     let run: Run = |seed, flaw| {
         simulate(PARALLEL + seed * OLD_FORMAT_EVERY, flaw, || {
-            let schedule = Schedule::with(Durability::Everysec, DEFAULT_TIMEOUT)?;
+            let schedule = Schedule::with(Durability::Everysec, SHORTEST_TIMEOUT)?;
             let seen = schedule.cut_all_power_after_the_reply()?;
             (seen == "1 1")
                 .then(Vec::new)

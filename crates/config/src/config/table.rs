@@ -406,10 +406,10 @@ parameters! {
         /// forwarded request to a strict database is retried for another 500 ms. Keep this below your clients' timeout
         /// (500 ms in some libraries), or they never see the error.
         write_timeout_ms: u32 = "400", integer(1, 3_600_000), ClusterWide;
-        /// Milliseconds that a node may be silent before its partitions fail over. Raise it where healthy nodes pause,
-        /// as on shared hosts or under CPU limits. Clients then wait longer when a node freezes or is cut off, but not
+        /// Milliseconds that a node may be silent before its partitions fail over. Keep it above the longest pause
+        /// of a healthy node. Clients wait that long when a node freezes or is cut off, but not
         /// when it is killed or shut down. The part above 160 is added to write-timeout-ms.
-        failure_timeout_ms: u32 = "160", integer(160, 60_000), ClusterWide;
+        failure_timeout_ms: u32 = "1000", integer(160, 60_000), ClusterWide;
         /// Longest usual round trip between two nodes, in milliseconds; 0 for one data centre. Leases, timeouts and
         /// replication windows grow with it. No value puts data at risk.
         cluster_round_trip_ms: u32 = "0", integer(0, ROUND_TRIP_MAX_MS as i64), ClusterWide;
