@@ -126,7 +126,7 @@ impl Prepared {
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) = open_engine(&config, values, certificates.as_ref())?;
         engine.check_fit(&config, 0).map_err(refused)?;
-        config.keep_redis_version(engine.log().format().created.redis_version());
+        config.keep_defaults_of(engine.log().format().created);
         tracing::info!(
             entries = summary.checkpoint_entries,
             records = summary.records,

@@ -197,9 +197,7 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
         "{rest}"
     );
     assert!(
-        rest.contains(&format!(
-            "coterie --port {port} --cluster-enabled yes --dir"
-        )),
+        rest.contains(&format!("coterie --port {port} --dir")),
         "{rest}"
     );
 }

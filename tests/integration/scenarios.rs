@@ -17,6 +17,7 @@ fn scenario(name: &str, nodes: usize) -> Setup {
         .flag("config", &file)
         // The harness asks for the slots.
         .flag("cluster-enabled", "yes")
+        .flag("redirect", "proxy")
         .flag("partitions", "16")
         .flag("log-segment-size", "4mb")
 }

@@ -128,9 +128,7 @@ pub mod topology {
     }
 
     pub mod layout {
-        pub use coterie_cluster::topology::layout::{
-            NAME, OUTGROWN, OUTGROWN_PERCENT, REDIRECT, entries, outgrown_entries,
-        };
+        pub use coterie_cluster::topology::layout::{NAME, REDIRECT, entries};
     }
 
     pub mod leader_zone {

@@ -34,8 +34,8 @@ pub mod node {
         pub use coterie_executor::node::cluster_view::{
             Answer, Cluster, ClusterView, INTERNAL_PORT_DISTANCE, LayoutState, LayoutStatus,
             Liveness, Peer, PeerView, Proposal, ProposalError, REMOVED, Safety, Serving, Slots,
-            configured_policy, internal_port, is_cluster, is_one_of_masters, log_failure,
-            may_pose_as_standalone, own_id, own_member, own_share, poses_as_standalone,
+            configured_policy, internal_port, is_cluster, is_one_of_masters, log_failure, own_id,
+            own_member, own_share, poses_as_standalone,
         };
     }
 
@@ -173,10 +173,6 @@ pub mod node {
 
     pub mod resources {
         pub use coterie_executor::node::resources::{Resources, container_memory, usable_memory};
-    }
-
-    pub mod sharding {
-        pub use coterie_executor::node::sharding::{Fullness, Sharding};
     }
 
     pub mod slowlog {

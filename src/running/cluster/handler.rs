@@ -25,7 +25,7 @@ use coterie_server::server::native::NativeClients;
 use super::start::bootstrap;
 use super::{
     ClusterNode, agreement, healing, metadata_lease, ports, recorded_replies, recovery, restore,
-    search, sharding,
+    search,
 };
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
@@ -73,7 +73,6 @@ impl Dispatch {
         metadata_lease::register(&self.endpoints, cluster);
         recovery::register(&self.endpoints, cluster);
         recorded_replies::register(&self.endpoints, &self.node);
-        sharding::register(&self.endpoints, &self.node);
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
         super::eviction::register(&self.endpoints, &self.node);

@@ -1,20 +1,24 @@
-//! Stores the first layout of a cluster, which also records that all members support layouts.
+//! The upkeep of a cluster's layout.
 //!
-//! A new cluster gets that of its first node's settings when the second node joins: until then, a server stores no
-//! cluster-wide settings. An upgraded cluster is sharded.
+//! The first layout that is stored also records that all members support layouts. A new cluster gets that of its first node's
+//! settings when the second node joins: until then, a server stores no cluster-wide settings. An upgraded cluster is sharded.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
 use coterie_cluster::topology::{JoinError, layout};
-use coterie_config::config::{Layout, Redirect};
+use coterie_config::config::Layout;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::masters;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
 
 /// Pause between checks whether the last member has been upgraded.
 const PAUSE: Duration = Duration::from_millis(250);
+const NOTE_SLOTS_EVERY: Duration = Duration::from_secs(1);
 
 /// Stores the layout of a cluster that had older members, once it has none.
 pub(super) async fn store_after_upgrade(upkeep: Upkeep) {
@@ -34,7 +38,7 @@ impl ClusterNode {
         }
         Some(match config.layout {
             _ if topology.has_grown() => Layout::Sharded,
-            Layout::Auto if config.redirect == Redirect::Moved => Layout::Sharded,
+            Layout::Auto if config.redirects() => Layout::Sharded,
             layout => layout,
         })
     }
@@ -53,5 +57,49 @@ impl ClusterNode {
         };
         let stored = agree_for_node(&self.node(), draft).await;
         stored.map_err(|_| unstored())
+    }
+}
+
+/// Logs the layout whenever it changes, or a spare joins.
+pub(super) async fn log_changes(upkeep: Upkeep) {
+    upkeep.replication.joined().await;
+    let (mut watch, mut logged) = (upkeep.topology.watch(), None);
+    loop {
+        let topology = watch.borrow_and_update().clone();
+        let is_single = topology.aims_at_single(&BTreeSet::new());
+        let now = (
+            is_single,
+            is_single && topology.has_spares(&BTreeSet::new()),
+        );
+        if topology.uses_layouts() && logged.replace(now) != Some(now) {
+            let reason = topology.layout_reason();
+            match now {
+                (true, true) => tracing::info!(
+                    "the layout is single and further nodes are spares, because {reason}"
+                ),
+                (true, false) => tracing::info!("the layout is single, because {reason}"),
+                (false, _) => tracing::info!("the layout is sharded, because {reason}"),
+            }
+        }
+        if watch.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Notes the slots of which this node is the master, whenever a member fails or returns, and in between.
+pub(super) async fn remember_slots(upkeep: Upkeep) {
+    upkeep.replication.joined().await;
+    let (node, mut members) = (upkeep.cluster.node(), upkeep.membership.watch());
+    let mut ticks = coterie_base::clock::ticks(NOTE_SLOTS_EVERY);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            Ok(()) = members.changed() => {}
+        }
+        if masters::is_one_of_masters(&node) {
+            let node = node.clone();
+            aside(move || masters::note_share(&node)).await;
+        }
     }
 }

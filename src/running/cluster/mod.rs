@@ -23,7 +23,6 @@ mod restore;
 mod search;
 mod secrets;
 mod seed;
-mod sharding;
 mod start;
 mod stretch;
 mod upkeep;

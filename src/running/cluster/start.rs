@@ -344,9 +344,6 @@ impl Begin {
         self.transport.set_cluster(current.cluster);
         let is_new = self.config.joins() && (!is_back || !current.has_grown());
         let node = &self.dispatch.node;
-        if is_back && current.has_grown() {
-            node.sharding.note_failure();
-        }
         let replication = self.replication(current, is_back).await?;
         let life = topology.begin_life(self.latest_ms()).await;
         replication.begin_life(life.time_ms);

@@ -13,7 +13,7 @@ use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
     ClusterNode, agreement, file_reports, filling, healing, introduction, layout, metadata_lease,
-    namesakes, ports, recorded_replies, removal, search, secrets, sharding, stretch,
+    namesakes, ports, recorded_replies, removal, search, secrets, stretch,
 };
 use crate::running::background;
 
@@ -45,7 +45,7 @@ impl Upkeep {
             self.keep("file-reports", file_reports::keep_reported);
         }
         self.keep("first-layout", layout::store_after_upgrade);
-        self.keep("room", sharding::watch_room);
+        self.keep("slots", layout::remember_slots);
         self.keep("healing", healing::heal);
         self.keep("evicted-coldness", |it| {
             super::eviction::share_coldness(it.cluster.node(), it.replication)
@@ -54,7 +54,7 @@ impl Upkeep {
             super::overfull::report(it.cluster.node(), it.replication)
         });
         self.keep("replica-sync", filling::watch_replicas);
-        self.keep("layout-log", sharding::log_changes);
+        self.keep("layout-log", layout::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);
         self.keep("silence", |it| replication::watch_silence(it.replication));

@@ -142,9 +142,11 @@ fn with_a_sentinel_port_nodes_have_the_roles_that_it_names() {
     let setup = (0..3).fold(Setup::new(3, Link::Loopback).sharded(), |setup, node| {
         setup.node_flag(node, "sentinel-port", &ports[node].to_string())
     });
-    let mut cluster = Cluster::start(setup.node_flag(2, "cluster-enabled", "no"));
-    let modes = [1, 2].map(|node| fields(&cluster.client(node).run("HELLO"))["mode"].clone());
-    assert_eq!(modes, ["cluster", "standalone"]);
+    let mut cluster = Cluster::start(setup);
+    let mode = |cluster: &Cluster| fields(&cluster.client(1).run("HELLO"))["mode"].clone();
+    assert_eq!(mode(&cluster), "cluster");
+    cluster.client(1).expect_ok("CONFIG SET cluster-enabled no");
+    assert_eq!(mode(&cluster), "standalone");
     let connect = || Connection::open(ports[2], Protocol::Resp2).expect("a connection");
     let (mut sentinel, mut listener) = (connect(), connect());
     let mut listed = |what| {

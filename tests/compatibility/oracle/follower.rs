@@ -29,7 +29,7 @@ fn a_follower_differs_from_one_redis_as_documented() {
     assert!(waits[2].is_error("ERR value is not an integer"));
     assert!(
         client
-            .run("CLUSTER INFO")
+            .run("INFO cluster")
             .text()
             .contains("cluster_known_nodes:2")
     );

@@ -21,7 +21,7 @@ impl Unbound {
         let folder = tempfile::tempdir().unwrap();
         let log = File::create(folder.path().join("log")).unwrap();
         let mut server = command(Program::Subject.path());
-        let usual = "--bind * --dir data --protected-mode no --cluster-secret shared --cluster-enabled yes \
+        let usual = "--bind * --dir data --protected-mode no --cluster-secret shared --cluster-enabled yes --redirect proxy \
                      --partitions 4 --threads 1 --log-segment-size 1mb --failure-timeout-ms 20000";
         server.args(usual.split_whitespace().chain(flags.split_whitespace()));
         server.current_dir(folder.path());

@@ -26,7 +26,8 @@ impl Sites {
             .flag("log-segment-size", "4mb")
             // The harness asks for digests and slots.
             .flag("enable-debug-command", "yes")
-            .flag("cluster-enabled", "yes");
+            .flag("cluster-enabled", "yes")
+            .flag("redirect", "proxy");
         let partitions = setup.partitions();
         let in_zone = |setup: Setup, node| setup.node_flag(node, "zone", ZONES[node % 2]);
         let cluster = Cluster::start((0..nodes).fold(setup, in_zone));

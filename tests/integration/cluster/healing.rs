@@ -83,7 +83,7 @@ impl Alike {
         wait_until("the node is ready, in a cluster of three", || {
             let info = self
                 .connect(node)
-                .map(|mut it| it.run("CLUSTER INFO").text());
+                .map(|mut it| it.run("INFO cluster").text());
             info.is_some_and(|it| {
                 it.contains("coterie_not_ready:\r") && it.contains("cluster_known_nodes:3\r")
             })

@@ -129,7 +129,10 @@ fn auto_stays_single_when_a_running_node_is_replaced() {
 fn with_spare() -> Cluster {
     let cluster = Cluster::start(setup(4, "auto").flag("maxmemory", "64mb"));
     cluster.wait_for_layout("single");
-    cluster.wait_for_log(0, &["further nodes are spares, because the data fits"]);
+    cluster.wait_for_log(
+        0,
+        &["further nodes are spares, because it shards only on command"],
+    );
     cluster
 }
 
@@ -148,84 +151,25 @@ fn fill_to(cluster: &Cluster, percent: u64) -> i64 {
     keys
 }
 
-/// Checks that the log and the doctor give this reason for staying single, and the choices.
-fn expect_no_sharding(cluster: &Cluster, reason: &str) {
-    let words = [
-        "does not shard",
-        reason,
-        "cluster layout single",
-        "cluster layout sharded",
-    ];
-    cluster.wait_for_log(0, &words);
-    let findings = report(cluster, "doctor")["findings"]
-        .to_string()
-        .to_lowercase();
-    assert!(words.iter().all(|it| findings.contains(it)), "{findings}");
-    assert!(cluster.is_single(0));
-}
-
 #[test]
-fn auto_announces_that_it_shards_and_does_so_when_the_data_needs_the_room() {
+fn a_full_cluster_shards_only_on_command_and_the_doctor_says_when() {
     let cluster = with_spare();
-    let mut client = cluster.client(3);
-    // Neither monitoring nor an occasional request across partitions is in the way.
-    client.expect_ok("FLUSHALL");
-    client.expect_ok("MSET a 1 b 2");
-    for line in ["DBSIZE", "SCAN 0", "INFO keyspace", "EVAL return(1) 1 a"].repeat(100) {
-        assert!(!client.run(line).is_error(""), "{line}");
-    }
-    let is_announced = || {
+    let is_time = || {
         report(&cluster, "doctor")
             .to_string()
-            .contains("will-shard")
+            .contains("time-to-shard")
     };
-    assert!(!is_announced());
-    let mut keys = 2 + fill_to(&cluster, 64);
-    assert!(is_announced() && cluster.is_single(0));
-    keys += fill_to(&cluster, 84);
-    cluster.wait_for_layout("sharded");
-    cluster.wait_for_log(
-        3,
-        &[
-            "the layout is sharded, because the data of node",
-            "% of its maxmemory",
-        ],
-    );
-    cluster.wait_until_replicas_agree(4);
-    assert_eq!(client.run("DBSIZE").integer(), Some(keys));
-}
-
-#[test]
-fn auto_warns_instead_of_sharding_while_clients_need_one_leader() {
-    let cluster = with_spare();
-    let mut reader = cluster.client(1);
-    for _ in 0..200 {
-        assert_eq!(reader.run("MGET a b").items().len(), 2);
-    }
-    (0..4).for_each(|node| cluster.client(node).expect_ok("CONFIG RESETSTAT"));
+    assert!(!is_time());
     let keys = fill_to(&cluster, 84);
-    expect_no_sharding(&cluster, "requests across partitions");
-    for node in 0..4 {
-        let reason = cluster.cluster_info(node, "coterie_layout_reason").unwrap();
-        assert!(!reason.contains("fits"), "{reason}");
-    }
-
+    assert!(is_time() && cluster.is_single(0));
+    let mut client = cluster.client(3);
     let script = ["EVAL", "return #redis.call('KEYS', '*')", "0"];
-    assert_eq!(cluster.client(3).call(&script).integer(), Some(keys));
-    expect_no_sharding(&cluster, "clients use keys");
-}
+    assert_eq!(client.call(&script).integer(), Some(keys));
 
-#[test]
-fn a_spare_that_returns_does_not_shard_the_cluster() {
-    let mut cluster = with_spare();
-    let holders = cluster.try_holders(0).unwrap();
-    let spare = (0..4).find(|it| !holders[0].contains(it)).unwrap();
-    cluster.terminate(spare);
-    fill_to(&cluster, 84);
-    cluster.wait_for_log(0, &["does not shard"]);
-    cluster.restart(spare);
-    cluster.wait_until_settled(4);
-    expect_no_sharding(&cluster, "has restarted");
+    cluster.operate(0, &["cluster", "layout", "sharded"]);
+    cluster.wait_until_replicas_agree(4);
+    assert!(!is_time());
+    assert_eq!(client.run("DBSIZE").integer(), Some(keys));
 }
 
 #[test]
@@ -268,15 +212,6 @@ fn a_library_that_detects_the_cluster_gets_a_hint_that_works() {
             cluster.client(node).info("cluster_enabled") == 0
         });
     }
-    cluster
-        .client(0)
-        .expect_ok("CONFIG SET cluster-enabled yes");
-    cluster.operate(0, &["cluster", "layout", "sharded"]);
-    let refused = cluster.client(0).run("CONFIG SET cluster-enabled no");
-    assert!(
-        refused.is_error("ERR Nodes can present themselves"),
-        "{refused}"
-    );
 }
 
 #[test]
@@ -342,44 +277,6 @@ fn a_recovery_keeps_the_layout_and_a_restore_leaves_it() {
     let told = String::from_utf8_lossy(&restored.stderr);
     assert!(told.contains("the target stays sharded"), "{told}");
     assert_eq!(values(&cluster), before);
-}
-
-#[test]
-fn with_cluster_enabled_no_members_call_themselves_standalone() {
-    let setup = setup(2, "single").flag("replicas", "1");
-    let mut cluster = Cluster::empty(setup.flag("cluster-enabled", "no"));
-    cluster.add();
-    cluster.add();
-    cluster.wait_for_layout("single");
-    for mut client in [0, 1].map(|node| cluster.client(node)) {
-        assert_eq!(client.info("cluster_enabled"), 0);
-        assert!(client.run("HELLO").to_string().contains("standalone"));
-        let slots = client.run("CLUSTER SLOTS");
-        assert!(slots.is_error("ERR This instance has cluster support"));
-    }
-    assert_eq!(
-        report(&cluster, "cluster status")["layout"]["effective"],
-        "single"
-    );
-    // The second node holds no data, so its `INFO` lists no database.
-    let mut client = cluster.client(1);
-    client.expect_ok("SELECT 3");
-    client.expect_ok("SET key value");
-    let empty = Server::subject();
-    let sides = [cluster.address(1).port(), empty.port()].map(|it| format!("127.0.0.1:{it}"));
-    let compared = Cluster::ctl_command()
-        .arg("compare")
-        .args([&sides[0], "--address", &sides[1]])
-        .output()
-        .unwrap();
-    let told = String::from_utf8_lossy(&compared.stdout);
-    assert!(
-        compared.status.code() == Some(2) && told.contains("key"),
-        "{compared:?}"
-    );
-
-    cluster.client(0).expect_ok("COTERIE.LAYOUT SET sharded");
-    assert_eq!(cluster.client(0).info("cluster_enabled"), 1);
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod large_values;
 mod layouts;
 mod members;
 mod messages;
+mod modes;
 mod one_leader;
 mod pipelining;
 mod policies;

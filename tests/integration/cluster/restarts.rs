@@ -40,7 +40,7 @@ fn enter_again(door: &Door, run_id: &str) -> Connection {
         found = door.enter().ok();
         let mut ask = |line| Some(found.as_mut()?.try_run(line).ok()?.to_string());
         ask("INFO server").is_some_and(|it| !it.contains(run_id))
-            && ask("CLUSTER INFO").is_some_and(|it| it.contains("cluster_state:ok"))
+            && ask("INFO cluster").is_some_and(|it| it.contains("cluster_state:ok"))
     });
     found.expect("it serves")
 }
@@ -141,7 +141,11 @@ fn no_node_is_restarted_after_one_that_stays_away() {
 #[test]
 fn nodes_that_never_got_a_write_count_as_caught_up() {
     let merging = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios/latency.toml");
-    let setup = small(3).flag("config", merging);
+    // The harness asks for the slots.
+    let setup = small(3)
+        .flag("config", merging)
+        .flag("cluster-enabled", "yes")
+        .flag("redirect", "proxy");
     let cluster = Cluster::start(setup.flag("log-segment-size", "4mb"));
     let id = cluster.node_id(1);
     cluster.operate(0, &["node", "restart", &id, "--timeout", "60"]);

@@ -121,7 +121,7 @@ fn join(port: u16, partitions: &str, layout: &str) -> Server {
 
 fn wait_until_followed(leader: &mut Connection, follower: &mut Connection) {
     wait_until("it follows", || {
-        let state = follower.run("CLUSTER INFO").text();
+        let state = follower.run("INFO cluster").text();
         state.contains("cluster_known_nodes:2")
             && state.contains("cluster_moving_partitions:0")
             && leader.run("WAIT 1 10").integer() == Some(1)
@@ -274,7 +274,7 @@ fn a_request_across_partitions_reads_its_values_together() {
     let second = join(port, "16", "sharded");
     for mut client in [second.connect(), connect(port)] {
         wait_until("each leads half", || {
-            let state = client.run("CLUSTER INFO").text();
+            let state = client.run("INFO cluster").text();
             state.contains("cluster_moving_partitions:0") && client.info("led_partitions") == 8
         });
     }

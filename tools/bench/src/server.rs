@@ -329,7 +329,7 @@ impl Launcher {
         let threads = self.cpus.as_ref().map_or(1, Vec::len);
         command.args(["--threads", &threads.to_string()]);
         if role != Role::Alone {
-            command.args(["--cluster-enabled", "yes"]);
+            command.args(["--cluster-enabled", "yes", "--redirect", "proxy"]);
             // The cases expect each node to lead a share, as it always does in versions without this setting.
             if self.has_layouts() {
                 command.args(["--layout", "sharded"]);

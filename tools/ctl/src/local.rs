@@ -230,7 +230,7 @@ impl Cluster {
     /// Returns the command that starts a node: the first one founds the cluster, the others join it.
     fn command(&self, port: u16) -> Command {
         let mut command = Command::new(&self.server);
-        command.args(["--port", &port.to_string(), "--cluster-enabled", "yes"]);
+        command.args(["--port", &port.to_string()]);
         command
             .arg("--dir")
             .arg(self.directory.join(port.to_string()));

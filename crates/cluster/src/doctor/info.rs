@@ -28,7 +28,7 @@ impl Info {
             Err(error)
                 if C::refusal(&error).is_some_and(|it| it.contains("cluster support disabled")) =>
             {
-                return Info::ask_alone(client);
+                return Info::ask_standalone(client);
             }
             answer => answer?,
         };
@@ -36,11 +36,14 @@ impl Info {
         Ok(Info::read(&answer))
     }
 
-    /// Builds the same fields for a single server: it can read everything, and write if its log can.
-    fn ask_alone<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
+    /// Asks a node that presents itself as standalone. A single server can read everything, and write if its log can.
+    fn ask_standalone<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
         let answer = client.call(&["INFO", "persistence", "cluster"])?;
         let answer = text(&answer).ok_or_else(|| client.unexpected())?;
         let info = Info::read(&answer);
+        if info.get("cluster_state").is_some() {
+            return Ok(info);
+        }
         let writes = info.text("aof_last_write_status") == "ok";
         let unwritable = if writes { 0 } else { SLOTS };
         let field = |name: &str, value: String| (name.to_owned(), value);

@@ -1,21 +1,18 @@
 //! The doctor's checks of the layout, and of the clients that depend on it.
 
-use std::collections::BTreeSet;
-
 use super::cluster::Heard;
 use super::finding::Finding;
 use super::finding::Severity::{Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use crate::topology::layout::{CHOICES, OUTGROWN_PERCENT};
 
-/// Share of a node's room, in percent, from which sharding is announced.
+/// Share of a node's room, in percent, from which it is time to use the spares.
 const NEAR_PERCENT: usize = 60;
 
 pub fn examine(topology: &Topology, heard: &Heard<'_>) -> impl Iterator<Item = Finding> {
     let spares = spare_nodes(topology);
     let findings = [
-        spares.as_ref().and_then(|_| will_shard(topology, heard)),
+        spares.as_ref().and_then(|_| time_to_shard(topology, heard)),
         spares,
         redirects_to_one(topology, heard),
         restricted_library(heard),
@@ -23,8 +20,8 @@ pub fn examine(topology: &Topology, heard: &Heard<'_>) -> impl Iterator<Item = F
     findings.into_iter().flatten()
 }
 
-/// Warns before `auto` puts the spares to use, or that it will not.
-fn will_shard(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
+/// Warns when the data needs the room of the spares, unless the operator has chosen the single layout.
+fn time_to_shard(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
     let holders = heard.iter().filter(|(member, facts)| {
         topology.held_by(&member.id) > 0
             && facts.cluster.text("cluster_layout_configured") == "auto"
@@ -33,22 +30,17 @@ fn will_shard(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
         holders.max_by_key(|(_, it)| it.cluster.number("coterie_data_percent"))?;
     let percent =
         Some(facts.cluster.number("coterie_data_percent")).filter(|it| *it >= NEAR_PERCENT)?;
-    let fullness = format!(
-        "The data of node {} takes {percent} % of {}.",
+    let text = format!(
+        "The data of node {} takes {percent} % of {}, and the spares hold none.",
         short(&member.id),
         escaped(facts.cluster.text("coterie_data_limit").as_bytes()),
     );
-    let obstacles = heard
-        .iter()
-        .map(|(_, it)| it.cluster.text("coterie_sharding_obstacle"));
-    let obstacles = BTreeSet::from_iter(obstacles.filter(|it| !it.is_empty()));
-    if obstacles.is_empty() {
-        let text = format!("{fullness} At {OUTGROWN_PERCENT} %, the cluster shards.");
-        return Some(Warning.of("will-shard", text, CHOICES));
-    }
-    let reasons = Vec::from_iter(obstacles.iter().map(|it| escaped(it.as_bytes()))).join(", and ");
-    let text = format!("{fullness} The cluster does not shard by itself, because {reasons}.");
-    Some(Warning.of("will-not-shard", text, CHOICES))
+    Some(Warning.of(
+        "time-to-shard",
+        text,
+        "To keep one leader, give the nodes more room and run 'coterie-ctl cluster layout single'. \
+         To use the spares, give related keys a hash tag and run 'coterie-ctl cluster layout sharded'.",
+    ))
 }
 
 fn restricted_library(heard: &Heard<'_>) -> Option<Finding> {

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::layout::OUTGROWN_PERCENT;
 use super::{Change, Entries, Member, MemberState, Placement, Policy, Topic, Topology};
+
+/// Share of a node's capacity, in percent, up to which healing gives it data.
+const FULL_PERCENT: u64 = 80;
 
 /// Name of the entry with the ids of the nodes that healing has taken out of use, or is about to. Only these are resumed automatically.
 pub const NAME: &[u8] = b"healed-nodes";
@@ -352,7 +354,7 @@ impl Healer<'_> {
         let holders = nodes
             .clone()
             .filter_map(|node| Some((held(node), self.room(node)?)));
-        let (mut partitions, mut bytes, mut allowed) = (0, 0u64, OUTGROWN_PERCENT);
+        let (mut partitions, mut bytes, mut allowed) = (0, 0u64, FULL_PERCENT);
         for (count, room) in holders.filter(|(count, _)| *count > 0) {
             (partitions, bytes) = (partitions + count, bytes.saturating_add(room.used_bytes));
             allowed = allowed.max((percent(room.used_bytes, room) + SLACK_PERCENT).min(100));

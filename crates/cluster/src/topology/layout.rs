@@ -3,7 +3,6 @@
 //! It is stored among the cluster-wide settings. A cluster without that entry has always been sharded, and may have members
 //! that know no layouts.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use coterie_protocol::NodeId;
@@ -17,24 +16,13 @@ pub const NAME: &[u8] = b"layout";
 /// Name of the setting that says whether clients are redirected.
 pub const REDIRECT: &[u8] = b"redirect";
 
-/// Name of the entry that has `auto` shard. Its value is the reason, and empty while the data fits.
+/// Name of an entry that versions before 0.1.16 have stored when they sharded by themselves. It has no effect.
 pub const OUTGROWN: &[u8] = b"layout-outgrown";
 /// Name of the entry with which the operator of a cluster from before 0.1.15 has asked for few replica sets.
 #[doc(hidden)]
 pub const FEW_SETS: &[u8] = b"layout-few-sets";
-/// Share of a node's room, in percent, from which `auto` shards.
-pub const OUTGROWN_PERCENT: u64 = 80;
-/// What an operator can do about a full cluster that does not shard by itself.
-pub const CHOICES: &str = "To keep one leader, give the nodes more room and run 'coterie-ctl cluster layout single'. \
-    To use the spares, give related keys a hash tag and run 'coterie-ctl cluster layout sharded'.";
-
-/// Returns the entries of an amendment that says why the data has outgrown the single layout; `None` if it has not.
-pub fn outgrown_entries(reason: Option<&str>) -> Entries {
-    Entries::from([(
-        (Topic::Setting, OUTGROWN.into()),
-        reason.unwrap_or_default().into(),
-    )])
-}
+/// Name of the entry with which a cluster from before 0.1.16 heeds `cluster-enabled no` in the sharded layout too.
+pub const HIDDEN_SHARDS: &[u8] = b"layout-hidden-shards";
 
 /// Returns the entries of an amendment that sets the layout.
 pub fn entries(layout: Layout) -> Entries {
@@ -53,7 +41,7 @@ impl Topology {
         word.and_then(Layout::named).unwrap_or(Layout::Sharded)
     }
 
-    /// Returns whether all partitions move in lockstep and should share a leader. A cluster that outgrows `auto` stays
+    /// Returns whether all partitions move in lockstep and should share a leader. A cluster that is to be sharded stays
     /// so until the planner spreads the partitions.
     pub fn wants_group(&self) -> bool {
         self.allows_single() && self.is_uniform()
@@ -109,8 +97,7 @@ impl Topology {
             return self.allows_single();
         }
         // A cluster that is sharded stays so: its data may not fit on one node.
-        let fits = self.is_uniform() && self.outgrown().is_none();
-        self.allows_single() && (fits || !self.has_spares(down))
+        self.allows_single() && (self.is_uniform() || !self.has_spares(down))
     }
 
     /// Returns whether there are more nodes than replicas, so that sharding would make room.
@@ -134,27 +121,23 @@ impl Topology {
             .count()
     }
 
-    /// Returns why the data has outgrown the single layout, if it has.
-    pub fn outgrown(&self) -> Option<&[u8]> {
-        (self.common.get(Topic::Setting, OUTGROWN)).filter(|it| !it.is_empty())
+    /// Returns whether a cluster from before 0.1.16 heeds `cluster-enabled no`. Sharded ones have ignored it, and the
+    /// example file of early versions had that line.
+    pub fn can_be_hidden(&self) -> bool {
+        self.configured_layout() != Layout::Sharded
+            || self.common.get(Topic::Setting, HIDDEN_SHARDS).is_some()
     }
 
     /// Returns why the cluster has its layout, or is changing to it. The text has no colon, for `CLUSTER INFO`.
-    pub fn layout_reason(&self) -> Cow<'_, str> {
-        match (self.configured_layout(), self.outgrown()) {
-            (Layout::Auto, _) if self.redirects() => "clients are redirected".into(),
-            (Layout::Auto, _) if !self.allows_single() => {
-                "all databases are eventually consistent".into()
-            }
-            (Layout::Auto, _) if !self.has_spares(&BTreeSet::new()) => {
-                "there are no more nodes than replicas".into()
-            }
-            (Layout::Auto, Some(reason)) => String::from_utf8_lossy(reason),
-            (Layout::Auto, None) if self.is_uniform() => "the data fits on one node".into(),
-            (Layout::Auto, None) => {
-                "it was sharded before, and has more nodes than replicas".into()
-            }
-            (layout, _) => format!("it is set to {layout}").into(),
+    pub fn layout_reason(&self) -> &'static str {
+        match self.configured_layout() {
+            Layout::Single => "it is set to single",
+            Layout::Sharded => "it is set to sharded",
+            _ if self.redirects() => "clients are redirected",
+            _ if !self.allows_single() => "all databases are eventually consistent",
+            _ if !self.has_spares(&BTreeSet::new()) => "there are no more nodes than replicas",
+            _ if self.is_uniform() => "it shards only on command",
+            _ => "it was sharded before, and has more nodes than replicas",
         }
     }
 
@@ -162,7 +145,7 @@ impl Topology {
         self.common.get(Topic::Setting, REDIRECT) == Some(Redirect::Moved.as_str().as_bytes())
     }
 
-    /// Returns whether the layout is single, provided that the data fits.
+    /// Returns whether the settings and policies leave room for the single layout.
     fn allows_single(&self) -> bool {
         match self.configured_layout() {
             Layout::Single => true,

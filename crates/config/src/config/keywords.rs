@@ -134,6 +134,8 @@ keywords! {
 
     /// How a node handles a request for keys that other nodes hold.
     pub enum Redirect {
+        /// It redirects the client if `cluster-enabled` is set, and otherwise forwards the request.
+        Auto = "auto",
         /// It forwards the request to them and returns their reply.
         Proxy = "proxy",
         /// It redirects the client (`-MOVED`).

@@ -118,8 +118,10 @@ struct Sources {
     input: Vec<u8>,
     /// The value of `COTERIE_LOG`, a filter that stands in for `loglevel` at start.
     log_filter: Option<String>,
-    /// See [`Config::keep_redis_version`].
+    /// See [`Config::keep_defaults_of`].
     kept_redis_version: Option<RedisVersion>,
+    /// See [`Config::announces_members`].
+    announces_members: bool,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
     disables_cluster: bool,
     /// The source of each setting that one has given, by its proper name.
@@ -364,6 +366,25 @@ impl Config {
             true => self.tls_port,
             false => self.port,
         }
+    }
+
+    /// Returns whether clients are sent to the master of a key's slot, as in Redis Cluster.
+    #[inline]
+    #[doc(hidden)]
+    pub fn redirects(&self) -> bool {
+        match self.redirect {
+            Redirect::Auto => self.cluster_enabled && !self.announces_members(),
+            Redirect::Proxy => false,
+            Redirect::Moved => true,
+        }
+    }
+
+    /// Returns whether the cluster has the defaults of a version before 0.1.16, whose members announce a cluster and
+    /// forward all requests.
+    #[inline]
+    #[doc(hidden)]
+    pub fn announces_members(&self) -> bool {
+        self.origin.announces_members
     }
 
     /// Returns whether `cluster-enabled no` was given explicitly.

@@ -2,7 +2,8 @@
 
 use std::sync::LazyLock;
 
-use coterie_base::redis_version::RedisVersion;
+use coterie_base::cluster_version::ClusterVersion;
+use coterie_protocol::internal::Capability;
 
 use super::error::{Place, SetError};
 use super::parameter::{self, lookup};
@@ -75,9 +76,11 @@ impl Config {
         lookup(name).map(|it| it.get(self))
     }
 
-    /// Replaces the default of `redis-version` by that of the version which created the cluster.
+    /// Replaces the defaults that decide what clients see by those of the version which created the cluster.
     #[doc(hidden)]
-    pub fn keep_redis_version(&mut self, default: RedisVersion) {
+    pub fn keep_defaults_of(&mut self, created: ClusterVersion) {
+        self.origin.announces_members = !created.has(Capability::OneRedis);
+        let default = created.redis_version();
         if self.source(REDIS_VERSION) == Source::Default {
             self.redis_version = default;
         }

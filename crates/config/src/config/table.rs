@@ -321,10 +321,8 @@ parameters! {
         auto_heal: bool = "yes", Kind::Bool, ClusterWide;
         /// Seconds that a node must be down before its partitions move to others, and up again before it is used again.
         heal_after: u32 = "300", integer(1, i32::MAX as i64), ClusterWide;
-        /// Whether clients see cluster mode and can use CLUSTER. Leaving this unset differs from setting it to no. If
-        /// it is unset, cluster mode is off on a single node and on in a cluster. With yes, it is on for a single node
-        /// too. With an explicit no, it is also off in a cluster with the layout single or auto, unless redirect is
-        /// moved.
+        /// Whether clients see a Redis Cluster, and not one Redis. Set it only for cluster clients. A cluster that a version
+        /// before 0.1.16 has created announces itself unless this is explicitly no.
         cluster_enabled: bool = "no", Kind::Bool, ClusterWide;
         /// TCP and UDP port for traffic between nodes; 0 is the client port plus 10000.
         cluster_port: u16 = "0", integer(0, 65_535), AtStart;
@@ -366,9 +364,10 @@ parameters! {
         /// Share of the partitions that the node holds, relative to the weight of others; 0 for none.
         weight: u32 = "100", integer(0, 1_000_000), AtStart;
         /// How to handle a request for another node's keys: forward it (proxy), or redirect the client as Redis Cluster
-        /// does (moved). With proxy, SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHALL and FLUSHDB cover the whole cluster. With
-        /// moved, they cover only this node's slots in CLUSTER SLOTS, as cluster clients expect.
-        redirect: Redirect = "proxy", Kind::Keyword(Redirect::WORDS), ClusterWide;
+        /// does (moved). With moved, SCAN, KEYS, DBSIZE, RANDOMKEY and keyspace events cover only this node's slots, as
+        /// cluster clients expect. auto means moved with cluster-enabled yes, unless a version before 0.1.16 has created
+        /// the cluster.
+        redirect: Redirect = "auto", Kind::Keyword(Redirect::WORDS), ClusterWide;
         /// TCP port at which the node answers as a Sentinel and serves no data; 0 for none. With it, only the node that
         /// SENTINEL names reports the role of a master. It uses TLS if there is a tls-port, and port is 0 or
         /// tls-replication or tls-cluster is set.
@@ -379,8 +378,8 @@ parameters! {
         /// Seconds that clients get to reconnect elsewhere when this node is drained or shut down, if they have sent
         /// CLIENT MAINT_NOTIFICATIONS. A shutdown waits for them at most this long. 0 disables that command.
         maintenance_notice: u32 = "0", integer(0, 3600), Live;
-        /// Whether one node leads all partitions (single), or they are spread over all nodes (sharded). With auto, a
-        /// cluster is single until its data fills four fifths of a node and it has more nodes than replicas. Only a
+        /// Whether one node leads all partitions (single), or they are spread over all nodes (sharded). auto means
+        /// single, unless clients are redirected or all databases are eventually consistent. Only a
         /// cluster's first node uses this value, when the second one joins; change it later with coterie-ctl cluster layout.
         layout: Layout = "auto", Kind::Keyword(Layout::WORDS), AtStart;
         /// Number of replicas of each key, including the leader, capped at the number of nodes. Only the first start of

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use super::Node;
-use super::cluster_view::{is_cluster, may_pose_as_standalone};
+use super::cluster_view::is_cluster;
 
 /// Parts of what they send in `CLIENT SETINFO LIB-NAME`, and their usual names. LangChain calls itself redis-py.
 const LIBRARIES: [(&str, &str); 2] = [("se.redis", "StackExchange.Redis"), ("rueidis", "rueidis")];
@@ -32,9 +32,8 @@ impl Node {
     }
 
     fn could_hide_cluster(&self) -> bool {
-        let config = self.config.load();
         is_cluster(self)
-            && may_pose_as_standalone(self, &config)
+            && !self.config.load().redirects()
             && self.others().is_some_and(|it| it.routes().has_one_leader())
     }
 }

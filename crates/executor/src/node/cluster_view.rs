@@ -3,6 +3,8 @@
 mod layout;
 #[cfg(feature = "testing")]
 pub mod made_up;
+pub mod masters;
+mod mode;
 mod serving;
 mod slots;
 
@@ -17,15 +19,17 @@ use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId,
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
+use crate::config::Config;
 use crate::config::doors::Door;
-use crate::config::{Config, Redirect};
 use crate::node::Node;
 use crate::topology::{
     Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
 };
 use crate::wal::{Log, LogOffset, NoRoom};
 
-pub use layout::{LayoutState, LayoutStatus, may_pose_as_standalone, poses_as_standalone};
+pub use layout::{LayoutState, LayoutStatus};
+pub use masters::{is_one_of_masters, own_share};
+pub use mode::{is_cluster, is_member, poses_as_standalone};
 pub use serving::Serving;
 pub use slots::Slots;
 
@@ -361,33 +365,6 @@ pub fn log_failure(log: &Log) -> Option<String> {
         Err(NoRoom::Failed(reason)) => Some(reason),
         _ => None,
     }
-}
-
-/// Returns whether clients are told that this is a cluster: the node was started as part of one, or its cluster has
-/// ever had several members. The last member of a cluster that has shrunk keeps saying so, since its clients know it as
-/// a cluster.
-pub fn is_cluster(node: &Node) -> bool {
-    let config = node.config.load();
-    let has_grown = |cluster: &Arc<dyn Cluster>| cluster.topology().has_grown();
-    let is_member = config.joins() || node.cluster().is_some_and(has_grown);
-    config.cluster_enabled || is_member && !poses_as_standalone(node)
-}
-
-/// Returns whether clients treat this node as one of several masters of a Redis Cluster (`redirect = moved`).
-pub fn is_one_of_masters(node: &Node) -> bool {
-    node.others().is_some() && node.config.load().redirect == Redirect::Moved
-}
-
-/// Returns the partitions that commands without keys apply to on this node: with `redirect = moved`, where clients send
-/// such commands to every master, those that this node is the master of; otherwise `None`, for all.
-pub fn own_share(node: &Node) -> Option<Arc<[PartitionId]>> {
-    if !is_one_of_masters(node) {
-        return None;
-    }
-    let view = ClusterView::of(node);
-    let partitions = view.partitions();
-    let own = partitions.iter().filter(|id| view.master(*id) == view.own);
-    Some(own.collect())
 }
 
 /// Returns the id of a node, derived from the identity of its log.

@@ -18,6 +18,7 @@ pub mod extensions;
 pub mod feed;
 pub mod following;
 pub(crate) mod forward_batch;
+pub mod fullness;
 pub mod indexes;
 pub mod key_count;
 pub mod last_backup;
@@ -46,7 +47,6 @@ pub mod resources;
 pub mod restore;
 pub mod route_checks;
 mod settings;
-pub mod sharding;
 mod shutdowns;
 pub mod slow_clients;
 pub mod slowlog;
@@ -201,8 +201,6 @@ pub struct Node {
     pub peak_ms: AtomicU64,
     /// The latest sample of disk space and memory limit.
     pub resources: Mutex<resources::Resources>,
-    /// Recent requests that a sharded cluster would treat differently.
-    pub sharding: sharding::Sharding,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -305,7 +303,6 @@ impl Node {
             peak_bytes: AtomicUsize::new(0),
             peak_ms: AtomicU64::new(0),
             resources: Mutex::default(),
-            sharding: Default::default(),
             idle_bytes: AtomicUsize::new(usize::MAX),
             active_expire: AtomicBool::new(true),
             checkpoint_scheduled: AtomicBool::new(false),

@@ -11,6 +11,7 @@ use crate::config::OutputBufferLimit;
 use crate::engine::{Notice, Report, Role, Wanted};
 use crate::lock::{Mutex, place};
 use crate::node::Node;
+use crate::node::cluster_view::masters::publishes_events;
 use crate::node::pubsub::Topic;
 use crate::node::tracking::Writer;
 use crate::replication::peers::NodeSet;
@@ -320,6 +321,9 @@ impl Node {
         key: &[u8],
         limit: &OutputBufferLimit,
     ) {
+        if !publishes_events(self, database, key) {
+            return;
+        }
         let mut channel = Vec::with_capacity(24 + key.len().max(name.len()));
         if ways.contains(EventClasses::KEYSPACE) {
             channel.extend_from_slice(format!("__keyspace@{database}__:").as_bytes());

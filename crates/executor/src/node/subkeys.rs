@@ -5,6 +5,7 @@ use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 
 use crate::node::Node;
+use crate::node::cluster_view::masters::publishes_events;
 use crate::store::events::{EventClasses, Subkeys};
 
 impl Node {
@@ -52,7 +53,10 @@ impl Node {
             config.client_output_buffer_limit.pubsub,
         );
         drop(config);
-        if !ways.contains(EventClasses::HASH) || !self.pubsub.is_listened_to() {
+        if !ways.contains(EventClasses::HASH)
+            || !self.pubsub.is_listened_to()
+            || !publishes_events(self, database, key)
+        {
             return;
         }
         let publish = |kind: &str, subject: &[&[u8]], message: &[&[u8]]| {

@@ -36,7 +36,7 @@ fn apply(node: &Node, value: Option<Finalized>) {
     }
     let Ok(()) = node.change_config::<Infallible>(|current| {
         let mut config = current.clone();
-        config.keep_redis_version(created.redis_version());
+        config.keep_defaults_of(created);
         Ok(config)
     });
 }

@@ -12,7 +12,9 @@ export const CONTINUATION = "#overview?tour=failover";
 
 /** Each trial has a key of its own. The hash tag tells its leader in advance. */
 const COUNTER = `${PREFIX}{counter}:`;
-const NEEDS = ["coterie.topology", "info", "cluster|keyslot", "coterie.node|restart", "set", "incr", "get"];
+/** The slot of that hash tag. */
+const SLOT = 6680;
+const NEEDS = ["coterie.topology", "info", "coterie.node|restart", "set", "incr", "get"];
 const SLOTS = 16_384;
 const [WRITE_EVERY_MS, LOOK_EVERY_MS, PATIENCE_MS] = [20, 250, 60_000];
 /** How long it writes before the restart and after the failover, which gives the graphs two points on each side. */
@@ -25,11 +27,10 @@ const isLocal = (node) => /^(127(\.\d+){3}|\[?::1\]?|localhost):\d+$/.test(node.
 /** @returns {Promise<import("./cluster.js").FiguresById>} */
 const askFigures = () => ask("nodes");
 
-/** @param {number} slot */
-async function leadOf(slot) {
+async function leadOfCounter() {
   /** @type {import("./cluster.js").Cluster} */
   const cluster = await ask("cluster");
-  const { leader, term } = cluster.partitions[Math.floor((slot * cluster.partitions.length) / SLOTS)];
+  const { leader, term } = cluster.partitions[Math.floor((SLOT * cluster.partitions.length) / SLOTS)];
   return { cluster, term, leader: leader === null ? undefined : cluster.nodes[leader] };
 }
 
@@ -102,14 +103,13 @@ export function balance({ acknowledged, unknown }, value) {
 }
 
 /**
- * Restarts the leader of a slot, and returns a sentence about its successor.
+ * Restarts the leader of the counter, and returns a sentence about its successor.
  * @param {Member} leader
- * @param {number} slot
  * @param {AbortSignal} signal
  */
-async function restart(leader, slot, signal) {
+async function restart(leader, signal) {
   const before = await until(signal, "all nodes to be up and have their data", async () => {
-    const [lead, figures] = await Promise.all([leadOf(slot), askFigures()]);
+    const [lead, figures] = await Promise.all([leadOfCounter(), askFigures()]);
     return lead.leader && lead.cluster.nodes.every((it) => it.liveness === "up" && figures[it.id]?.awaitsData === false) && lead;
   });
   if (before.leader?.id !== leader.id) throw new Error("Nothing was restarted, since the leader has changed meanwhile.");
@@ -119,7 +119,7 @@ async function restart(leader, slot, signal) {
     return [];
   });
   if (answer?.failure && answer.failure !== "it does not answer") throw new Error(`Node ${leader.address}: ${answer.failure}`);
-  const next = await until(signal, "a new leader", () => leadOf(slot).then((it) => it.term > before.term && it.leader));
+  const next = await until(signal, "a new leader", () => leadOfCounter().then((it) => it.term > before.term && it.leader));
   if (next.id === leader.id) return `${leader.address} was elected again.`;
   return `${next.address} took over from ${leader.address}.`;
 }
@@ -142,11 +142,10 @@ async function markSince(sinceMs, signal) {
 
 /**
  * @param {Member} leader
- * @param {number} slot
  * @param {AbortSignal} signal
  * @param {Element} progress
  */
-async function trial(leader, slot, signal, progress) {
+async function trial(leader, signal, progress) {
   const [counter, { nowMs }] = [new Counter(), await ask("graphs", { span: "minutes" })];
   // The expiry removes the counter of a trial that does not get to delete it.
   if ((await run("SET", counter.key, 0, "NX", "EX", 3600)).isNull) throw new Error(`${counter.key} exists already.`);
@@ -154,7 +153,7 @@ async function trial(leader, slot, signal, progress) {
   let succession, mark;
   try {
     await counter.advance(signal);
-    succession = await restart(leader, slot, signal);
+    succession = await restart(leader, signal);
     mark = await markSince(nowMs, signal);
     await counter.advance(signal);
   } finally {
@@ -172,12 +171,11 @@ async function trial(leader, slot, signal, progress) {
 
 /**
  * Returns the other ways to watch the present leader fail.
- * @param {number} slot
  * @param {AbortSignal} signal
  */
-async function alternatives(slot, signal) {
+async function alternatives(signal) {
   const { cluster, leader, figures } = await until(signal, "a leader", async () => {
-    const [{ cluster, leader }, figures] = await Promise.all([leadOf(slot), askFigures()]);
+    const [{ cluster, leader }, figures] = await Promise.all([leadOfCounter(), askFigures()]);
     return leader && figures[leader.id] && { cluster, leader, figures };
   });
   const command = element("code", "data", `kill -9 ${figures[leader.id]?.processId}`);
@@ -200,19 +198,18 @@ export async function failoverTrial(signal) {
   const { nodes } = await ask("cluster");
   if (nodes.length < 3 || !nodes.every(isLocal)) return [note("To try that, start three local nodes: coterie-ctl local")];
   if (!session.mayWrite) return [note("To try that here, set 'console-writes yes' on this node.")];
-  const slot = (await run("CLUSTER", "KEYSLOT", COUNTER)).number;
   const [progress, outcome] = [element("p", "data"), Object.assign(element("div", ""), { id: "outcome", role: "status" })];
-  const { crash, elsewhere } = await alternatives(slot, signal);
+  const { crash, elsewhere } = await alternatives(signal);
   const [detour, hint] = [element("div", "row"), element("div", "", crash)];
   if (elsewhere) fill(detour, elsewhere, note("The leader serves this console, which would pause while it restarts."));
   async function start() {
-    const leader = await until(signal, "a leader", async () => (await leadOf(slot)).leader);
+    const leader = await until(signal, "a leader", async () => (await leadOfCounter()).leader);
     if (!(await confirmed("Restart the leader, and close its clients' connections?", "Restart", leader.address))) return;
     for (const outdated of [outcome, detour, hint]) fill(outdated);
     revealGraphs();
     // In another database, increments would seem to be missing.
-    fill(outcome, ...(await inOneDatabase(() => trial(leader, slot, signal, progress)).catch((error) => [failure(error)])));
-    fill(hint, (await alternatives(slot, signal)).crash);
+    fill(outcome, ...(await inOneDatabase(() => trial(leader, signal, progress)).catch((error) => [failure(error)])));
+    fill(hint, (await alternatives(signal)).crash);
     revealGraphs();
   }
   const starter = button("Restart the leader while writing", start, elsewhere ? "" : "primary");

@@ -261,7 +261,9 @@ impl Cluster {
         };
         for (name, value) in [
             ("enable-debug-command", "yes"),
+            // Tests read the slot map, but send their commands to any node.
             ("cluster-enabled", "yes"),
+            ("redirect", "proxy"),
             ("durability", "os"),
             ("log-segment-size", "4mb"),
             ("threads", "2"),

@@ -27,11 +27,21 @@ impl Cluster {
         self.client(index).run("CLUSTER MYID").text()
     }
 
-    /// Returns a field of `CLUSTER INFO`; `None` if the node doesn't answer or has no such field.
-    pub fn cluster_info(&self, index: usize, field: &str) -> Option<String> {
+    /// Returns the text of `CLUSTER INFO`, or that of `INFO cluster` if the cluster presents itself as one Redis.
+    fn cluster_report(&self, index: usize) -> Option<String> {
         let mut client = self.try_client(index).ok()?;
-        let reply = client.try_call(&["CLUSTER", "INFO"]).ok()?;
-        let text = String::from_utf8_lossy(reply.bytes()?).into_owned();
+        let reply = match client.try_call(&["CLUSTER", "INFO"]).ok()? {
+            reply if reply.is_error("ERR This instance") => {
+                client.try_call(&["INFO", "cluster"]).ok()?
+            }
+            reply => reply,
+        };
+        Some(String::from_utf8_lossy(reply.bytes()?).into_owned())
+    }
+
+    /// Returns a field of that report; `None` if the node doesn't answer or has no such field.
+    pub fn cluster_info(&self, index: usize, field: &str) -> Option<String> {
+        let text = self.cluster_report(index)?;
         let prefix = format!("{field}:");
         let value = text.lines().find_map(|line| line.strip_prefix(&prefix))?;
         Some(value.to_owned())
@@ -94,7 +104,7 @@ impl Cluster {
     pub fn wait_for_layout(&self, layout: &str) {
         for node in self.running() {
             self.eventually(|| {
-                let told = self.client(node).run("CLUSTER INFO").text();
+                let told = self.cluster_report(node).unwrap_or_default();
                 let has = |line: &str| told.lines().any(|it| it == line);
                 match has(&format!("cluster_layout:{layout}")) && has("cluster_layout_state:stable")
                 {

@@ -25,7 +25,7 @@ pub enum Detection {
     Generous,
     /// For tests that wait for the failover of a node that is frozen or cut off; the default in a network.
     Moderate,
-    /// The server's default, with which a busy machine causes failovers: only for tests that accept errors at any node.
+    /// The shortest that the server allows, with which a busy machine causes failovers: only for tests that accept errors at any node.
     Production,
 }
 
@@ -89,8 +89,8 @@ impl Setup {
         setup.detection(detection).flag("write-timeout-ms", "10000")
     }
 
-    /// Returns whether a cluster of this size is sharded although the test names no layout. The data of tests is too small
-    /// for `auto` to use further nodes.
+    /// Returns whether a cluster of this size is sharded although the test names no layout. `auto` would leave the further
+    /// nodes unused.
     pub(super) fn is_sharded_with(&self, nodes: usize) -> bool {
         nodes > self.replicas() && self.flags.iter().all(|(name, _)| name != "layout")
     }

@@ -37,7 +37,6 @@ impl Server {
         let options = options
             .flag("layout", "single")
             .flag("partitions", &partitions)
-            .flag("cluster-enabled", "no")
             .flag("failure-timeout-ms", "20000")
             .flag("write-timeout-ms", "10000");
         let node = || {
@@ -52,8 +51,8 @@ impl Server {
         wait_until("the first node leads the second", || {
             let mut has =
                 |command, line: &str| client.run(command).text().lines().any(|it| it == line);
-            has("CLUSTER INFO", "cluster_known_nodes:2")
-                && has("CLUSTER INFO", "cluster_moving_partitions:0")
+            has("INFO cluster", "cluster_known_nodes:2")
+                && has("INFO cluster", "cluster_moving_partitions:0")
                 && has("INFO stats", &format!("led_partitions:{partitions}"))
                 && client.run("WAIT 1 10").integer() == Some(1)
         });

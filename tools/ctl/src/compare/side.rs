@@ -209,7 +209,17 @@ impl Side {
             .zip(list(keys))
             .ok_or_else(|| self.unexpected())?;
         *cursor = next;
-        Ok(keys.iter().cloned().filter_map(bytes).collect())
+        // For a while after a failover, a node also lists keys of its former slots.
+        let is_own = |key: &Vec<u8>| {
+            let owner = self.slots.get(usize::from(Slot::of(key).number()));
+            owner.is_none_or(|it| *it == Some(master))
+        };
+        Ok(keys
+            .iter()
+            .cloned()
+            .filter_map(bytes)
+            .filter(is_own)
+            .collect())
     }
 
     /// Returns up to this many different keys, chosen by chance.

@@ -2,14 +2,17 @@
 
 pub mod ranking;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use coterie_protocol::Slot;
 use serde_json::{Value, json};
 
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
+use crate::cluster::SLOTS;
 use crate::cluster::info::Info;
 use crate::cluster::survey::{survey, target_of};
 use crate::cluster::table::Table;
@@ -87,7 +90,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
         database: arguments.database,
         top: arguments.top,
     };
-    let ranking = search.rank(&mut connect_to_shares(target, client, &topology)?)?;
+    let ranking = rank_everywhere(&search, target, client, &topology)?;
     if arguments.question.json {
         write_json(output, &as_json(&ranking, &measure))?;
     } else {
@@ -124,22 +127,32 @@ fn check_counted(target: &Target, client: &mut Client, topology: &Topology) -> R
     }
 }
 
-/// Returns connections whose `SCAN`s together cover every key once: any one, or with `redirect moved` one to each live
-/// member.
-fn connect_to_shares(
+/// Ranks all keys: through any one node, or with `redirect moved` through each live member.
+fn rank_everywhere(
+    search: &Search<'_>,
     target: &Target,
     mut client: Client,
     topology: &Topology,
-) -> Result<Vec<Client>, ClientError> {
-    let others = topology.members.iter();
-    let others = others.filter(|it| !topology.is_own(it) && it.liveness != "down");
+) -> Result<Ranking, ClientError> {
     let is_shared = topology.members.len() > 1
         && Info::ask_settings(&mut client, &["redirect"])?.text("redirect") == "moved";
-    let mut clients = vec![client];
-    for member in others.filter(|_| is_shared) {
-        clients.push(Client::connect(&target_of(target, member))?);
+    if !is_shared {
+        return search.rank(&mut [client], |_| Some(0));
     }
-    Ok(clients)
+    let (mut clients, mut shares) = (vec![client], BTreeMap::new());
+    for (index, member) in (0..).zip(&topology.members) {
+        if topology.is_own(member) {
+            shares.insert(index, 0);
+        } else if member.liveness != "down" {
+            shares.insert(index, clients.len());
+            clients.push(Client::connect(&target_of(target, member))?);
+        }
+    }
+    search.rank(&mut clients, |key| {
+        let partition = usize::from(Slot::of(key).number()) * topology.partitions.len() / SLOTS;
+        let mut replicas = topology.partitions.get(partition)?.iter();
+        replicas.find_map(|it| shares.get(it).copied())
+    })
 }
 
 fn as_table(ranking: &Ranking, measure: &Measure) -> Table {

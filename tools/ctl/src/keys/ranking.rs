@@ -52,8 +52,13 @@ pub struct Ranking {
 }
 
 impl Search<'_> {
-    /// Ranks the keys of these connections, each of which has its own share of them.
-    pub fn rank(&self, clients: &mut [Client]) -> Result<Ranking, ClientError> {
+    /// Ranks the keys of these connections, each of which has its own share of them. For a while after a failover, a node
+    /// also lists keys of its former slots, so `share_of` tells to which connection a key belongs.
+    pub fn rank(
+        &self,
+        clients: &mut [Client],
+        share_of: impl Fn(&[u8]) -> Option<usize>,
+    ) -> Result<Ranking, ClientError> {
         let mut parts = Vec::new();
         for (share, client) in clients.iter_mut().enumerate() {
             let sizes = self.sizes(client)?.into_iter();
@@ -68,7 +73,9 @@ impl Search<'_> {
                 database,
                 self.pattern,
                 |client, names| {
-                    self.measure(client, (share, database), names, &mut ranking)?;
+                    let own = names.iter().filter(|it| share_of(it) == Some(share));
+                    let names = Vec::from_iter(own.copied());
+                    self.measure(client, (share, database), &names, &mut ranking)?;
                     if shown.elapsed() >= PROGRESS_INTERVAL {
                         progress.show(ranking.measured + ranking.skipped, total);
                         shown = Instant::now();

@@ -27,8 +27,13 @@ use node::Node;
 
 /// Hosts for nodes that join. A new node may get the address of a removed one.
 const SPARE_HOSTS: u8 = 2;
-/// Settings that differ from the defaults. Small files let faults meet new segments and checkpoints.
-const SETTINGS: [(&str, &str); 6] = [
+/// Settings that differ from the defaults. Small files let faults meet new segments and checkpoints, and the
+/// shortest timeout lets them cause more failovers.
+const SETTINGS: [(&str, &str); 9] = [
+    // The checks read the slot map, but clients send their commands to any node.
+    ("cluster-enabled", "yes"),
+    ("redirect", "proxy"),
+    ("failure-timeout-ms", "160"),
     ("cluster-secret", "torture"),
     ("protected-mode", "no"),
     ("enable-debug-command", "yes"),

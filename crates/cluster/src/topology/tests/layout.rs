@@ -84,18 +84,6 @@ impl World {
         self.settle(self.topology.layout_change(layout));
     }
 
-    fn set_outgrown(&mut self, reason: Option<&str>) {
-        let (base, entries) = (
-            self.topology.common.revision,
-            layout::outgrown_entries(reason),
-        );
-        self.settle(Change::Amend(Amendment {
-            id: base,
-            base,
-            entries,
-        }));
-    }
-
     fn replicas(&self) -> Vec<u8> {
         assert!(self.topology.wants_group());
         let replicas = &self.topology.placements[0].replicas;
@@ -196,30 +184,22 @@ fn all_partitions_roll_back_together() {
 }
 
 #[test]
-fn auto_keeps_spares_until_the_data_needs_them() {
+fn auto_keeps_spares_until_the_cluster_is_told_to_shard() {
     let mut world = World::new(Layout::Auto, "aaaa");
     assert_eq!(world.replicas(), [1, 2, 3]);
     assert!(world.was_grouped);
-    world.set_outgrown(Some("it is full"));
+    world.set_layout(Layout::Sharded);
     assert!(world.topology.holds(node(5)) > 0);
-    assert_eq!(world.topology.layout_reason(), "it is full");
-    // As after an upgrade from a version that counted nodes.
-    world.set_outgrown(None);
+    // Its data may no longer fit on one node.
+    world.set_layout(Layout::Auto);
     assert!(!world.topology.wants_group());
 }
 
 #[test]
-fn a_full_cluster_spreads_for_an_added_node_but_not_for_a_replacement() {
-    let mut world = World::new(Layout::Auto, "aa");
-    world.set_outgrown(Some("it is full"));
-    world.down.insert(node(3));
-    world.add(4, "a");
-    let (old, new) = (node(3), node(4));
-    world.settle(Change::Replace { old, new });
-    assert_eq!(world.replicas(), [1, 2, 4]);
-    assert!(world.was_grouped);
-
+fn auto_gathers_a_sharded_cluster_for_a_drain_but_not_for_a_failure() {
+    let mut world = World::new(Layout::Sharded, "aa");
     world.add(5, "a");
+    world.set_layout(Layout::Auto);
     assert_eq!(world.topology.holds(node(5)), 6);
     world.down.insert(node(5));
     assert_eq!(world.topology.plan_with(&world.down), []);

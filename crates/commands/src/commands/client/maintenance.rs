@@ -7,7 +7,6 @@ use std::time::Duration;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use tokio::time::{sleep, timeout};
 
-use crate::config::Redirect;
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::node::clients::{Client, Destination};
@@ -89,7 +88,7 @@ pub async fn give_notice_of_stop(node: &Node) {
 /// With `redirect = moved`, another node would only send a client back.
 fn gives_notices(node: &Node) -> bool {
     let config = node.config.load();
-    config.maintenance_notice > 0 && config.redirect == Redirect::Proxy && node.others().is_some()
+    config.maintenance_notice > 0 && !config.redirects() && node.others().is_some()
 }
 
 /// Sends `MOVING` to every client that awaits it. Returns their ids.

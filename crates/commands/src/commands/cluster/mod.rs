@@ -7,7 +7,7 @@ mod nodes;
 mod ranges;
 mod refusal;
 mod slot_stats;
-mod summary;
+pub(super) mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ mod tests;
 use coterie_protocol::{NodeId, Slot};
 
 use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::cluster_view::{ClusterView, is_one_of_masters, poses_as_standalone};
+use crate::node::cluster_view::{ClusterView, is_member, is_one_of_masters, poses_as_standalone};
 use crate::node::endpoints::Endpoints;
 
 pub use slot_stats::parse_slot;
@@ -58,8 +58,8 @@ fn view(call: &Control<'_, '_>) -> (ClusterView, Endpoints) {
 }
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
-    // Monitoring needs it even where clients are not told of the cluster.
-    if !poses_as_standalone(call.node) {
+    // Some tools take any answer for a cluster, but the monitoring of earlier versions has no other source.
+    if !(poses_as_standalone(call.node) && call.node.config.load().announces_members()) {
         call.check_cluster()?;
     }
     call.reply
@@ -172,19 +172,26 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn read_only(call: &mut Control<'_, '_>) -> CommandResult {
-    call.session.origin.consistency.local_reads = true;
-    call.reply.ok();
-    Ok(())
+    allow_stale_reads(call, true)
 }
 
 fn read_write(call: &mut Control<'_, '_>) -> CommandResult {
-    call.session.origin.consistency.local_reads = false;
+    allow_stale_reads(call, false)
+}
+
+/// Members that present themselves as standalone accept this too, as Valkey's replicas do.
+fn allow_stale_reads(call: &mut Control<'_, '_>, is_allowed: bool) -> CommandResult {
+    if !is_member(call.node) {
+        call.check_cluster()?;
+    }
+    call.session.origin.consistency.local_reads = is_allowed;
     call.reply.ok();
     Ok(())
 }
 
 /// Has no effect, since no node replies with the redirection `ASK`. Clients that send the command anyway get no error.
 fn asking(call: &mut Control<'_, '_>) -> CommandResult {
+    call.check_cluster()?;
     call.reply.ok();
     Ok(())
 }

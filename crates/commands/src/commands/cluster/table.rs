@@ -115,10 +115,7 @@ const fn of_connection(
         name,
         arity: 1,
         handler: Handler::Control(handler),
-        flags: flags
-            .union(Flags::FAST)
-            .union(Flags::IN_CLUSTER)
-            .union(Flags::ABOUT_CONNECTION),
+        flags: flags.union(Flags::FAST).union(Flags::ABOUT_CONNECTION),
         categories: Categories::CONNECTION,
         docs: Docs { summary, ..DOCS },
         ..CommandSpec::NEW

@@ -6,11 +6,11 @@ use super::changed;
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::acl;
 use crate::commands::agreement::{Proposer, is_value};
+use crate::commands::coterie::layout::hide_shards;
 use crate::config::Config;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
-use crate::node::cluster_view::may_pose_as_standalone;
 use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
@@ -61,13 +61,21 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
 pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
     let wanted = changed(&call.node.config.load(), pairs)?;
     let mut names = pairs.iter().map(|(name, _)| *name);
-    let settings = entries(&wanted, names.clone());
+    let mut settings = entries(&wanted, names.clone());
     check_versions(call.node, &settings)?;
-    let names_it = settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into()));
-    if names_it && wanted.disables_cluster() && !may_pose_as_standalone(call.node, &wanted) {
-        return Err(CommandError::err(
-            "Nodes can present themselves as standalone servers only with the layout single or auto, and 'redirect proxy'",
-        ));
+    if settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) && !wanted.cluster_enabled {
+        if wanted.redirects() {
+            return Err(CommandError::err(
+                "Nodes with 'redirect moved' can't present themselves as standalone servers",
+            ));
+        }
+        if call
+            .node
+            .cluster()
+            .is_some_and(|it| !it.topology().can_be_hidden())
+        {
+            settings.extend(hide_shards(call.node)?);
+        }
     }
     let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
     let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
@@ -104,6 +112,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         layout::NAME,
         layout::OUTGROWN,
         layout::FEW_SETS,
+        layout::HIDDEN_SHARDS,
         conflicts::NAME,
     ];
     for (name, value) in

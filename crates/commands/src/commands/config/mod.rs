@@ -192,7 +192,8 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
     let totals = Totals::gather(call.node, call.view(), call.now_ms);
     let (link_input, link_output) = call.node.link_bytes();
     call.node.feeds.reset_counters();
-    call.node.reset_statistics(Baseline {
+    call.node.engine.working_memory().reset_peak();
+    call.node.statistics.reset(Baseline {
         expired: totals.expired,
         expired_fields: totals.expired_fields,
         evicted_scripts: call.node.scripts.evicted(),

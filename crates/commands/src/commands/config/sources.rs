@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_cluster::doctor::sources::{OTHER_NODE, PRIMARY, Sourced};
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
-use coterie_config::config::{Config, Durability, Secret, Source, log_durability};
+use coterie_config::config::{Config, Durability, Redirect, Secret, Source, log_durability};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{is_cluster, own_id};
 use coterie_executor::node::configured::Configured;
@@ -20,6 +20,10 @@ const DERIVED: &str = "derived";
 /// entries applied, but some of them only give the first value to state that is kept elsewhere.
 pub fn in_force(node: &Node) -> Config {
     let mut config = Config::clone(&node.config.load());
+    config.redirect = match config.redirects() {
+        true => Redirect::Moved,
+        false => Redirect::Proxy,
+    };
     config.cluster_enabled = is_cluster(node);
     if let Some(topology) = node.cluster().map(|it| it.agreed_topology()) {
         let policy = topology.default_policy;

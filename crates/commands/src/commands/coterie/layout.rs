@@ -11,9 +11,9 @@ use crate::config::{Layout, Redirect};
 use crate::executor::consensus::Drafted;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
-use crate::node::cluster_view::LayoutStatus;
+use crate::node::cluster_view::{LayoutStatus, poses_as_standalone};
 use crate::replication::Replication;
-use crate::topology::{Topic, layout};
+use crate::topology::{Entries, Topic, layout};
 
 /// Longest time that the reply to a change waits until this node has applied it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
@@ -78,19 +78,32 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> {
     check_members(replication)?;
     let mut entries = layout::entries(wanted);
-    if replication.routes().topology.outgrown().is_some() {
-        entries.extend(layout::outgrown_entries(None));
+    if wanted == Layout::Sharded && poses_as_standalone(node) {
+        entries.extend(hide_shards(node)?);
     }
     if wanted == Layout::Sharded && node.engine.may_write(Capability::FewReplicaSets) {
         entries.insert((Topic::Setting, layout::FEW_SETS.into()), b"yes"[..].into());
     }
-    let redirect = node.config.load().redirect;
-    if wanted == Layout::Auto && redirect == Redirect::Moved {
+    if wanted == Layout::Auto && node.config.load().redirect == Redirect::Moved {
         // The planner sees only cluster-wide settings, and this one may come from a file or a flag.
         let name = (Topic::Setting, layout::REDIRECT.into());
-        entries.insert(name, redirect.as_str().into());
+        entries.insert(name, Redirect::Moved.as_str().into());
     }
     Ok((entries, ()))
+}
+
+/// Returns the entries that a sharded cluster needs in order to present itself as one Redis.
+pub fn hide_shards(node: &Node) -> Result<Entries, CommandError> {
+    if !node.config.load().announces_members() {
+        return Ok(Entries::new());
+    }
+    if !node.may_write(Capability::OneRedis) {
+        return Err(CommandError::err(
+            "The previous version ignores 'cluster-enabled no' in the sharded layout. Finalize the upgrade first",
+        ));
+    }
+    let name = (Topic::Setting, layout::HIDDEN_SHARDS.into());
+    Ok(Entries::from([(name, b"yes"[..].into())]))
 }
 
 fn check_members(replication: &Replication) -> CommandResult {

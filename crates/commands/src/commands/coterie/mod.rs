@@ -4,7 +4,7 @@ mod backup;
 mod config;
 mod conflicts;
 mod consistency;
-mod layout;
+pub(super) mod layout;
 mod load;
 mod native;
 mod node;

@@ -86,7 +86,7 @@ fn a_restart_needs_a_program_that_starts_again_and_yields_to_a_stop() {
 }
 
 #[test]
-fn clients_see_a_cluster_when_it_ever_had_two_members_or_is_called_one() {
+fn clients_see_a_cluster_if_it_is_called_one_or_an_earlier_version_has_formed_it() {
     let mut config = Config::default();
     let mut alone = Server::new(config.clone());
     assert!(alone.text("HELLO").contains("standalone"));
@@ -105,10 +105,26 @@ fn clients_see_a_cluster_when_it_ever_had_two_members_or_is_called_one() {
     }
     let mut left = made_up::view(1, 4);
     topology(&mut left).last_actor = Actor(3);
-    let (mut left, _) = Server::in_cluster(left);
+    let of_earlier_version = |view| {
+        let (server, _) = Server::in_cluster(view);
+        let Ok(()) = server
+            .node
+            .change_config::<std::convert::Infallible>(|current| {
+                let mut config = current.clone();
+                config.keep_defaults_of(
+                    coterie_base::cluster_version::ClusterVersion::OLDEST_WRITTEN,
+                );
+                Ok(config)
+            });
+        server
+    };
+    let mut left = of_earlier_version(left);
     assert!(left.text("INFO cluster").contains("cluster_enabled:1"));
     assert!(left.text("CLUSTER SLOTS").starts_with("*1\r\n"));
-    let (mut three, _) = Server::in_cluster(made_up::view(3, 4));
+    let (mut new, _) = Server::in_cluster(made_up::view(3, 4));
+    assert!(new.text("INFO cluster").contains("cluster_enabled:0"));
+    assert_eq!(new.text("CLUSTER INFO"), refused);
+    let mut three = of_earlier_version(made_up::view(3, 4));
     assert!(three.text("INFO cluster").contains("cluster_enabled:1"));
     assert!(three.text("HELLO").contains("$7\r\ncluster\r\n"));
     assert_eq!(three.text("CLUSTER MYID"), format!("$40\r\n{}\r\n", id(1)));

@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::{Field, Value};
+use crate::commands::cluster::summary;
 use crate::commands::sentinel::replica::{ReplicaRole, has_one_master};
 use crate::config::Config;
 use crate::executor::readiness::obstacles_line;
 use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, LayoutStatus, is_cluster};
+use crate::node::cluster_view::{ClusterView, is_cluster, is_member};
 use crate::node::ports::PortKind;
 use crate::service::is_supervised;
 use crate::store::access;
@@ -105,11 +106,9 @@ pub(super) fn replication(node: &Node, kind: PortKind) -> Vec<Field> {
 pub(super) fn cluster(node: &Node) -> Vec<Field> {
     let enabled = Value::flag(is_cluster(node));
     let mut fields = vec![Field::new("cluster_enabled", enabled)];
-    if node.others().is_some() {
-        let layout = LayoutStatus::of(node, &ClusterView::of(node)).fields();
-        fields.extend(layout.map(|(name, value)| Field::new(name, Value::text(value))));
+    if is_member(node) || node.others().is_some() {
+        fields.extend(summary::fields(&ClusterView::of(node), node));
     } else {
-        // `CLUSTER INFO` may be refused here.
         let obstacles =
             Some(obstacles_line(node, &ClusterView::of(node))).filter(|it| !it.is_empty());
         fields.extend(obstacles.map(|it| Field::new("coterie_not_ready", Value::text(it))));

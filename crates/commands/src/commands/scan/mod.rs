@@ -151,7 +151,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         node: control.transaction.is_none().then(|| control.node.clone()),
         resp: control.session.origin.resp,
     };
-    let asked = scatter::asked_for(control.node, control.session);
+    let asked = scatter::scanned(control.node, control.session);
     let walk = Walk::new(control, cursor, asked.clone());
     let replication = control.node.replication();
     let replication = replication.filter(|it| it.is_clustered());

@@ -5,7 +5,6 @@ use coterie_protocol::ReplyWriter;
 
 use super::roles::{Instance, Roles};
 use crate::commands::report::{Field, Value};
-use crate::config::Redirect;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::cluster_view::ClusterView;
@@ -15,7 +14,7 @@ use crate::node::ports::PortKind;
 /// Returns whether only the node that `SENTINEL` names is a master. For cluster clients, every node must be one.
 pub fn has_one_master(node: &Node) -> bool {
     let config = node.config.load();
-    config.sentinel_port != 0 && config.redirect == Redirect::Proxy
+    config.sentinel_port != 0 && !config.redirects()
 }
 
 /// Returns whether a client has named Predis as its library. A framework adds its own name in parentheses.
@@ -39,7 +38,7 @@ impl ReplicaRole {
     /// Returns the role that `ROLE` tells a client. Predis reads from replicas by default, and sends `ROLE` only to check
     /// what a sentinel has said. Other clients may be health checks that expect a master at every node.
     pub fn for_client(node: &Node, client: &Client) -> Option<ReplicaRole> {
-        let checks_sentinel = is_predis(client) && node.config.load().redirect == Redirect::Proxy;
+        let checks_sentinel = is_predis(client) && !node.config.load().redirects();
         Self::find(
             node,
             client.port_kind,

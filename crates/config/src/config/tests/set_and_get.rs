@@ -363,7 +363,7 @@ fn get_matches_names_by_pattern() {
 #[test]
 fn a_kept_redis_version_is_no_change_but_setting_the_newest_is() {
     let (files, mut kept) = (Config::default(), Config::default());
-    kept.keep_redis_version(crate::config::RedisVersion::parse("8.2.3").unwrap());
+    kept.keep_defaults_of(coterie_base::cluster_version::ClusterVersion::of_format(8).unwrap());
     assert_eq!(kept.changed(&files), [""; 0]);
     let newest = files.redis_version.to_string();
     let raised = kept.set(&[(b"redis-version", newest.as_bytes())]).unwrap();

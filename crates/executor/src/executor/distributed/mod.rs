@@ -31,7 +31,6 @@ use super::reply::{error, error_line};
 use super::session::Origin;
 use super::spec::Parts;
 use super::{Categories, CommandError, CommandSpec, Deferred, Flags, Handler, Wait, table};
-use crate::config::Redirect;
 use crate::engine::Locked;
 use crate::node::Node;
 use crate::replication::Operation;
@@ -55,7 +54,7 @@ pub(crate) fn is_available(node: &Node, origin: &Origin) -> bool {
 
 /// Returns whether a database has distributed transactions. A cluster that stores a layout has no member too old for them.
 pub fn is_available_in(node: &Node, database: DatabaseId) -> bool {
-    node.config.load().redirect != Redirect::Moved && has_participants(node, database)
+    !node.config.load().redirects() && has_participants(node, database)
 }
 
 fn has_participants(node: &Node, database: DatabaseId) -> bool {

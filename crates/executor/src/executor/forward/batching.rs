@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::time_limit::request_bytes;
 use super::{call, head_of, scripts};
-use crate::config::Redirect;
 use crate::executor::admission::permissions;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
@@ -157,7 +156,7 @@ pub(crate) fn add_next_read(
         && batch.items.len() + request_bytes(request) < BYTES_MAX
         && session.request.operation.is_none()
         && session.tracking.is_none()
-        && context.config.redirect != Redirect::Moved
+        && !context.config.redirects()
         && !node.engine.store().is_merging();
     if follows {
         session.request.routed();

@@ -23,7 +23,7 @@ use crate::executor::spec::{CommandSpec, Flags, Parts};
 use crate::executor::{CommandError, Deferred, execute_one};
 use crate::lock::Mutex;
 use crate::node::Node;
-use crate::node::cluster_view::own_share;
+use crate::node::cluster_view::masters::{own_share, scanned_share};
 use crate::replication::{Operation, Peer, Replication};
 use crate::store::Databases;
 
@@ -37,9 +37,21 @@ const NOT_ANSWERED: &[u8] =
 
 /// Returns the partitions that commands without keys cover in this session, in order; `None` for all.
 pub fn asked_for(node: &Node, session: &Session) -> Option<Arc<[PartitionId]>> {
+    covered(session, || own_share(node))
+}
+
+/// The same for `SCAN`.
+pub fn scanned(node: &Node, session: &Session) -> Option<Arc<[PartitionId]>> {
+    covered(session, || scanned_share(node))
+}
+
+fn covered(
+    session: &Session,
+    for_clients: impl FnOnce() -> Option<Arc<[PartitionId]>>,
+) -> Option<Arc<[PartitionId]>> {
     let is_client = !session.origin.proxied && !session.origin.forwarded;
     let asked = session.request.partitions.clone();
-    asked.or_else(|| is_client.then(|| own_share(node)).flatten())
+    asked.or_else(|| is_client.then(for_clients).flatten())
 }
 
 /// Executes a command that concerns several partitions.

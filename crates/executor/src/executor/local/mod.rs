@@ -328,9 +328,6 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         // A sharded cluster executes `DBSIZE` and its like in parts, without a distributed transaction.
         if transaction.has_sections() && (!spec.locks.is_all() || spec.parts == Parts::Refused) {
             cx.batch.tally.spanning += 1;
-            if spec.locks.covers_everything(request) && spec.parts == Parts::Refused {
-                node.sharding.note_refusable(spec.name);
-            }
         }
         if cx.session.reads_under_locks() {
             transaction.read_under_locks();

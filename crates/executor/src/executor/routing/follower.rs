@@ -6,7 +6,7 @@ use coterie_protocol::{PartitionId, Request};
 
 use super::Routed;
 use super::router::Levels;
-use crate::config::{Config, Redirect};
+use crate::config::Config;
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
@@ -116,7 +116,7 @@ pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, config: &Co
         || follows_open_request(session)
         || level(routes, session) == Quorum::All
         // A cluster client asks a replica only after `READONLY`.
-        || config.redirect == Redirect::Moved && !session.request.needs_latest
+        || config.redirects() && !session.request.needs_latest
         || node.long_commands.is_any();
     !needs_leader
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use coterie_protocol::{PartitionId, Request, Slot};
 
 use super::follower::Freshness;
-use crate::config::Redirect;
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::distributed;
@@ -166,13 +165,12 @@ impl Router<'_> {
                 if !self.session.origin.proxied
                     && !self.session.origin.forwarded
                     && spec.keys.of(request).len() > 0
-                    && self.node.config.load().redirect == Redirect::Moved =>
+                    && self.node.config.load().redirects() =>
             {
-                // Clients know the first replica as the master, which passes on what another one leads.
-                let (route, leader) =
-                    (self.routes.route(partition), self.replication.sole_leader());
-                let master = leader.as_ref().or_else(|| route.first_live(&self.policy()));
-                match master.unwrap_or(&peer) {
+                let master = self
+                    .replication
+                    .master(partition, self.session.origin.database);
+                match master.as_ref().unwrap_or(&peer) {
                     master if master.index == 0 => Ok(Way::Forward(partition, peer)),
                     master => Err(self.moved(Slot::of(first), master)),
                 }
@@ -221,7 +219,7 @@ impl Router<'_> {
         mut channels: impl Iterator<Item = &'c [u8]>,
     ) -> CommandResult {
         let is_anywhere = self.session.origin.proxied || self.session.origin.forwarded;
-        if is_anywhere || self.node.config.load().redirect != Redirect::Moved {
+        if is_anywhere || !self.node.config.load().redirects() {
             return Ok(());
         }
         let Some(slot) = channels.next().map(Slot::of) else {
@@ -454,7 +452,7 @@ pub fn check_queued(
             Err(SPREAD)
         };
     }
-    if node.config.load().redirect == Redirect::Moved
+    if node.config.load().redirects()
         && let Some(replication) = node.replication()
     {
         let router = Router {

@@ -8,7 +8,6 @@ use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
 
 use super::{Origin, ReplyMode, Session};
-use crate::config::Redirect;
 use crate::executor::admission::permissions::is_allowed;
 use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
@@ -241,7 +240,7 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
     );
     let is_plain = routes.is_one_keyspace(database)
         && !node.engine.store().is_merging()
-        && batch.config.redirect != Redirect::Moved
+        && !batch.config.redirects()
         && session.tracking.is_none()
 && session.watched.iter().all(|it| it.database == database)
         && session.reply_mode == ReplyMode::On

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use coterie_protocol::{NodeId, PartitionId};
 
 use super::{ClusterView, Liveness};
-use crate::config::{Config, Layout, Redirect};
+use crate::config::Layout;
 use crate::node::Node;
 
 /// How far a cluster has come toward its layout.
@@ -112,19 +112,4 @@ impl ClusterView {
         });
         down.map(|(id, _)| *id).collect()
     }
-}
-
-/// Returns whether a member hides its cluster from clients, because it was given `cluster-enabled no`.
-///
-/// The configured layout decides, so that clients see no change when `auto` spreads the partitions. Sharded clusters
-/// ignore the setting, since the example file of earlier versions had that line.
-pub fn poses_as_standalone(node: &Node) -> bool {
-    let config = node.config.load();
-    config.disables_cluster() && may_pose_as_standalone(node, &config)
-}
-
-/// Returns whether `cluster-enabled no` takes effect with these settings.
-pub fn may_pose_as_standalone(node: &Node, config: &Config) -> bool {
-    let layout = node.cluster().map(|it| it.topology().configured_layout());
-    config.redirect == Redirect::Proxy && layout.is_some_and(|it| it != Layout::Sharded)
 }

@@ -7,7 +7,6 @@ use coterie_protocol::internal::delivery::{Count, DeliveryFrame};
 use coterie_protocol::text::glob::{self, Case};
 
 use super::Topic;
-use crate::config::Redirect;
 use crate::node::Node;
 use crate::replication::peers::NodeSet;
 
@@ -182,7 +181,7 @@ impl Node {
 
     /// Returns whether replies include the subscribers of other nodes. Clients of Redis Cluster add them up themselves.
     pub fn counts_all_subscribers(&self) -> bool {
-        self.others().is_some() && self.config.load().redirect == Redirect::Proxy
+        self.others().is_some() && !self.config.load().redirects()
     }
 
     /// Returns the reply to `PUBLISH`.

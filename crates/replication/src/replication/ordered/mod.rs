@@ -66,7 +66,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use coterie_protocol::{Actor, PartitionId};
+use coterie_protocol::{Actor, DatabaseId, PartitionId};
 use tokio::time::Instant;
 
 use elections::Elections;
@@ -223,6 +223,17 @@ impl Replication {
         let term = self.ordered.leaders.term(partition);
         self.peer_of(term.leader())
             .filter(|peer| term != Term::ZERO && peer.is_connected())
+    }
+
+    /// Returns the node that cluster clients know as the master of a partition. It forwards what another node leads.
+    pub fn master(&self, partition: PartitionId, database: DatabaseId) -> Option<Arc<Peer>> {
+        self.sole_leader().or_else(|| {
+            let routes = self.routes();
+            routes
+                .route(partition)
+                .first_live(&routes.policy(database))
+                .cloned()
+        })
     }
 
     /// Returns the topology for clients, which take the first replica of a partition for its leader.

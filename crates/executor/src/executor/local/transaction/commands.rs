@@ -8,7 +8,6 @@ use std::time::Instant;
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
-use crate::config::Redirect;
 use crate::executor::admission::resources::{UNCHECKED_BYTES, check_growth};
 use crate::executor::batch::Batch;
 use crate::executor::blocking::Patience;
@@ -146,9 +145,7 @@ impl Unit<'_> {
             }
             // A script's own keys are locked by now, so it lacks a linked one.
             Err(CommandError::NotLocked)
-                if to_end.is_some()
-                    && batch.config.redirect == Redirect::Moved
-                    && !may_lock_any(batch, *here) =>
+                if to_end.is_some() && batch.config.redirects() && !may_lock_any(batch, *here) =>
             {
                 return Err(CommandError::Stopped(LINK_OUT_OF_REACH.into()));
             }
@@ -254,12 +251,6 @@ impl Unit<'_> {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Deferred>, CommandError> {
-        if self.transaction.has_sections()
-            && spec.locks.covers_everything(request)
-            && !matches!(spec.handler, Handler::Control(_) | Handler::Agreed(_))
-        {
-            self.node.sharding.note_refusable(spec.name);
-        }
         if let Some(remote) = &mut self.remote
             && let Some(reply) = remote.call(&self.session.origin, spec, request)?
         {

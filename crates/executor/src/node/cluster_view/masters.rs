@@ -1,0 +1,76 @@
+//! The slots that a node answers for when clients take it for one master of a Redis Cluster.
+//!
+//! Such clients send commands without keys to every master of their slot map, which may be outdated. Redis gives no slots
+//! back to a node that returns, but Coterie does, and a client would then leave that master out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_base::lock::Mutex;
+use coterie_protocol::{DatabaseId, PartitionId};
+use tokio::time::Instant;
+
+use super::ClusterView;
+use crate::node::Node;
+use crate::node::key_count::count_keys;
+
+/// Time for which a client may go by an outdated slot map, and still scan all keys.
+const SCANS_FORMER_SLOTS_FOR: Duration = Duration::from_mins(10);
+
+/// When this node was last seen to be the master of each partition.
+#[derive(Default)]
+struct LastMastered(Mutex<BTreeMap<PartitionId, Instant>>);
+
+/// Returns whether clients treat this node as one of several masters.
+pub fn is_one_of_masters(node: &Node) -> bool {
+    node.config.load().redirects() && node.others().is_some()
+}
+
+/// Returns the partitions whose keys this node counts and lists, in order; `None` for all.
+pub fn own_share(node: &Node) -> Option<Arc<[PartitionId]>> {
+    is_one_of_masters(node).then(|| mastered(&ClusterView::of(node)).collect())
+}
+
+fn mastered(view: &ClusterView) -> impl Iterator<Item = PartitionId> {
+    let partitions = view.partitions().iter();
+    partitions.filter(|id| view.master(*id) == view.own)
+}
+
+/// Remembers this node's partitions for [`scanned_share`]. It may block briefly.
+pub fn note_share(node: &Node) {
+    // The partitions that a cluster hands out while it forms have no keys to miss.
+    if count_keys(node) == Some(0) {
+        return;
+    }
+    // A node that reaches no other takes itself for the master of all its replicas.
+    let view = ClusterView::of(node);
+    if view.has_quorum {
+        let now = Instant::now();
+        let mut last = node.extensions.get::<LastMastered>().0.lock();
+        last.extend(mastered(&view).map(|id| (id, now)));
+    }
+}
+
+/// Returns the partitions that `SCAN` covers: also those that this node has had lately. A scan may repeat keys, but must
+/// miss none.
+pub fn scanned_share(node: &Node) -> Option<Arc<[PartitionId]>> {
+    let mut share = own_share(node)?.to_vec();
+    let last = node.extensions.get::<LastMastered>().0.lock();
+    let recent = last
+        .iter()
+        .filter(|(_, at)| at.elapsed() < SCANS_FORMER_SLOTS_FOR);
+    share.extend(recent.map(|(id, _)| *id));
+    share.sort_unstable();
+    share.dedup();
+    Some(share.into())
+}
+
+/// Returns whether this node publishes the events of a key to its subscribers.
+pub fn publishes_events(node: &Node, database: DatabaseId, key: &[u8]) -> bool {
+    let Some(replication) = node.others().filter(|_| node.config.load().redirects()) else {
+        return true;
+    };
+    let master = replication.master(node.engine.store().partition_of(key), database);
+    master.is_none_or(|peer| peer.index == 0)
+}
