@@ -9,6 +9,7 @@ mod samples;
 mod series;
 mod single;
 mod sketches;
+mod state;
 mod vector_sets;
 
 use std::sync::mpsc::{self, TryRecvError};

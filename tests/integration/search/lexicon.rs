@@ -188,12 +188,13 @@ fn a_restore_and_an_export_have_all() {
             .output();
         assert!(output.as_ref().unwrap().status.success(), "{output:?}");
     }
-    let mut piped = target.connect();
+    has_all(&mut target.connect());
+    let empty = Server::start(options());
+    let mut piped = empty.connect();
     piped
         .send(&std::fs::read(backup.path("dump.rdb.indexes")).unwrap())
         .unwrap();
     (0..2 * DEFINITIONS.len()).for_each(|_| assert!(!piped.read().is_error("")));
-    has_all(&mut piped);
 }
 
 #[test]

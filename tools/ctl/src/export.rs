@@ -12,7 +12,9 @@ use coterie_engine::engine::backup::SNAPSHOT_FAILED;
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_protocol::remote::Reply;
 use coterie_store::rdb::export::Tally as ExportTally;
-use coterie_store::rdb::export::{has_ambiguous_streams, has_arrays, strictest_requirement};
+use coterie_store::rdb::export::{
+    has_ambiguous_streams, has_arrays, has_stripped_streams, strictest_requirement,
+};
 use coterie_store::rdb::file::{FileError, ModuleFilter};
 use coterie_store::rdb::requirement::Requirement;
 
@@ -34,7 +36,7 @@ const END_BYTES: usize = 1024;
 pub struct Arguments {
     /// The file to write; an existing file is replaced once the export is complete
     file: PathBuf,
-    /// The server version that will load the file; 7 by default, but required if a stream's encoding depends on it
+    /// The server version that will load the file; by default the oldest Redis that has room for all data
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
     /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8 or 8.8
@@ -55,10 +57,10 @@ enum Reader {
     /// Redis 8.0 to 8.6; allows vector sets
     #[value(name = "8.0", alias = "8.2", alias = "8.4")]
     Redis80,
-    /// Redis 8.6; also allows time series with NaN
+    /// Redis 8.6; also allows time series with NaN, and keeps the idempotency records of streams
     #[value(name = "8.6")]
     Redis86,
-    /// Redis 8.8 and later; also allows arrays
+    /// Redis 8.8 and later; also allows arrays, and keeps all state of streams
     #[value(name = "8.8", alias = "8.10")]
     Redis88,
     /// Redis 8.8, and from 7.4 on unless the export warns of a stream or a key
@@ -157,7 +159,7 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
         let path = path.display();
         writeln!(
             output,
-            "Wrote the definitions of the indexes to {path}. After loading the keys, run: redis-cli --pipe < {path}"
+            "Wrote the definitions of the indexes to {path}. After loading the keys into Redis or Valkey, run: redis-cli --pipe < {path}"
         )?;
     }
     if tally.dropped_expiries > 0 {
@@ -240,8 +242,12 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
         let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
         reader.warn_of_streams();
     }
-    if !arguments.skip {
-        check_module_values(arguments, &end)?;
+    check_values(arguments, &end)?;
+    if has_stripped_streams(&end) {
+        eprintln!(
+            "Streams lack their idempotency records and XCFGSET options (Redis 8.6), or have the entries that XNACK released \
+             (Redis 8.8) pending for a consumer without a name. --for 8.8 keeps both."
+        );
     }
     let (length, skipped) = match filter {
         Some(filter) => (file.metadata().map_err(failed)?.len(), filter.finish()?),
@@ -257,16 +263,18 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
 }
 
 /// Refuses a file that the named server can't load, and warns of one that earlier servers can't.
-fn check_module_values(arguments: &Arguments, end: &[u8]) -> Result<(), ExportError> {
+fn check_values(arguments: &Arguments, end: &[u8]) -> Result<(), ExportError> {
     match arguments.reader {
         Some(Reader::Redis8 | Reader::Redis88) => {}
-        _ if !has_arrays(end) => {}
+        _ if arguments.skip || !has_arrays(end) => {}
         Some(_) => return Err(ExportError::Arrays),
         None => eprintln!(
             "The file has arrays, so Valkey and Redis before 8.8 refuse it. --skip leaves them out."
         ),
     }
-    let is_notable = |it: &Requirement| !it.is_met_by(Reader::Redis7.version());
+    let is_notable = |it: &Requirement| {
+        !it.is_met_by(Reader::Redis7.version()) && (it.is_of_state() || !arguments.skip)
+    };
     let Some(requirement) = strictest_requirement(end).filter(is_notable) else {
         return Ok(());
     };
@@ -330,7 +338,15 @@ fn ask_until_led(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>
 fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientError> {
     let mut client = Client::connect_within(&arguments.target, PATIENCE)?;
     let mut options = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
+    if arguments.reader.is_none() {
+        options.extend(["capa", "lossless"]);
+    }
     let reader = arguments.reader.unwrap_or(Reader::Redis7);
+    match reader {
+        Reader::Redis86 => options.extend(["capa", "stream-receipts"]),
+        Reader::Redis8 | Reader::Redis88 => options.extend(["capa", "stream-releases"]),
+        _ => {}
+    }
     match reader {
         Reader::Redis7 => {}
         Reader::Redis74 | Reader::Redis80 | Reader::Redis86 | Reader::Redis8 | Reader::Redis88 => {

@@ -14,6 +14,7 @@ use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snap
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::node::Node;
 use crate::node::checkpoints::is_checkpoint_due;
+use crate::node::indexes::{Lexicon, SearchMetadata};
 use crate::rdb::file::Item;
 use crate::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use crate::wal::NoRoom;
@@ -126,6 +127,26 @@ impl Load<'_> {
         self.replay.is_of_valkey |= share.is_of_valkey;
         self.report.add(share.report);
         share.libraries.iter().for_each(|code| self.library(code));
+        if let Some(search) = self.report.search.take() {
+            self.indexes(&search);
+        }
+    }
+
+    fn indexes(&mut self, search: &SearchMetadata) {
+        let nothing = Lexicon::default();
+        let additions = search.lexicon.commands_since(&nothing);
+        for (database, mut words) in search.catalog.commands().chain(additions) {
+            if words[0] == b"FT.CREATE" {
+                // This form keeps `SKIPINITIALSCAN` although the keys that it protects may have yet to arrive.
+                words[0] = b"FT._CREATEIFNX";
+            }
+            let request = OwnedRequest::new(&words);
+            let creation = self.replay.run(database, request.request());
+            if let Err(error) = self.runtime.block_on(creation) {
+                let example = || format!("\"{}\" ({})", shown(words[1]), shown(error.as_bytes()));
+                self.report.leave_out("indexes".to_owned(), 1, example);
+            }
+        }
     }
 
     /// Loads an RDB file that has commands among its keys. It begins again, since those may extend keys that have been
@@ -302,7 +323,7 @@ impl Share {
         for item in items {
             match item {
                 Item::Library(code) => self.libraries.push(code.to_vec()),
-                Item::Aux { name, .. } => self.is_of_valkey |= **name == *b"valkey-ver",
+                Item::Aux { name, .. } if **name == *b"valkey-ver" => self.is_of_valkey = true,
                 other => self.report.note(other),
             }
         }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use crate::node::indexes::SearchMetadata;
+use crate::rdb::export::INDEXES;
 use crate::rdb::file::Item;
 use crate::redis_replication::definitions::is_of_search;
 use crate::redis_replication::losses;
@@ -25,10 +27,12 @@ pub struct Report {
     pub modules: BTreeSet<String>,
     /// The file whose end is cut off, and the offset up to which it was loaded.
     pub cut_off: Option<(PathBuf, u64)>,
+    /// The indexes in a file of Coterie, until they are created.
+    pub search: Option<SearchMetadata>,
 }
 
 impl Report {
-    /// Notes what can't be taken over of an item.
+    /// Notes what can't be taken over of an item, and any indexes.
     pub fn note(&mut self, item: &Item<'_>) {
         if let Item::Foreign {
             database,
@@ -38,6 +42,15 @@ impl Report {
         {
             let example = || format!("\"{}\" in database {database}", shown(name));
             self.leave_out(format!("keys of type {kind}"), 1, example);
+        } else if let Item::Aux { name, value } = item
+            && **name == *INDEXES.as_bytes()
+        {
+            self.search = SearchMetadata::decode(value);
+            if self.search.is_none() {
+                self.leave_out("indexes".to_owned(), 1, || {
+                    "those of a later version".to_owned()
+                });
+            }
         } else if let Some(name) = losses::name_in(item)
             && self.modules.len() < KINDS_MAX
         {
@@ -56,6 +69,7 @@ impl Report {
     pub fn add(&mut self, other: Report) {
         self.expired += other.expired;
         self.modules.extend(other.modules);
+        self.search = self.search.take().or(other.search);
         for (kind, (count, example)) in other.left_out {
             self.leave_out(kind, count, || example);
         }

@@ -6,7 +6,7 @@ use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::long::Pass;
-use super::{CHECKSUM, VERSION, encode_exact, kinds, put_number};
+use super::{Backlen, CHECKSUM, StreamFormat, VERSION, put_number, sign, stream};
 use crate::store::checksum::{Checksum, hash_of_name};
 use crate::store::cold::UnreadableKey;
 use crate::store::reader::{Origin, ReadError};
@@ -48,23 +48,28 @@ impl Checksum {
     }
 }
 
-/// Hashes the bytes of [`encode_exact`], without holding all of them.
+/// Hashes the payload of a stream, without holding all of it.
 fn add_stream(hash: &mut Xxh3, entry: &Entry) -> Result<(), ReadError> {
+    const FORMAT: StreamFormat = StreamFormat::Checksummed;
     let begin = || entry.is_large().then(|| Pass::over(entry))?;
     let (Some((mut counting, mut counter)), Some((mut pass, mut reader))) = (begin(), begin())
     else {
-        hash.update(&encode_exact(entry));
+        let mut bytes = Vec::new();
+        if let Some(view) = entry.stream() {
+            stream::encode(view, FORMAT, Backlen::Padded, &mut bytes);
+        }
+        hash.update(&sign(bytes));
         return Ok(());
     };
     while counting.advance(&mut counter, Origin::Entry(entry), None)? {}
-    let (mut crc, mut bytes) = (CHECKSUM.digest(), vec![kinds::STREAM_LISTPACKS_3]);
+    let (mut crc, mut bytes) = (CHECKSUM.digest(), vec![FORMAT.kind()]);
     put_number(counting.encoded.strings, &mut bytes);
     while pass.advance(&mut reader, Origin::Entry(entry), Some(&mut bytes))? {
         crc.update(&bytes);
         hash.update(&bytes);
         bytes.clear();
     }
-    pass.encoded.put_end(entry, 3, &mut bytes);
+    pass.encoded.put_end(entry, FORMAT, &mut bytes);
     bytes.extend(VERSION.to_le_bytes());
     crc.update(&bytes);
     bytes.extend(crc.finalize().to_le_bytes());

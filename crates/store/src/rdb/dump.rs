@@ -5,7 +5,9 @@ use coterie_types::RdbPlace;
 use super::export::{Format, put_expiring};
 use super::reader::Read;
 use super::write::put_value;
-use super::{Backlen, Reader, VERSION, is_ambiguous, kinds, native, put_number, sign, sign_as};
+use super::{
+    Backlen, Reader, StreamFormat, VERSION, is_ambiguous, kinds, native, put_number, sign, sign_as,
+};
 use crate::store::Entry;
 
 /// RDB version of Redis 7.4, the first with expiry of fields.
@@ -13,18 +15,23 @@ const FIELD_EXPIRY_VERSION: u16 = 12;
 /// RDB version of Redis 8.8. Servers that would abort on [`Backlen::Minimal`] refuse it.
 const MINIMAL_BACKLEN_VERSION: u16 = 14;
 
-/// Like [`super::encode`], but for Redis 8.8 where that can't get the same payload as Redis 7.0.
-pub fn encode(entry: &Entry, is_compact: bool, now_ms: u64) -> Vec<u8> {
-    let mut out = Vec::new();
+/// Like [`super::encode`], but for a later Redis where that would lose state, or could make Redis 8.8 abort. A node that
+/// `is_redis_7` does so only for state that its clients see.
+pub fn encode(entry: &Entry, is_compact: bool, is_redis_7: bool, now_ms: u64) -> Vec<u8> {
+    let (format, mut out) = (StreamFormat::needed_by(entry, !is_redis_7), Vec::new());
+    let is_minimal = (!is_redis_7 || format > StreamFormat::Groups) && is_ambiguous(entry);
+    let (backlen, version) = match is_minimal {
+        true => (Backlen::Minimal, MINIMAL_BACKLEN_VERSION),
+        false => (Backlen::Padded, format.rdb_version()),
+    };
     if entry.next_lapse().is_some() {
         put_expiring(entry, Format::Redis8, now_ms, &mut out);
     } else {
-        put_value(entry, is_compact, Backlen::Minimal, &mut out);
+        put_value(entry, is_compact, (format, backlen), &mut out);
     }
     match out.first() {
         Some(&kinds::HASH_UNTIL) => sign_as(out, FIELD_EXPIRY_VERSION),
-        _ if is_ambiguous(entry) => sign_as(out, MINIMAL_BACKLEN_VERSION),
-        _ => sign(out),
+        _ => sign_as(out, version),
     }
 }
 

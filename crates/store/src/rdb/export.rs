@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::requirement::Requirement;
 use super::write::{put_number, put_string, put_value};
-use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, Reader, kinds};
+use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, Reader, StreamFormat, kinds};
 pub use crate::store::tap::Tally;
 use crate::store::{AccessClock, Entry};
 
@@ -26,6 +26,10 @@ const AMBIGUOUS: &str = "coterie-ambiguous-streams";
 const ARRAYS: &str = "coterie-arrays";
 /// Name of the note for [`strictest_requirement`].
 const REQUIREMENT: &str = "coterie-requirement";
+/// Name of the note for [`has_stripped_streams`].
+const STRIPPED: &str = "coterie-stripped-streams";
+/// Name of the note that has the definitions of indexes, their synonyms and the dictionaries, as backups do.
+pub const INDEXES: &str = "coterie-indexes";
 
 /// The servers that a file is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -65,7 +69,12 @@ pub fn has_arrays(end: &[u8]) -> bool {
     has_note(ARRAYS, end)
 }
 
-/// Reads from the last bytes of a file which of its module values needs the latest Redis.
+/// Reads from the last bytes of a file whether its format had no room for the receipts or released entries of a stream.
+pub fn has_stripped_streams(end: &[u8]) -> bool {
+    has_note(STRIPPED, end)
+}
+
+/// Reads from the last bytes of a file which of its values needs the latest Redis.
 #[doc(hidden)]
 pub fn strictest_requirement(end: &[u8]) -> Option<Requirement> {
     let rest = &end[memchr::memmem::rfind(end, REQUIREMENT.as_bytes())? + REQUIREMENT.len()..];
@@ -83,6 +92,10 @@ fn has_note(name: &str, end: &[u8]) -> bool {
 pub struct Style {
     /// The servers that they are for.
     pub format: Format,
+    /// The newest format of streams that those read.
+    pub stream_format: StreamFormat,
+    /// See [`StreamFormat::needed_by`].
+    pub keeps_active_times: bool,
     /// Reads the hints for eviction.
     pub access: AccessClock,
     /// Keys and fields that have expired at this time are left out, Unix milliseconds.
@@ -90,11 +103,6 @@ pub struct Style {
 }
 
 impl Style {
-    /// Appends a key with its expiry, its hint for eviction and its value.
-    pub fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) {
-        self.put_key_with(entry, Backlen::Padded, tally, out);
-    }
-
     /// Appends a key's expiry and its hint for eviction. Returns `false` if the key is left out.
     pub(super) fn put_head(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
         if entry.is_expired(self.now_ms) || entry.is_lapsed(self.now_ms) {
@@ -114,10 +122,11 @@ impl Style {
         true
     }
 
-    pub(crate) fn put_key_with(
+    /// Appends a key with its expiry, its hint for eviction and its value.
+    pub(super) fn put_key(
         &self,
         entry: &Entry,
-        backlen: Backlen,
+        of_stream: (StreamFormat, Backlen),
         tally: &mut Tally,
         out: &mut Vec<u8>,
     ) {
@@ -127,7 +136,7 @@ impl Style {
         let start = out.len();
         match entry.next_lapse() {
             Some(_) => tally.dropped_expiries += put_expiring(entry, self.format, self.now_ms, out),
-            None => put_value(entry, false, backlen, out),
+            None => put_value(entry, false, of_stream, out),
         }
         // The name goes between the type and the value.
         let value_end = out.len();
@@ -240,15 +249,18 @@ pub struct Envelope {
     pub has_ambiguous_streams: bool,
     /// See [`has_arrays`].
     pub has_arrays: bool,
+    /// See [`has_stripped_streams`].
+    pub has_stripped_streams: bool,
     strictest: Option<Requirement>,
 }
 
 impl Envelope {
-    /// Begins a file with the code of some libraries. Also returns its first bytes.
+    /// Begins a file with the code of some libraries, and any [`INDEXES`]. Also returns its first bytes.
     pub fn begin<'c>(
         format: Format,
         now_ms: u64,
         libraries: impl Iterator<Item = &'c [u8]>,
+        indexes: Option<&[u8]>,
     ) -> (Envelope, Vec<u8>) {
         let mut out = match format {
             Format::Redis7 => b"REDIS0010".to_vec(),
@@ -256,6 +268,9 @@ impl Envelope {
             Format::Valkey9 => b"VALKEY080".to_vec(),
         };
         put_note("ctime", (now_ms / 1000).to_string(), &mut out);
+        if let Some(indexes) = indexes {
+            put_note(INDEXES, indexes, &mut out);
+        }
         for code in libraries {
             out.push(LIBRARY);
             put_string(code, &mut out);
@@ -265,6 +280,7 @@ impl Envelope {
             tally: Tally::default(),
             has_ambiguous_streams: false,
             has_arrays: false,
+            has_stripped_streams: false,
             strictest: None,
         };
         envelope.add(&out, Tally::default());
@@ -299,6 +315,9 @@ impl Envelope {
         }
         if self.has_arrays {
             put_note(ARRAYS, "yes", &mut out);
+        }
+        if self.has_stripped_streams {
+            put_note(STRIPPED, "yes", &mut out);
         }
         put_note(TALLY, text, &mut out);
         out.push(END);

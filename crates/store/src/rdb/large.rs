@@ -5,7 +5,7 @@ use super::export::{ExpiringHash, put_database};
 use super::long::{Encoded, Pass};
 use super::tap::FileEncoder;
 use super::write::put_string;
-use super::{Backlen, kinds, put_number};
+use super::{Backlen, StreamFormat, kinds, put_number};
 use crate::store::reader::{Item, Origin, ReadError};
 use crate::store::tap::LargeKey;
 use crate::store::{Entry, Kind, Score, Store};
@@ -22,7 +22,7 @@ enum Form {
     /// The bytes or elements follow each other, behind this RDB type and their number.
     Plain(u8),
     Expiring(ExpiringHash),
-    Stream(Box<Pass>),
+    Stream(Box<Pass>, StreamFormat),
 }
 
 impl Writing {
@@ -37,7 +37,10 @@ impl Writing {
                 encoder.style.format,
                 encoder.style.now_ms,
             )),
-            Kind::Stream => Form::Stream(Box::new(Pass::new(key.kind, key.len, Backlen::Padded))),
+            Kind::Stream => Form::Stream(
+                Box::new(Pass::new(key.kind, key.len, Backlen::Padded)),
+                StreamFormat::Groups,
+            ),
         };
         Writing {
             key,
@@ -69,7 +72,7 @@ impl Writing {
 
     fn count(&mut self, origin: Origin<'_>) -> Result<bool, ReadError> {
         match (&mut self.form, &mut self.key.counter) {
-            (Form::Stream(pass), Some(counter)) => pass.advance(counter, origin, None),
+            (Form::Stream(pass, _), Some(counter)) => pass.advance(counter, origin, None),
             (Form::Expiring(hash), Some(counter)) => counter.read_next(origin, &mut |item| {
                 item.for_each_element(|_, _, until| hash.count(until));
             }),
@@ -85,17 +88,20 @@ impl Writing {
                 put_number(len as u64, out)
             }),
             Form::Expiring(hash) => {
+                encoder.require_field_expiry(entry);
                 !hash.is_empty()
                     && begin_key(encoder, (entry, hash.kind()), out, |out| hash.put_head(out))
             }
-            Form::Stream(pass) => {
+            Form::Stream(pass, format) => {
                 let counted = pass.encoded;
-                let Some(backlen) = encoder.backlen(counted.is_ambiguous) else {
+                let Some((chosen, backlen)) = encoder.stream_encoding(entry, counted.is_ambiguous)
+                else {
                     put_emptied(encoder, entry, out);
                     return false;
                 };
                 **pass = Pass::new(Kind::Stream, len, backlen);
-                begin_key(encoder, (entry, kinds::STREAM_LISTPACKS_2), out, |out| {
+                *format = chosen;
+                begin_key(encoder, (entry, chosen.kind()), out, |out| {
                     put_number(counted.strings, out)
                 })
             }
@@ -114,10 +120,11 @@ impl Writing {
                         hash.put_field((field, value, until), &mut out.bytes);
                 });
             }),
-            Form::Stream(pass) => {
+            Form::Stream(pass, format) => {
                 let has_more = pass.advance(reader, origin, Some(&mut out.bytes))?;
                 if !has_more {
-                    pass.encoded.put_end(&self.key.outline, 2, &mut out.bytes);
+                    pass.encoded
+                        .put_end(&self.key.outline, *format, &mut out.bytes);
                 }
                 Ok(has_more)
             }
@@ -161,10 +168,11 @@ fn begin_key(
 
 /// Appends a stream without its entries. Changes since it was pinned come before those, and need its groups.
 pub(super) fn put_emptied(encoder: &FileEncoder, entry: &Entry, out: &mut Output) {
-    if begin_key(encoder, (entry, kinds::STREAM_LISTPACKS_2), out, |out| {
+    let format = encoder.stream_format(entry, StreamFormat::Groups);
+    if begin_key(encoder, (entry, format.kind()), out, |out| {
         put_number(0, out)
     }) {
-        Encoded::default().put_end(entry, 2, &mut out.bytes);
+        Encoded::default().put_end(entry, format, &mut out.bytes);
         out.emptied.push(entry.key().to_vec());
     }
 }

@@ -4,8 +4,8 @@ use std::io;
 use std::panic::AssertUnwindSafe;
 
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen};
-use super::stream::{Node, put_groups, put_state};
-use super::{encode_exact, exact, kinds, put_number, sign};
+use super::stream::{Node, put_attributes, put_state};
+use super::{StreamFormat, encode_exact, exact, kinds, put_number, sign};
 use crate::store::module::Derived;
 use crate::store::reader::{Origin, ReadError, ValueReader};
 use crate::store::{Entry, Fields, Kind, StreamId, StreamMark};
@@ -26,7 +26,7 @@ pub(super) struct Encoded {
 
 impl Encoded {
     /// Appends the rest of a stream after these listpacks; nothing for a list.
-    pub fn put_end(&self, entry: &Entry, version: u8, out: &mut Vec<u8>) {
+    pub fn put_end(&self, entry: &Entry, format: StreamFormat, out: &mut Vec<u8>) {
         if let Some(stream) = entry.stream() {
             put_state(
                 self.elements,
@@ -34,7 +34,7 @@ impl Encoded {
                 &stream.mark(),
                 out,
             );
-            put_groups(stream, version, out);
+            put_attributes(stream, format, out);
         }
     }
 
@@ -153,15 +153,19 @@ impl<'a> Payloads<'a> {
             && (strings.is_empty() || pass.encoded.bytes <= self.part_bytes)
         {}
         let (encoded, is_stream) = (std::mem::take(&mut pass.encoded), pass.node.is_some());
+        let format = match pass.unread {
+            0 => StreamFormat::exact(entry),
+            _ => StreamFormat::ActiveTimes,
+        };
         let mut out = vec![if is_stream {
-            kinds::STREAM_LISTPACKS_3
+            format.kind()
         } else {
             kinds::LIST
         }];
         put_number(encoded.strings, &mut out);
         out.append(&mut strings);
         if pass.unread == 0 {
-            encoded.put_end(entry, 3, &mut out);
+            encoded.put_end(entry, format, &mut out);
         } else if is_stream {
             encoded.put_interim_end(self.index, &mut out);
         }

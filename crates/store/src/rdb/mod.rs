@@ -27,6 +27,7 @@ mod reader;
 #[doc(hidden)]
 pub mod requirement;
 mod stream;
+mod stream_format;
 pub mod tap;
 mod template;
 #[cfg(test)]
@@ -45,6 +46,7 @@ pub use module::{AnyValue, decode_any, decode_reserved, module_type, module_vers
 pub use parts::split_collection;
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};
+pub use stream_format::StreamFormat;
 pub use write::{encode, encode_exact, put_number};
 
 /// RDB version that is written.

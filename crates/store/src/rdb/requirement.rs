@@ -1,4 +1,4 @@
-//! What a server must be to load a module value. Redis exits on a file with one that it can't load.
+//! What a server must be to load all of a value. Redis exits on a file with one that it can't load.
 
 use std::fmt;
 
@@ -8,6 +8,9 @@ use crate::store::Entry;
 
 /// Number of the bytes of a key that messages show.
 const SHOWN_BYTES: usize = 80;
+
+pub(super) const HASH: &str = "hash";
+pub const STREAM: &str = "stream";
 
 /// Nodes and `coterie-ctl` exchange this.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,12 +24,26 @@ pub struct Requirement {
 
 impl Requirement {
     pub(super) fn of(entry: &Entry) -> Option<Requirement> {
-        let (value, key) = (entry.module()?, entry.key());
-        Some(Requirement {
-            type_name: value.data_type().name().to_owned(),
-            oldest_redis: value.oldest_redis(),
+        let value = entry.module()?;
+        Some(Self::new(
+            entry,
+            value.data_type().name(),
+            value.oldest_redis(),
+        ))
+    }
+
+    pub(super) fn new(entry: &Entry, type_name: &str, oldest_redis: Option<(u8, u8)>) -> Self {
+        let key = entry.key();
+        Requirement {
+            type_name: type_name.to_owned(),
+            oldest_redis,
             key: key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string(),
-        })
+        }
+    }
+
+    /// Returns whether it concerns only some state of a hash or stream, which a file for an older server leaves out.
+    pub fn is_of_state(&self) -> bool {
+        [HASH, STREAM].contains(&self.type_name.as_str())
     }
 
     /// Returns whether they differ only in their keys.

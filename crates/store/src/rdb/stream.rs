@@ -10,10 +10,10 @@ use std::ops::Range;
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen, Builder, Item, Listpack};
 use super::reader::{DecodeError, Read, Reader};
 use super::write::{put_number, put_string};
-use super::{Elements, Pairs, Value, kinds, sign};
+use super::{Elements, Pairs, StreamFormat, Value, kinds, sign};
 use crate::store::effect::Kind;
 use crate::store::{
-    Attribute, ConsumerState, Entry, Fields, Group, GroupState, Idempotence, PendingState,
+    Attribute, ConsumerState, Entry, Fields, Group, GroupState, Idempotence, Pending, PendingState,
     Producers, StreamId, StreamMark, StreamView, encode_fields,
 };
 
@@ -25,7 +25,7 @@ const NODE_ENTRIES_MAX: usize = 100;
 const NODE_BYTES_MAX: usize = 4096;
 /// Consumer that owns the entries given back with `XNACK`. Here a pending entry always has an owner, and can be
 /// claimed.
-const NOBODY: &[u8] = b"";
+pub(super) const NOBODY: &[u8] = b"";
 /// Written for a group if the number of entries that it has read is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
@@ -315,12 +315,13 @@ pub fn encode_groups(stream: StreamView<'_>) -> Vec<u8> {
     // The last id, the first one, and the highest deleted one.
     (0..3).for_each(|_| put_id(StreamId::MIN, &mut out));
     put_number(stream.mark().entries_added, &mut out);
-    put_groups(stream, 2, &mut out);
+    put_attributes(stream, StreamFormat::Groups, &mut out);
     sign(out)
 }
 
-/// Appends a stream in version 2 or 3 of the format.
-pub fn encode(stream: StreamView<'_>, version: u8, backlen: Backlen, out: &mut Vec<u8>) {
+/// Appends a stream with its RDB type.
+pub fn encode(stream: StreamView<'_>, format: StreamFormat, backlen: Backlen, out: &mut Vec<u8>) {
+    out.push(format.kind());
     let (mut node, mut nodes, mut count) = (Node::default(), Vec::new(), 0);
     for (index, (id, fields)) in stream.entries(0..stream.len()).enumerate() {
         if node.push(id, fields) || index + 1 == stream.len() {
@@ -333,7 +334,7 @@ pub fn encode(stream: StreamView<'_>, version: u8, backlen: Backlen, out: &mut V
     out.append(&mut nodes);
     let first = stream.entry(0).map_or(StreamId::MIN, |(id, _)| id);
     put_state(stream.len(), first, &stream.mark(), out);
-    put_groups(stream, version, out);
+    put_attributes(stream, format, out);
 }
 
 /// Appends the part of a stream between its listpacks and its groups.
@@ -345,15 +346,41 @@ pub(super) fn put_state(length: usize, first: StreamId, mark: &StreamMark, out: 
     put_number(mark.entries_added, out);
 }
 
-pub(super) fn put_groups(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
+/// Appends the end of a stream: its groups, and its idempotent adds if the format has room for them.
+pub(super) fn put_attributes(stream: StreamView<'_>, format: StreamFormat, out: &mut Vec<u8>) {
     put_number(stream.groups().count() as u64, out);
     for (name, group) in stream.groups() {
         put_string(name, out);
         let state = group.state();
         put_id(state.last_delivered, out);
         put_number(state.entries_read.unwrap_or(UNKNOWN), out);
-        encode_group(group, version, out);
+        encode_group(group, format, out);
     }
+    if format >= StreamFormat::Receipts {
+        put_producers(stream, out);
+    }
+}
+
+fn put_producers(stream: StreamView<'_>, out: &mut Vec<u8>) {
+    let state = stream.idempotence().unwrap_or_default();
+    put_number(state.seconds, out);
+    put_number(state.receipts_max, out);
+    put_number(stream.producers().each().count() as u64, out);
+    for (producer, receipts) in stream.producers().named() {
+        put_string(producer, out);
+        put_number(receipts.len() as u64, out);
+        for (id, name) in receipts {
+            put_string(Producers::message(name, producer), out);
+            put_id(*id, out);
+        }
+    }
+    put_number(state.added, out);
+    put_number(state.duplicates, out);
+}
+
+/// Whether a pending entry was given back with `XNACK`.
+pub(super) fn is_released(pending: &Pending) -> bool {
+    pending.delivered_ms == 0 && pending.consumer() == NOBODY
 }
 
 fn put_id(id: StreamId, out: &mut Vec<u8>) {
@@ -361,30 +388,48 @@ fn put_id(id: StreamId, out: &mut Vec<u8>) {
     put_number(id.sequence, out);
 }
 
-fn encode_group(group: &Group, version: u8, out: &mut Vec<u8>) {
+fn encode_group(group: &Group, format: StreamFormat, out: &mut Vec<u8>) {
+    let (has_releases, mut released) = (format == StreamFormat::Releases, Vec::new());
     put_number(group.pending().len() as u64, out);
     // In a cluster, entries may be pending for a consumer that this replica has not heard of otherwise.
     let mut consumers: BTreeMap<&[u8], (ConsumerState, Vec<StreamId>)> = BTreeMap::new();
     for (name, consumer) in group.consumers() {
-        consumers.insert(name, (consumer.state(), Vec::new()));
+        if !(has_releases && name == NOBODY && consumer.state().seen_ms == 0) {
+            consumers.insert(name, (consumer.state(), Vec::new()));
+        }
     }
     for (id, pending) in group.pending() {
         out.extend_from_slice(&id.to_bytes());
         out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
         put_number(pending.deliveries, out);
-        consumers.entry(pending.consumer()).or_default().1.push(*id);
+        match has_releases && is_released(pending) {
+            true => released.push(*id),
+            false => consumers.entry(pending.consumer()).or_default().1.push(*id),
+        }
     }
     put_number(consumers.len() as u64, out);
     for (name, (state, ids)) in consumers {
         put_string(name, out);
         out.extend_from_slice(&state.seen_ms.to_le_bytes());
-        if version >= 3 {
-            out.extend_from_slice(&state.active_ms.to_le_bytes());
+        if format > StreamFormat::Groups {
+            // Redis has -1 for never.
+            let active_ms = match state.active_ms {
+                0 if format != StreamFormat::Checksummed => u64::MAX,
+                at => at,
+            };
+            out.extend_from_slice(&active_ms.to_le_bytes());
         }
-        put_number(ids.len() as u64, out);
-        for id in ids {
-            out.extend_from_slice(&id.to_bytes());
-        }
+        put_ids(&ids, out);
+    }
+    if has_releases {
+        put_ids(&released, out);
+    }
+}
+
+fn put_ids(ids: &[StreamId], out: &mut Vec<u8>) {
+    put_number(ids.len() as u64, out);
+    for id in ids {
+        out.extend_from_slice(&id.to_bytes());
     }
 }
 

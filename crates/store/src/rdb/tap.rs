@@ -7,11 +7,11 @@ use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
 use super::export::{Style, Tally, put_database};
-use super::requirement::Requirement;
-use super::{Backlen, encode, encode_groups, is_ambiguous};
+use super::requirement::{HASH, Requirement, STREAM};
+use super::{Backlen, StreamFormat, encode, encode_groups, is_ambiguous};
 use crate::lock::Mutex;
-use crate::store::Entry;
 use crate::store::tap::{KeyEncoder, Payload};
+use crate::store::{Entry, Kind};
 
 /// How a snapshot passes on the streams that have no encoding for all servers, see [`Backlen`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -68,16 +68,43 @@ impl FileEncoder {
         }
     }
 
-    /// Returns the encoding of a value; `None` if it must be sent as commands.
-    pub(super) fn backlen(&self, is_ambiguous: bool) -> Option<Backlen> {
+    /// Notes a hash with fields that expire.
+    pub(super) fn require_field_expiry(&self, entry: &Entry) {
+        self.require(Requirement::new(entry, HASH, Some((7, 4))));
+    }
+
+    /// Returns the format of a stream, and notes the one that it needs.
+    pub(super) fn stream_format(&self, entry: &Entry, at_least: StreamFormat) -> StreamFormat {
+        let needed = StreamFormat::needed_by(entry, self.style.keeps_active_times).max(at_least);
+        if needed > StreamFormat::Groups && !entry.is_expired(self.style.now_ms) {
+            self.require(Requirement::new(entry, STREAM, Some(needed.oldest_redis())));
+        }
+        needed.min(self.style.stream_format)
+    }
+
+    /// Returns the encoding of a stream; `None` if it must be sent as commands.
+    pub(super) fn stream_encoding(
+        &self,
+        entry: &Entry,
+        is_ambiguous: bool,
+    ) -> Option<(StreamFormat, Backlen)> {
+        let format = self.stream_format(entry, StreamFormat::Groups);
         if !is_ambiguous {
-            return Some(Backlen::Padded);
+            return Some((format, Backlen::Padded));
         }
         self.has_ambiguous_streams.store(true, Relaxed);
+        let is_newest = self.style.stream_format == StreamFormat::Releases;
         match self.streams {
-            AmbiguousStreams::Padded => Some(Backlen::Padded),
-            AmbiguousStreams::Minimal => Some(Backlen::Minimal),
             AmbiguousStreams::Commands => None,
+            AmbiguousStreams::Padded if !is_newest || format < StreamFormat::Receipts => {
+                Some((format, Backlen::Padded))
+            }
+            AmbiguousStreams::Minimal if !is_newest => Some((format, Backlen::Minimal)),
+            // The servers that would abort on such a listpack refuse this format.
+            _ => Some((
+                self.stream_format(entry, StreamFormat::Releases),
+                Backlen::Minimal,
+            )),
         }
     }
 }
@@ -88,7 +115,7 @@ impl KeyEncoder for FileEncoder {
     }
 
     fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
-        let Some(backlen) = self.backlen(is_ambiguous(entry)) else {
+        let Some(of_stream) = self.stream_encoding(entry, is_ambiguous(entry)) else {
             return false;
         };
         if super::native::version_for(entry).is_some() {
@@ -102,7 +129,10 @@ impl KeyEncoder for FileEncoder {
         {
             self.require(requirement);
         }
-        self.style.put_key_with(entry, backlen, tally, out);
+        if entry.kind() == Kind::Hash && entry.next_lapse().is_some() {
+            self.require_field_expiry(entry);
+        }
+        self.style.put_key(entry, of_stream, tally, out);
         true
     }
 }

@@ -276,7 +276,7 @@ fn later_streams_are_read() {
 #[test]
 fn a_dump_keeps_the_expiry_of_fields() {
     let value = in_order(decode(HASH_UNTIL).expect("a hash"));
-    let payload = with_entry(&value, |entry| dump::encode(entry, true, NOW_MS));
+    let payload = with_entry(&value, |entry| dump::encode(entry, true, true, NOW_MS));
     let read = |payload: &[u8]| verified(payload).and_then(super::decode).map(in_order).ok();
     assert_eq!(read(&payload).as_ref(), Some(&value));
     let plain = dump::without_field_expiry(&payload).expect("fields expire");
@@ -311,7 +311,10 @@ fn backups_keep_the_padded_form_of_a_stream() {
     let has_listpack = |payload: Vec<u8>, of: &[u8]| payload[1..].starts_with(&of[1..of.len() - 4]);
     with_entry(&value, |entry| {
         assert!(has_listpack(super::encode_exact(entry), &padded));
-        assert!(has_listpack(dump::encode(entry, false, NOW_MS), &minimal));
+        assert!(has_listpack(
+            dump::encode(entry, false, false, NOW_MS),
+            &minimal
+        ));
     });
 }
 

@@ -4,7 +4,7 @@ use coterie_protocol::text::{format_double, parse_i64};
 
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen, Builder};
 use super::older::encode_intset;
-use super::{kinds, lzf, sign, stream};
+use super::{StreamFormat, kinds, lzf, sign, stream};
 use crate::store::effect::Kind;
 use crate::store::{Entry, HashView, ListView, SetView, SortedSetView};
 
@@ -25,12 +25,22 @@ const PACKED: u64 = 2;
 /// listpack, or a set as an intset.
 pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    put_value(entry, is_compact, Backlen::Padded, &mut out);
+    put_value(
+        entry,
+        is_compact,
+        (StreamFormat::Groups, Backlen::Padded),
+        &mut out,
+    );
     sign(out)
 }
 
-/// Appends the type and the value of a key. Only a stream depends on `backlen`: other types can do without listpacks.
-pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: &mut Vec<u8>) {
+/// Appends the type and the value of a key. Only a stream depends on `format` and `backlen`: other types can do without listpacks.
+pub(super) fn put_value(
+    entry: &Entry,
+    is_compact: bool,
+    (format, backlen): (StreamFormat, Backlen),
+    out: &mut Vec<u8>,
+) {
     match entry.value_type().kind() {
         _ if let Some(value) = entry.module() => {
             let place = coterie_types::RdbPlace {
@@ -56,23 +66,25 @@ pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: 
             set.for_each(|set| put_sorted_set(set, is_compact, out));
         }
         Kind::Stream => {
-            out.push(kinds::STREAM_LISTPACKS_2);
-            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, backlen, out));
+            (entry.stream().into_iter()).for_each(|it| stream::encode(it, format, backlen, out));
         }
     }
 }
 
 /// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: siblings, the expiry of
-/// fields, and when consumers were last active.
+/// fields, when consumers were last active, and the receipts of idempotent adds.
 pub fn encode_exact(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(value) = entry.module() {
         return super::exact::whole(&**value);
     }
     if let Some(stream) = entry.stream() {
-        out.push(kinds::STREAM_LISTPACKS_3);
-        // Backups have checksums of these bytes.
-        stream::encode(stream, 3, Backlen::Padded, &mut out);
+        stream::encode(
+            stream,
+            StreamFormat::exact(entry),
+            Backlen::Padded,
+            &mut out,
+        );
     } else if entry.kind() == Kind::Hash {
         let (mut count, mut fields) = (0, Vec::new());
         entry.for_each_element(|field, value, until| {

@@ -152,7 +152,10 @@ fn a_reader_of_unknown_version_gets_no_stream_that_could_abort_it() {
         command.args(["-p", &port.to_string(), "--rdb", &file]);
         command.output().expect("redis-cli runs").status.success()
     };
-    assert!(!downloads());
+    assert!(downloads());
+    expected.assert_in(&mut Server::start(strict(Program::Redis8).dir(folder.path())).connect());
+    // It fails when it starts, instead of aborting later.
+    assert!(Server::try_start(strict(Program::Oracle).dir(folder.path())).is_err());
     ours.expect_ok("CONFIG SET redis-version 7.0.15");
     assert!(downloads());
     expected.assert_in(&mut Server::start(strict(Program::Oracle).dir(folder.path())).connect());

@@ -122,6 +122,7 @@ impl Contents {
                 *contents.ends.entry(second).or_default() += count;
             }
         }
+        contents.search = contents.report.search.take().unwrap_or_default();
         Ok((contents, snapshot.offset()))
     }
 

@@ -48,11 +48,9 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
             let mut memory = working_memory::reserve(call.node, bytes)?;
             loader.load_whole(entry)?;
             let is_compact = is_held_compactly(entry, &config);
-            let payload = match config.redis_version.is_before_7_2() {
-                _ if let Some(payload) = rdb::dump::encode_module(entry) => payload,
-                true => rdb::encode(entry, is_compact),
-                false => rdb::dump::encode(entry, is_compact, now_ms),
-            };
+            let is_redis_7 = config.redis_version.is_before_7_2();
+            let payload = rdb::dump::encode_module(entry)
+                .unwrap_or_else(|| rdb::dump::encode(entry, is_compact, is_redis_7, now_ms));
             memory.iter_mut().for_each(|it| it.resize(payload.len()));
             call.reply.bulk(&payload);
         }

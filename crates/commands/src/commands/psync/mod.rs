@@ -14,6 +14,7 @@ use crate::executor::session::ReplyMode;
 use crate::executor::session::replica::{Handshake, Server};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::feed::Replica;
+use crate::rdb::StreamFormat;
 use crate::rdb::export::Format;
 use crate::rdb::tap::AmbiguousStreams;
 use crate::redis_replication::outbound::link;
@@ -80,6 +81,13 @@ fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandRe
         b"capa" if is(b"padded-backlen") => {
             handshake.wanted.streams = Some(AmbiguousStreams::Padded)
         }
+        b"capa" if is(b"stream-receipts") => {
+            handshake.wanted.stream_format = StreamFormat::Receipts
+        }
+        b"capa" if is(b"stream-releases") => {
+            handshake.wanted.stream_format = StreamFormat::Releases
+        }
+        b"capa" if is(b"lossless") => handshake.wanted.is_lossless = true,
         b"capa" if is(b"psync2") => handshake.wanted.takes_id = true,
         // Redis tells no version. It has this from 8.0 on.
         b"capa" if is(b"rdb-channel-repl") => {
@@ -155,7 +163,7 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     if handshake.replica.is_some() {
         return Ok(());
     }
-    let wanted = handshake.wanted;
+    let mut wanted = handshake.wanted;
     if wanted.lacks_keys && !wanted.takes_mark && !wanted.is_copy_only {
         return Err(CommandError::err(
             "Filtered replica requires EOF capability",
@@ -168,6 +176,12 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let has_field_expiry = wanted.server != Server::Valkey
         && call.node.config.load().replica_version.is_at_least(7, 4);
     if has_field_expiry && history.is_some() && handshake.format == Format::Redis7 {
+        handshake.format = Format::Redis8;
+    }
+    // Such a client may keep the file as a backup.
+    let is_tool = history.is_none() || wanted.is_copy_only;
+    wanted.is_lossless |= is_tool && handshake.format == Format::Redis7 && wanted.streams.is_none();
+    if wanted.is_lossless {
         handshake.format = Format::Redis8;
     }
     let address = (host, handshake.port);

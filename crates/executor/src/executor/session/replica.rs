@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::node::feed::Replica;
 use crate::node::region_link::HeardBarrier;
+use crate::rdb::StreamFormat;
 use crate::rdb::export::Format;
 use crate::rdb::tap::AmbiguousStreams;
 
@@ -49,6 +50,10 @@ pub struct Wanted {
     pub lacks_libraries: bool,
     /// The encoding that the reader of a file needs. Only `coterie-ctl export` names it.
     pub streams: Option<AmbiguousStreams>,
+    /// The newest format of streams that this reader takes.
+    pub stream_format: StreamFormat,
+    /// Whether a file keeps all state, whichever Redis it then needs. That is for readers of which nothing is known.
+    pub is_lossless: bool,
     #[doc(hidden)]
     pub server: Server,
 }

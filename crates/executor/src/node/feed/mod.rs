@@ -17,6 +17,7 @@ use super::Node;
 use super::clients::Client;
 use super::cluster_view::ClusterView;
 use crate::lock::{Mutex, place};
+use crate::rdb::StreamFormat;
 use crate::rdb::export::Format;
 use crate::rdb::tap::AmbiguousStreams;
 use backlog::Backlog;
@@ -114,6 +115,9 @@ pub struct CopyPlan {
     /// It is sent behind the request, where earlier versions ignore it.
     #[serde(skip)]
     pub streams: AmbiguousStreams,
+    /// The newest one that the reader takes. It is sent in the same way.
+    #[serde(skip)]
+    pub stream_format: StreamFormat,
 }
 
 /// A copy that has begun.

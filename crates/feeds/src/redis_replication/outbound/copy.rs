@@ -1,4 +1,4 @@
-//! Sends a replica its copy: one RDB file with the keys of all leaders.
+//! Makes a copy, for a replica or the disk: one RDB file with the keys of all leaders.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
@@ -15,11 +15,14 @@ use super::source::{Ask, CopyPlan};
 use crate::aside::try_aside;
 use crate::engine::backup::SNAPSHOT_FAILED;
 use crate::node::feed::{Begun, Module};
-use crate::rdb::export::Envelope;
+use crate::rdb::export::{Envelope, Format, Tally};
+use crate::rdb::requirement::{Requirement, STREAM};
 use crate::rdb::tap::AmbiguousStreams;
 
 /// Size of the pieces in which a file is read, in bytes.
 const PIECE_BYTES: u64 = 512 << 10;
+/// Bytes after which a file is synced. One long sync at its end would hold up those of the log.
+const SYNC_BYTES: usize = 8 << 20;
 
 /// The pieces of a file that are yet to come.
 struct Pieces<'l> {
@@ -33,9 +36,41 @@ struct Pieces<'l> {
     envelope: Option<Envelope>,
     /// The modules that the log has warned of.
     assumed: BTreeSet<Module>,
+    /// That of the whole file, after its last piece.
+    tally: Tally,
 }
 
-impl Pieces<'_> {
+impl<'l> Pieces<'l> {
+    fn new(link: &'l Link, copy: CopyPlan, begun: &Begun) -> Self {
+        let wanted = link.wanted;
+        let libraries = (begun.libraries.iter()).filter(|_| !wanted.lacks_libraries);
+        // A replica gets them in its stream.
+        let indexes = Some(link.node.indexes.metadata())
+            .filter(|it| it.has_any(None) && !link.replica.acknowledges && !wanted.lacks_keys)
+            .map(|it| it.encode());
+        // The header precedes the keys, so it can't tell what they need. Servers load each type that they know under any
+        // version, and refuse the others.
+        let format = if wanted.is_lossless {
+            Format::Redis7
+        } else {
+            copy.format
+        };
+        let codes = libraries.map(|it| &it.code[..]);
+        let (envelope, header) =
+            Envelope::begin(format, link.node.now_ms(), codes, indexes.as_deref());
+        let leaders = begun.leaders.iter().filter(|_| !wanted.lacks_keys);
+        Pieces {
+            link,
+            copy,
+            refuses_ambiguous: link.ambiguous_streams().is_none(),
+            header: Some(header),
+            leaders: leaders.cloned().collect(),
+            envelope: Some(envelope),
+            assumed: BTreeSet::new(),
+            tally: Tally::default(),
+        }
+    }
+
     async fn next(&mut self) -> Result<Option<Vec<u8>>, FeedError> {
         let link = self.link;
         if let Some(header) = self.header.take() {
@@ -45,7 +80,7 @@ impl Pieces<'_> {
             return self.end().await;
         };
         let ask = Ask::Piece(self.copy.number);
-        let (answer, requirements) =
+        let (answer, mut requirements) =
             leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
         requirements.iter().try_for_each(|it| link.check(it))?;
         let assumed = requirements.iter().filter_map(|it| link.assumed_module(it));
@@ -66,6 +101,13 @@ impl Pieces<'_> {
             false => self.leaders.extend(answer.has_more.then_some(leader)),
         }
         if let Some(envelope) = &mut self.envelope {
+            let newest = self.copy.stream_format.oldest_redis();
+            // What all servers with the file's header read is no news, and active times are no loss to one that has none.
+            let is_notable = |it: &Requirement| !it.is_met_by((7, 4)) || link.wanted.is_lossless;
+            requirements.retain(|it| !it.is_of_state() || is_notable(it));
+            let is_stripped = |it: &Requirement| it.type_name == STREAM && !it.is_met_by(newest);
+            envelope.has_stripped_streams |= requirements.iter().any(is_stripped);
+            requirements.retain(|it| !is_stripped(it));
             envelope.add(&answer.bytes, answer.tally);
             envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
             envelope.has_arrays |= answer.has_arrays;
@@ -86,7 +128,16 @@ impl Pieces<'_> {
             let offset = link.feed.catch_up().await.ok_or_else(|| link.ended())?;
             link.replica.complete_at.store(offset, Relaxed);
         }
+        let has_stripped_streams = envelope.has_stripped_streams;
         let (end, tally) = envelope.end();
+        self.tally = tally;
+        if link.replica.acknowledges && (has_stripped_streams || tally.dropped_expiries > 0) {
+            tracing::warn!(
+                replica = link.replica.client.address,
+                "a snapshot lacks the expiry of hash fields, or the idempotency records or released entries of streams, \
+                 which its replica may be too old for. If it is a later Redis, raise replica-version"
+            );
+        }
         tracing::info!(
             replica = link.replica.client.address,
             keys = tally.keys,
@@ -99,30 +150,39 @@ impl Pieces<'_> {
 }
 
 impl Link {
-    pub async fn send_copy(
+    pub async fn write_copy(
         &self,
         copy: CopyPlan,
         begun: &Begun,
-        refuses_ambiguous: bool,
-    ) -> Result<(), FeedError> {
-        let (envelope, header) = {
-            let libraries = (begun.libraries.iter()).filter(|_| !self.wanted.lacks_libraries);
-            Envelope::begin(
-                copy.format,
-                self.node.now_ms(),
-                libraries.map(|it| &it.code[..]),
-            )
-        };
-        let leaders = begun.leaders.iter().filter(|_| !self.wanted.lacks_keys);
-        let mut pieces = Pieces {
-            link: self,
-            copy,
-            refuses_ambiguous,
-            header: Some(header),
-            leaders: leaders.cloned().collect(),
-            envelope: Some(envelope),
-            assumed: BTreeSet::new(),
-        };
+        file: &Arc<File>,
+    ) -> Result<Tally, FeedError> {
+        let (mut pieces, mut unsynced) = (Pieces::new(self, copy, begun), 0);
+        while let Some(piece) = pieces.next().await? {
+            unsynced += piece.len();
+            self.append(file, piece).await?;
+            if unsynced >= SYNC_BYTES {
+                let file = file.clone();
+                aside(move || file.sync_data()).await?;
+                unsynced = 0;
+            }
+        }
+        Ok(pieces.tally)
+    }
+
+    /// Appends to a file in the data directory, unless that would take the room that the log needs.
+    async fn append(&self, file: &Arc<File>, piece: Vec<u8>) -> io::Result<()> {
+        let (engine, mut file) = (self.node.engine.clone(), file.clone());
+        aside(
+            move || match engine.log().headroom()? < piece.len() as u64 {
+                true => Err(io::ErrorKind::StorageFull.into()),
+                false => file.write_all(&piece),
+            },
+        )
+        .await
+    }
+
+    pub async fn send_copy(&self, copy: CopyPlan, begun: &Begun) -> Result<(), FeedError> {
+        let mut pieces = Pieces::new(self, copy, begun);
         if !self.wanted.takes_mark {
             return self.send_with_length(pieces).await;
         }
@@ -159,8 +219,7 @@ impl Link {
         let (file, mut length, mut told) = (aside(create).await?, 0, Instant::now());
         while let Some(piece) = pieces.next().await? {
             length += piece.len();
-            let mut file = file.clone();
-            aside(move || file.write_all(&piece)).await?;
+            self.append(&file, piece).await?;
             if told.elapsed() >= ALIVE_EVERY {
                 self.send("\n").await?;
                 told = Instant::now();
@@ -178,7 +237,7 @@ impl Link {
     }
 }
 
-async fn aside<T: Send + 'static>(
+pub(super) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     try_aside(work).await?

@@ -67,7 +67,7 @@ fn flatten<T>(reply: Result<Result<T, String>, EndpointError>) -> Result<T, Feed
 fn encode_ask(&(feed, ask): &(u64, Ask)) -> Vec<u8> {
     match ask {
         Ask::Piece(copy) => encode(&(feed, Ask::Keys(copy), true)),
-        Ask::Cut(Some(copy)) => encode(&(feed, ask, copy.streams)),
+        Ask::Cut(Some(copy)) => encode(&(feed, ask, copy.streams, copy.stream_format)),
         _ => encode(&(feed, ask)),
     }
 }
@@ -76,7 +76,9 @@ fn decode_ask(bytes: &[u8]) -> Option<(u64, Ask)> {
     Some(match postcard::take_from_bytes(bytes).ok()? {
         ((feed, Ask::Keys(copy)), [1, ..]) => (feed, Ask::Piece(copy)),
         ((feed, Ask::Cut(Some(mut copy))), rest @ [_, ..]) => {
-            copy.streams = postcard::from_bytes(rest).ok()?;
+            let (streams, rest) = postcard::take_from_bytes(rest).ok()?;
+            copy.streams = streams;
+            copy.stream_format = postcard::from_bytes(rest).unwrap_or_default();
             (feed, Ask::Cut(Some(copy)))
         }
         (asked, _) => asked,

@@ -1,5 +1,6 @@
 //! Produces all that one replica is sent: the answer to `PSYNC`, a copy if it needs one, and the stream.
 
+use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -11,8 +12,10 @@ use super::source::{Ask, CopyPlan};
 use super::{FeedError, leaders, pump};
 use crate::executor::session::replica::Wanted;
 use crate::node::Node;
+use crate::node::clients::Client;
 use crate::node::feed::{Begun, Feed, Replica, Wish};
-use crate::rdb::export::Format;
+use crate::rdb::StreamFormat;
+use crate::rdb::export::{Format, Tally};
 use crate::rdb::tap::AmbiguousStreams;
 
 /// Interval of the empty lines that tell a replica that its copy is being prepared.
@@ -52,16 +55,9 @@ pub fn begin(
     let [full, partial, refused] = &feeds.syncs;
     if is_resumed { partial } else { full }.fetch_add(1, Relaxed);
     refused.fetch_add((known.is_some() && !is_resumed).into(), Relaxed);
-    let feed = resumed.unwrap_or_else(|| {
-        let (feed, wishes) = feeds.attach(node, &replica);
-        if let Some(wishes) = wishes {
-            tokio::spawn(pump::run(node.clone(), feed.clone(), wishes));
-        }
-        feed
-    });
     let link = Link {
         node: node.clone(),
-        feed,
+        feed: resumed.unwrap_or_else(|| attach(node, &replica)),
         replica,
         wanted,
         out,
@@ -86,6 +82,39 @@ pub fn begin(
     bytes
 }
 
+/// Adds a replica that needs a copy to the feed, which may begin with it.
+fn attach(node: &Arc<Node>, replica: &Arc<Replica>) -> Arc<Feed> {
+    let (feed, wishes) = node.feeds.attach(node, replica);
+    if let Some(wishes) = wishes {
+        tokio::spawn(pump::run(node.clone(), feed.clone(), wishes));
+    }
+    feed
+}
+
+/// Writes the copy that `redis-cli --rdb` would get to a file.
+pub(super) async fn write_copy(node: &Arc<Node>, file: &Arc<File>) -> Result<Tally, FeedError> {
+    let address = || "file:0".to_owned();
+    let client = Client::new(0, address(), address(), true, -1, node.now_ms());
+    let replica = Replica::new(client.into(), (String::new(), 0), Format::Redis8, false);
+    let replica = Arc::new(replica);
+    let link = Link {
+        node: node.clone(),
+        feed: attach(node, &replica),
+        replica,
+        wanted: Wanted {
+            is_copy_only: true,
+            is_lossless: true,
+            ..Wanted::default()
+        },
+        out: mpsc::channel(1).0,
+    };
+    let copy = link.plan();
+    let begun = link.begin_copy(copy).await?;
+    let written = link.write_copy(copy, &begun, file).await;
+    link.end_copy(copy, &begun).await;
+    written
+}
+
 impl Link {
     pub async fn send(&self, bytes: impl Into<Bytes>) -> Result<(), FeedError> {
         let sent = self.out.send(bytes.into()).await;
@@ -107,34 +136,24 @@ impl Link {
 
     /// Sends a copy and the stream. A replica that has sent `SYNC` is not told the offset.
     async fn begin_anew(&self, is_told: bool) -> Result<(), FeedError> {
-        let streams = self.ambiguous_streams();
-        let copy = CopyPlan {
-            number: rand::random(),
-            format: self.replica.format,
-            is_followed: self.replica.follows,
-            streams: streams.unwrap_or_default(),
-        };
-        let Some(begun) = self.begin_copy(copy).await else {
-            let reason = (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
-            // With this code a replica tries again later.
-            let line = format!("-NOMASTERLINK Can't start a full sync now: {reason}\r\n");
-            return self.send(line).await;
+        let copy = self.plan();
+        let begun = match self.begin_copy(copy).await {
+            Ok(begun) => begun,
+            Err(reason) => {
+                // With this code a replica tries again later.
+                let line = format!("-NOMASTERLINK Can't start a full sync now: {reason}\r\n");
+                return self.send(line).await;
+            }
         };
         let copied = async {
             if is_told {
                 let line = format!("+FULLRESYNC {} {}\r\n", self.feed.id, begun.offset);
                 self.send(line).await?;
             }
-            self.send_copy(copy, &begun, streams.is_none()).await
+            self.send_copy(copy, &begun).await
         };
         let copied = copied.await;
-        leaders::tell(
-            &self.node,
-            &begun.leaders,
-            self.feed.number,
-            Ask::EndCopy(copy.number),
-        )
-        .await;
+        self.end_copy(copy, &begun).await;
         if matches!(copied, Err(FeedError::Unloadable(_))) {
             tokio::time::sleep(REFUSED_FOR).await;
         }
@@ -154,27 +173,62 @@ impl Link {
         self.stream().await
     }
 
+    fn plan(&self) -> CopyPlan {
+        CopyPlan {
+            number: rand::random(),
+            format: self.replica.format,
+            is_followed: self.replica.follows,
+            streams: self.ambiguous_streams().unwrap_or_default(),
+            stream_format: self.stream_format(),
+        }
+    }
+
+    /// Returns the newest format of streams that the replica is known to read.
+    fn stream_format(&self) -> StreamFormat {
+        let known = if self.wanted.is_lossless {
+            StreamFormat::Releases
+        } else if self.replica.acknowledges {
+            StreamFormat::of_redis(self.oldest_version())
+        } else {
+            self.wanted.stream_format
+        };
+        match self.replica.format {
+            Format::Redis7 => known,
+            Format::Redis8 => known.max(StreamFormat::ActiveTimes),
+            Format::Valkey9 => StreamFormat::ActiveTimes,
+        }
+    }
+
     /// Returns how the replica gets such streams; `None` if no way is known to be safe.
-    fn ambiguous_streams(&self) -> Option<AmbiguousStreams> {
+    pub fn ambiguous_streams(&self) -> Option<AmbiguousStreams> {
         let is_redis_7 = self.node.config.load().redis_version.is_before_7_2();
         if self.wanted.streams.is_some() {
             self.wanted.streams
         } else if self.replica.acknowledges && self.oldest_version() >= (8, 8) {
             Some(AmbiguousStreams::Minimal)
-        } else if is_redis_7 && self.replica.format == Format::Redis7 {
+        } else if is_redis_7 && (self.replica.format == Format::Redis7 || self.wanted.is_lossless) {
             Some(AmbiguousStreams::Padded)
+        } else if self.wanted.is_lossless {
+            Some(AmbiguousStreams::Minimal)
         } else {
             // The handshake of Redis 8.8 can be that of 7.0. A client that sends `SYNC` may keep only the file.
             (self.replica.acknowledges).then_some(AmbiguousStreams::Commands)
         }
     }
 
-    /// Has the feed begin a copy; `None` if it has ended, or refuses the copy.
-    async fn begin_copy(&self, copy: CopyPlan) -> Option<Begun> {
+    /// Has the feed begin a copy. Fails if it has ended, or refuses the copy.
+    async fn begin_copy(&self, copy: CopyPlan) -> Result<Begun, FeedError> {
         let (answer, begun) = oneshot::channel();
         let wish = Wish::Copy(self.replica.clone(), copy, answer);
-        self.feed.wishes.send(wish).await.ok()?;
-        begun.await.ok()
+        // A wish that can't be sent is dropped with its `answer`.
+        drop(self.feed.wishes.send(wish).await);
+        let refusal = |_| (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
+        begun.await.map_err(refusal)
+    }
+
+    async fn end_copy(&self, copy: CopyPlan, begun: &Begun) {
+        let end = Ask::EndCopy(copy.number);
+        leaders::tell(&self.node, &begun.leaders, self.feed.number, end).await;
     }
 
     async fn stream(&self) -> Result<(), FeedError> {

@@ -26,7 +26,7 @@ pub enum Unmet {
 
 impl Link {
     pub fn check(&self, requirement: &Requirement) -> Result<(), Unmet> {
-        if !self.is_checked() {
+        if !self.is_checked() || requirement.is_of_state() {
             return Ok(());
         }
         if !requirement.is_met_by(self.oldest_version()) {

@@ -98,6 +98,11 @@ impl Producers {
         [&[RECEIPT], &length[..], producer, message].concat()
     }
 
+    /// Returns the message in the name of one of a producer's receipts.
+    pub fn message<'n>(name: &'n [u8], producer: &[u8]) -> &'n [u8] {
+        &name[1 + size_of::<u32>() + producer.len()..]
+    }
+
     /// The ID of the entry that the receipt with this name is for.
     pub fn id(&self, name: &[u8]) -> Option<StreamId> {
         self.ids.get(name).copied()
@@ -116,6 +121,11 @@ impl Producers {
     /// The receipts of each producer that has any.
     pub fn each(&self) -> impl Iterator<Item = &Receipts> {
         self.by_producer.values()
+    }
+
+    /// The same with the producers' names.
+    pub fn named(&self) -> impl Iterator<Item = (&[u8], &Receipts)> {
+        self.by_producer.iter().map(|(name, it)| (&**name, it))
     }
 
     /// Updates the index for a new attribute. The old one must have been removed first. Others than receipts are ignored.

@@ -315,6 +315,8 @@ impl Source {
         let moment = node.moment(&node.config.load());
         let style = Style {
             format: copy.format,
+            stream_format: copy.stream_format,
+            keeps_active_times: !node.config.load().redis_version.is_before_7_2(),
             access: moment.access,
             now_ms: if copy.is_followed { 0 } else { moment.now_ms },
         };
