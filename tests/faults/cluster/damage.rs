@@ -67,7 +67,7 @@ fn start() -> Cluster {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("log-segment-size", "1mb"));
     write(&cluster, DAMAGED, "old");
     cluster.wait_until_replicas_agree(3);
-    assert!(cluster.client(DAMAGED).run("SAVE").is_ok());
+    assert!(cluster.client(DAMAGED).run("DEBUG RELOAD").is_ok());
     cluster
 }
 
@@ -305,7 +305,7 @@ fn a_node_without_one_of_its_value_files_is_ready_only_with_the_values() {
         wait_until("values are on disk", || {
             values.exists() && files(&values, "").len() >= run
         });
-        cluster.client(DAMAGED).expect_ok("SAVE");
+        cluster.client(DAMAGED).expect_ok("DEBUG RELOAD");
         cluster.terminate(DAMAGED);
         if run == 2 {
             fs::remove_file(&files(&values, "")[0]).unwrap();

@@ -86,7 +86,7 @@ fn a_checkpoint_has_both_parts_of_the_partition_and_memory_is_accounted() {
     server.during(&mut long, SORT, |round| {
         assert!(other.run(&format!("SET {{a}}{round} value")).is_ok());
         if round == 5 {
-            send(&mut saver, "SAVE");
+            send(&mut saver, "DEBUG RELOAD");
         }
     });
     assert!(saver.read().is_ok());

@@ -22,7 +22,7 @@ fn roll(cluster: &mut Cluster, load: &Load, program: Option<String>) {
         cluster.wait_until_healthy(node);
         load.advance();
         // The next version then reads both a checkpoint and a log.
-        cluster.client(node).expect_ok("SAVE");
+        cluster.client(node).expect_ok("DEBUG RELOAD");
     }
     load.advance();
 }

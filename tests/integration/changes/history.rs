@@ -17,7 +17,7 @@ fn a_cursor_outlasts_the_first_join_and_a_restart_of_all_nodes() {
         cluster.client(1).info("change_log_bytes") > 0
     });
     for node in 0..2 {
-        run_all(&mut cluster.client(node), "INCR a; SAVE");
+        run_all(&mut cluster.client(node), "INCR a; DEBUG RELOAD");
     }
     (0..2).for_each(|node| cluster.kill(node));
     (0..2).for_each(|node| cluster.restart(node));

@@ -47,7 +47,7 @@ fn a_resynchronization_and_a_checkpoint_hold_no_whole_value() {
     cluster.wait_until_formed();
     let sending = peak(client, "allocated");
     let receiving = peak(&mut cluster.client(1), "working_memory");
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     let saving = peak(client, "allocated");
     drop(copying);
     writing.join().expect("no write has failed");

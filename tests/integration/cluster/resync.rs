@@ -106,7 +106,7 @@ fn a_node_that_leads_for_the_second_time_needs_no_full_resynchronization() {
     append(&cluster, leader, "old", 40, DATA_BYTES / 40);
     cluster.wait_until_replicas_agree(3);
     cluster.eventually(|| {
-        let saved = cluster.client(near).run("SAVE");
+        let saved = cluster.client(near).run("DEBUG RELOAD");
         (!first_segment.exists())
             .then_some(())
             .ok_or(format!("the log is whole after {saved}"))

@@ -187,7 +187,7 @@ fn concurrent_values_are_kept_while_the_policy_says_so() {
     a_redis_replica_gets_the_newest_value(&cluster);
 
     let before = client.run("SIBLINGS.GET old");
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     cluster.kill(1);
     cluster.restart(1);
     cluster.wait_until_settled(2);

@@ -323,7 +323,7 @@ fn prepared_changes_survive_moves_checkpoints_and_restarts() {
     cluster.add();
     cluster.wait_until_settled(4);
     cluster.wait_until_all_lead();
-    (0..4).for_each(|node| cluster.client(node).expect_ok("SAVE"));
+    (0..4).for_each(|node| cluster.client(node).expect_ok("DEBUG RELOAD"));
     let _logged = decide(&cluster, "logged");
     (0..4).rev().for_each(|node| cluster.kill(node));
     (0..4).for_each(|node| cluster.restart(node));

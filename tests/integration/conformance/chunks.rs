@@ -60,7 +60,7 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     wait_until("files are collected", || {
         client.info("disk_tier_reclaimed_bytes") > 0
     });
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     server.kill();
     server.restart();
     let client = &mut server.connect();
@@ -118,7 +118,7 @@ fn a_damaged_chunk_fails_only_the_commands_that_need_it() {
         wait_until("the damage is noted", || {
             client.info("disk_tier_damaged_keys") == 1
         });
-        run(client, "TS.RANGE s 3000 +|TS.ADD s 9000 1|SAVE");
+        run(client, "TS.RANGE s 3000 +|TS.ADD s 9000 1|DEBUG RELOAD");
         server.kill();
         server.restart();
     }

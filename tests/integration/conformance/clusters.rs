@@ -76,7 +76,7 @@ fn replicas_that_merge_keep_the_last_write() {
     edit_mergeable(&mut cluster.client(0));
     cluster.restart(2);
     cluster.wait_until_replicas_agree(3);
-    for command in ["SAVE", "DEBUG SPILL", "SAVE"] {
+    for command in ["DEBUG RELOAD", "DEBUG SPILL", "DEBUG RELOAD"] {
         cluster.client(2).expect_ok(command);
         cluster.kill(2);
         cluster.restart(2);

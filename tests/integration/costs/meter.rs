@@ -186,7 +186,9 @@ impl Meter {
     /// Lets the nodes reuse their logs, if those have grown.
     pub fn checkpoint(&mut self) {
         if self.nodes[0].info("log_bytes_since_checkpoint") > 2 * SEGMENT_BYTES as u64 {
-            self.nodes.iter_mut().for_each(|it| it.expect_ok("SAVE"));
+            self.nodes
+                .iter_mut()
+                .for_each(|it| it.expect_ok("DEBUG RELOAD"));
         }
     }
 

@@ -130,7 +130,7 @@ fn data_beyond_memory_is_taken_in_within_the_limit() {
     drop(replica);
 
     // Both the checkpoint and the log exceed the memory.
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     for command in commands().iter().filter(|it| it[0] == b"SET") {
         assert!(client.call(command).is_ok());
     }

@@ -84,7 +84,7 @@ fn the_tier_is_turned_on_for_existing_data_and_off_when_it_fits() {
     assert_refused(&mut admin, "CONFIG SET maxmemory 0", "needs maxmemory");
     assert_refused(&mut admin, "CONFIG SET disk-tier no", "raise maxmemory");
 
-    admin.expect_ok("SAVE");
+    admin.expect_ok("DEBUG RELOAD");
     server.kill();
     let there = || options().dir(&server.dir());
     let refusal = |options| Server::try_start(options).err().expect("a refusal");
@@ -111,7 +111,7 @@ fn the_policy_applies_at_the_size_limit_until_deletes_free_space() {
     assert!((20 << 20..=24 << 20).contains(&admin.info("disk_tier_disk_bytes")));
     client.check(0..count);
 
-    admin.expect_ok("SAVE");
+    admin.expect_ok("DEBUG RELOAD");
     for key in 50..count {
         assert_eq!(admin.run(&format!("DEL {key}")).integer(), Some(1));
     }

@@ -104,7 +104,7 @@ fn commands_answer_as_in_memory_also_after_crashes() {
     let mut twins = Twins::new(&plain, vec![server.connect()]);
     for _ in 0..2 {
         twins.round();
-        twins.run("SAVE");
+        twins.run("DEBUG RELOAD");
         twins.round();
         assert!(reads(&mut twins.nodes[0]) > 100);
         server.kill();
@@ -166,7 +166,7 @@ fn queues_outgrow_memory_and_are_drained_without_writes() {
     assert_eq!(reads(client), 0);
     assert!(client.info("disk_tier_value_bytes") > 100 << 20);
     spill(client);
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     server.kill();
     server.restart();
 
@@ -237,7 +237,7 @@ fn shelves_are_moved_by_garbage_collection_and_return_without_the_tier() {
     wait_until("files are collected", || {
         client.info("disk_tier_disk_bytes") < 8_500_000
     });
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     server.kill();
     server.restart();
     let client = &mut server.connect();
@@ -281,7 +281,7 @@ fn a_damaged_shelf_fails_only_the_commands_that_need_it() {
     wait_until("the damage is noted", || {
         client.info("disk_tier_damaged_keys") == 2
     });
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     server.kill();
     server.restart();
 

@@ -90,7 +90,7 @@ fn nodes_with_and_without_the_tier_follow_each_other() {
 
         // A replica with only stubs catches up from another leader.
         spill(&mut follower);
-        follower.expect_ok("SAVE");
+        follower.expect_ok("DEBUG RELOAD");
         cluster.kill(1);
         for_each_key(&mut cluster.client(0), &EDITS);
         cluster.kill(0);

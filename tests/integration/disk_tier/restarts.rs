@@ -47,7 +47,7 @@ fn checkpoints_and_restarts_leave_cold_values_alone() {
         .zip(commands.split(','))
         .for_each(|(seed, words)| write(&mut client, words, seed));
     spill(&mut client);
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     client.expect_ok("DEBUG RELOAD");
     assert_eq!(reads(&mut client), 0);
     assert!(files(&server.dir(), "ckpt")[0].metadata().unwrap().len() < 20_000);
@@ -78,7 +78,7 @@ fn stubs_of_an_eventually_consistent_database_keep_their_stamps() {
     client.run("EXPIRE b 100000");
     cluster.wait_until_replicas_agree(2);
     spill(&mut client);
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     cluster.kill(0);
     cluster.kill(1);
     cluster.restart(1);
@@ -96,7 +96,7 @@ fn lost_values_are_reported_and_can_be_given_up() {
     write(&mut client, "SET edited", 1);
     write(&mut client, "SET lost", 2);
     spill(&mut client);
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     client.run("APPEND edited more");
     server.kill();
     let first = files(&values, "values").remove(0);
@@ -109,7 +109,7 @@ fn lost_values_are_reported_and_can_be_given_up() {
     let mut client = server.connect();
     write(&mut client, "SET kept", 3);
     spill(&mut client);
-    client.expect_ok("SAVE");
+    client.expect_ok("DEBUG RELOAD");
     server.kill();
     fs::remove_file(&first).unwrap();
     let log = server.try_restart_with(|_| {}).unwrap_err();
@@ -121,7 +121,7 @@ fn lost_values_are_reported_and_can_be_given_up() {
     assert!(wal(&server, "repair --yes").status.success());
 
     server.restart();
-    server.connect().expect_ok("SAVE");
+    server.connect().expect_ok("DEBUG RELOAD");
     let mut client = restart(&mut server);
     for key in ["edited", "lost"] {
         let reply = client.run(&format!("GET {key}"));

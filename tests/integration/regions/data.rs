@@ -97,7 +97,7 @@ fn a_server_follows_over_tls_with_cold_values_and_by_the_clock_of_its_primary() 
     play(&mut client(&standby), "DEBUG SPILL");
     write(&primary, 1);
     caught_up(&primary);
-    play(&mut client(&standby), "SAVE");
+    play(&mut client(&standby), "DEBUG RELOAD");
     standby.kill(0);
     // By the standby's clock, the key and the field expire between these edits.
     play(
@@ -196,7 +196,7 @@ fn a_promotion_commits_decided_transactions_and_aborts_the_others() {
     caught_up(&primary);
     let values = |side: &Cluster| texts(&client(side).run("MGET 1{a} 1{b} a b c d"));
     assert_eq!(values(&standby), "0 0 0 1 0 0");
-    play(&mut client(&standby), "SAVE");
+    play(&mut client(&standby), "DEBUG RELOAD");
     standby.kill(0);
     standby.restart(0);
     promote(&standby, &mut primary);

@@ -235,7 +235,7 @@ fn a_failback_skips_its_own_damaged_values_and_waits_for_those_of_the_primary() 
         spill(&mut client);
         damage(&side.dir(0), &value[..32]);
         assert!(client.call(&["GET", key]).is_error("DAMAGED"));
-        client.expect_ok("SAVE");
+        client.expect_ok("DEBUG RELOAD");
     };
     follow(&west, &east);
     fail_over(&mut east, &mut west, |east| {

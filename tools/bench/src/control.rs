@@ -220,6 +220,7 @@ impl Control {
 
     /// Returns the allocated bytes, once no checkpoint holds any.
     pub(crate) fn used_memory(&mut self) -> Result<f64> {
+        self.wait_for_zero("aof_rewrite_in_progress")?;
         self.wait_for_zero("rdb_bgsave_in_progress")?;
         let info = self.text(&[b"INFO", b"memory"])?;
         let bytes = info
@@ -243,6 +244,13 @@ impl Control {
 
     /// Takes a snapshot (Coterie: a checkpoint) in the background and waits for its success.
     pub fn background_save(&mut self) -> Result<()> {
+        // Its BGSAVE would write an RDB file as well.
+        if self
+            .text(&[b"INFO", b"server"])?
+            .contains("coterie_version:")
+        {
+            return self.rewrite_append_only_file();
+        }
         // The server may have begun one by itself.
         while let Err(error) = self.status(&[b"BGSAVE"]) {
             if !error.to_string().contains("already in progress") {
@@ -259,7 +267,7 @@ impl Control {
         }
     }
 
-    /// Makes Redis rewrite its append-only file, and waits for its success.
+    /// Makes Redis rewrite its append-only file, or Coterie write a checkpoint, and waits for its success.
     pub fn rewrite_append_only_file(&mut self) -> Result<()> {
         self.status(&[b"BGREWRITEAOF"])?;
         self.wait_for_zero("aof_rewrite_scheduled")?;

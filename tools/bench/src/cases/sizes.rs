@@ -162,7 +162,7 @@ fn settled_memory(server: &Server) -> Result<[f64; 2]> {
 fn memory(server: &Server) -> Result<[f64; 2]> {
     let mut control = server.control()?;
     // A checkpoint remembers the elements that change while it writes a collection.
-    control.wait_for_zero("rdb_bgsave_in_progress")?;
+    control.wait_for_zero("aof_rewrite_in_progress")?;
     control.status(&[b"MEMORY", b"PURGE"])?;
     let info = control.text(&[b"INFO", b"memory"])?;
     let used = info

@@ -72,7 +72,7 @@ impl Round<'_, '_> {
     fn damage(&mut self, node: usize, place: Fault) -> Result {
         if place == DamageCheckpoint {
             self.cluster
-                .wait_for("a checkpoint", |cluster| cluster.ask(node, "SAVE"))?;
+                .wait_for("a checkpoint", |cluster| cluster.ask(node, "DEBUG RELOAD"))?;
         }
         let in_order = self.random.random();
         self.end(&[node], in_order)?;
