@@ -224,13 +224,7 @@ fn writes_over_the_same_keys_go_on_for_ever() {
             client.call(&["SET", "key:0", &value]).is_ok()
         });
         assert_eq!(client.run("DBSIZE").integer(), Some(keys));
-        // The server repeats a checkpoint that found the disk full, and refuses SAVE while that runs.
-        wait_until("no other checkpoint runs", || {
-            let reply = client.run("SAVE");
-            let is_busy = reply.to_string().contains("already in progress");
-            assert!(reply.is_ok() || is_busy, "{reply}");
-            !is_busy
-        });
+        client.expect_ok("DEBUG RELOAD");
     }
 }
 

@@ -123,7 +123,7 @@ fn an_operator_can_accept_the_loss_and_still_read_the_writes() {
 fn a_former_member_saves_the_lost_writes_since_its_checkpoint() {
     let (mut cluster, absent, survivor) = stall(|client| {
         fill(client);
-        client.expect_ok("SAVE");
+        client.expect_ok("DEBUG RELOAD");
     });
     cluster.operate(survivor, &["cluster", "recover", "--yes"]);
     cluster.restart(absent);
