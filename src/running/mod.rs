@@ -170,6 +170,7 @@ impl Prepared {
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
         }
+        outbound::save::remove_partial(&node.config.load());
         match node.engine.store().has_keys() {
             true => redis_files::warn_of_stale_snapshot(&node.config.load()),
             false => redis_files::warn_of_unread(&node.config.load()),
@@ -244,6 +245,7 @@ impl Prepared {
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
         if coterie_base::seams::has_threads() {
+            running.keep("save-points", outbound::save::keep_saving);
             running.keep("reload-users", commands::reload_users);
             running.keep("sample-resources", background::sample_resources);
             running.keep("compress-values", compression::compress_values);
@@ -329,6 +331,7 @@ impl Running {
         if let Some(http) = self.http.take() {
             http.stop();
         }
+        outbound::save::at_stop(&self.node).await;
         if let Some(cluster) = self.cluster.take() {
             cluster.stop().await;
         }

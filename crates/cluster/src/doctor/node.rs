@@ -158,7 +158,7 @@ fn stale_topology(name: &str, facts: &Facts) -> Option<Finding> {
 }
 
 fn checkpoints(name: &str, facts: &Facts) -> Option<Finding> {
-    (facts.server.text("rdb_last_bgsave_status") == "err").then(|| {
+    (facts.server.text("aof_last_bgrewrite_status") == "err").then(|| {
         let log = size(facts.server.number("log_bytes_on_disk") as u64);
         Warning.of(
             "checkpoint",

@@ -32,7 +32,7 @@ impl PartialEq for Inert {
 }
 
 impl Inert {
-    fn get(&self, name: &str) -> Option<String> {
+    pub(super) fn get(&self, name: &str) -> Option<String> {
         self.values.get(name).cloned()
     }
 

@@ -27,6 +27,10 @@ pub use table::COMMANDS;
 
 fn get(call: &mut Control<'_, '_>) -> CommandResult {
     let mut config = sources::in_force(call.node);
+    // As in Redis, since backup scripts look for the RDB file there.
+    if let Ok(dir) = std::path::absolute(&config.dir) {
+        config.dir = dir;
+    }
     // The `A` of Redis 7.0 has no arrays.
     if config.redis_version.is_before_7_2()
         && EventClasses::ALL - config.notify_keyspace_events == EventClasses::ARRAY
