@@ -191,9 +191,10 @@ fn checkpoints_by_command() {
     wait_until("all are made", || {
         // In this order: a checkpoint that is no longer scheduled has begun.
         number(&mut connection, "aof_rewrite_scheduled") == 0
+            && number(&mut connection, "aof_rewrite_in_progress") == 0
             && number(&mut connection, "rdb_bgsave_in_progress") == 0
     });
-    assert!(number(&mut connection, "rdb_saves") >= 3);
+    assert!(number(&mut connection, "aof_rewrites") >= 3);
     assert_eq!(number(&mut connection, "rdb_changes_since_last_save"), 0);
 }
 

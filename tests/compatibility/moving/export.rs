@@ -177,6 +177,46 @@ fn redis_cli_fetches_keys_with_their_hints_or_only_functions() {
 }
 
 #[test]
+fn redis_loads_all_state_from_a_saved_file_and_from_a_dump() {
+    let server = Server::subject();
+    let client = &mut server.connect();
+    let lines = [
+        "HSETEX h PXAT 9000000000000 FIELDS 1 a 1",
+        "XADD s 1-1 a b",
+        "XCFGSET s IDMP-DURATION 9000",
+        "XADD s IDMP p m * a b",
+        "XGROUP CREATE s g 0",
+        "XGROUP CREATECONSUMER s g never",
+        "XREADGROUP GROUP g c STREAMS s >",
+        "XNACK s g FAIL IDS 1 1-1",
+        "SAVE",
+    ];
+    run(client, &lines);
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::copy(
+        server.dir().join("dump.rdb"),
+        folder.path().join("dump.rdb"),
+    )
+    .expect("a file");
+    let redis = start_in(folder.path(), Program::Redis8);
+    let theirs = &mut redis.connect();
+    let dump = client.run("DUMP s");
+    let restore = [b"RESTORE", &b"t"[..], b"0", dump.bytes().expect("a value")];
+    assert!(theirs.call(&restore).is_ok());
+    // The first fields tell the layout in memory.
+    let state = |it: &mut Connection, key| {
+        it.run(&format!("XINFO STREAM {key} FULL"))
+            .items()
+            .split_off(6)
+    };
+    for key in ["s", "t"] {
+        assert_eq!(state(theirs, key), state(client, "s"));
+    }
+    let expiry = "HPEXPIRETIME h FIELDS 1 a";
+    assert_eq!(theirs.run(expiry), client.run(expiry));
+}
+
+#[test]
 fn an_export_that_breaks_off_leaves_the_old_file() {
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::write(folder.path().join("dump.rdb"), "old").expect("it is written");

@@ -10,6 +10,7 @@ mod faults;
 mod metadata;
 mod metric;
 mod retention;
+mod saving;
 mod single;
 mod sizes;
 mod slow;

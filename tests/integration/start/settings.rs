@@ -42,7 +42,7 @@ fn flags_of_redis_server_start_it() {
     let process = with("--io-threads 2 --save 60 1");
     let warnings = process
         .log()
-        .matches("no effect here: io-threads, save")
+        .matches("no effect here: io-threads\n")
         .count();
     assert_eq!(warnings, 1, "{}", process.log());
 }

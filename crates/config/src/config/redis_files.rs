@@ -1,11 +1,13 @@
-//! Finds the data files of redis-server by its settings, and warns of those that are not loaded.
+//! Finds the data files of redis-server by its settings, and warns of those that are not loaded or not updated.
 
 use std::path::{Path, PathBuf};
 
+use super::loading::absolute;
 use crate::config::Config;
 
-/// Settings of redis-server that matter only for loading its files.
-pub const SETTINGS: [&str; 4] = [
+/// Settings of redis-server that matter only for loading and writing its files.
+pub const SETTINGS: [&str; 5] = [
+    "save",
     "dbfilename",
     "appendfilename",
     "appenddirname",
@@ -27,6 +29,45 @@ pub fn is_appendonly_given(config: &Config) -> bool {
     config.inert.is_given("appendonly")
 }
 
+/// Returns the pairs of seconds and changes after which the RDB file is written.
+pub fn save_points(config: &Config) -> Vec<(u64, u64)> {
+    // This is asked every second, so it skips the search of all settings.
+    let text = config.inert.get("save").unwrap_or_default();
+    let mut numbers = text.split(' ').filter_map(|it| it.parse().ok());
+    std::iter::from_fn(|| numbers.next().zip(numbers.next())).collect()
+}
+
+/// Returns the RDB file that `SAVE` writes; `None` if `dbfilename` is empty.
+pub fn snapshot_path(config: &Config) -> Option<PathBuf> {
+    let name = setting(config, "dbfilename");
+    (!name.is_empty()).then(|| config.dir.join(name))
+}
+
+/// Returns the RDB file that redis-server would write with these settings, if it exists and `SAVE` writes another.
+pub fn stale_snapshot(config: &Config) -> Option<PathBuf> {
+    let path = working_directory(config)?.join(setting(config, "dbfilename"));
+    (path.is_file() && path.is_relative()).then(|| absolute(&path))
+}
+
+/// Returns the append-only file of redis-server, or its manifest, if there is one. Nothing updates it.
+pub fn stale_log(config: &Config) -> Option<PathBuf> {
+    let mut directories = [&*config.dir].into_iter().chain(working_directory(config));
+    directories.find_map(|it| log_in(it, config).map(|path| absolute(&path)))
+}
+
+/// Returns the default directory of redis-server, unless `dir` is set.
+fn working_directory(config: &Config) -> Option<&'static Path> {
+    (config.dir == Config::default().dir).then_some(Path::new(""))
+}
+
+/// An empty file counts, too: it may be all that is left of a copy.
+fn log_in(directory: &Path, config: &Config) -> Option<PathBuf> {
+    let name = setting(config, "appendfilename");
+    let manifest = Path::new(&setting(config, "appenddirname")).join(format!("{name}.manifest"));
+    let paths = [directory.join(manifest), directory.join(name)];
+    paths.into_iter().find(|path| path.is_file())
+}
+
 /// The data files of redis-server in one directory.
 pub struct Found {
     /// The append-only file, or its manifest.
@@ -38,19 +79,14 @@ pub struct Found {
 /// Returns the files of the first directory that has one to load. An append-only file is left out, with a warning, if
 /// `appendonly` is off.
 pub fn find(config: &Config) -> Option<Found> {
-    let name = setting(config, "appendfilename");
-    let manifest = Path::new(&setting(config, "appenddirname")).join(format!("{name}.manifest"));
-    // The default directory of redis-server is the working directory.
-    let working = (config.dir == Config::default().dir).then_some(Path::new(""));
-    let mut directories = [&*config.dir].into_iter().chain(working);
+    let mut directories = [&*config.dir].into_iter().chain(working_directory(config));
     directories.find_map(|directory| {
-        // An empty file counts, too: it may be all that is left of a copy.
-        let file = |name: &Path| Some(directory.join(name)).filter(|path| path.is_file());
-        let mut log = file(&manifest).or_else(|| file(Path::new(&name)));
+        let mut log = log_in(directory, config);
         if let Some(path) = log.take_if(|_| setting(config, "appendonly") != "yes") {
             tracing::warn!("{} is ignored because 'appendonly' is no", path.display());
         }
-        let snapshot = file(Path::new(&setting(config, "dbfilename")));
+        let snapshot =
+            Some(directory.join(setting(config, "dbfilename"))).filter(|it| it.is_file());
         (log.is_some() || snapshot.is_some()).then_some(Found { log, snapshot })
     })
 }
@@ -68,14 +104,14 @@ pub fn warn_of_unread(config: &Config) {
     }
 }
 
-/// Warns of Redis' RDB file in the data directory, which a backup script may go on copying after `BGSAVE`.
+/// Warns of an RDB file that a backup script may go on copying. Unlike redis-server, a node has no default save points.
 #[doc(hidden)]
 pub fn warn_of_stale_snapshot(config: &Config) {
-    let path = config.dir.join(setting(config, "dbfilename"));
-    if path.is_file() {
+    if let Some(path) = snapshot_path(config).filter(|it| it.is_file())
+        && !config.inert.is_given("save")
+    {
         tracing::warn!(
-            "{} is not updated by 'save', SAVE or BGSAVE, so a copy of it is no backup. Move it away, and use \
-             'coterie-ctl backup' or 'coterie-ctl export'",
+            "{} is updated only by SAVE and BGSAVE, because 'save' is not set",
             path.display()
         );
     }

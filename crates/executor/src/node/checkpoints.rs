@@ -44,7 +44,6 @@ pub fn start_checkpoint(
     let claim = node.engine.checkpoints().claim()?;
     node.checkpoint_scheduled.store(false, Relaxed);
     super::last_backup::retain_log(node);
-    let changes = changes(node);
     let (done, result) = oneshot::channel();
     let for_thread = node.clone();
     std::thread::Builder::new()
@@ -52,9 +51,6 @@ pub fn start_checkpoint(
         .spawn(move || {
             priority::give_way();
             let outcome = for_thread.engine.checkpoint(claim);
-            if outcome.is_ok() {
-                for_thread.statistics.changes_saved.store(changes, Relaxed);
-            }
             if let Some(indexer) = for_thread.indexes.indexer.get() {
                 indexer.save(&for_thread);
             }

@@ -1,5 +1,5 @@
-//! Log and checkpoints, under the names of their counterparts in Redis: a checkpoint is reported both as an RDB save
-//! and as an AOF rewrite, the log as the AOF.
+//! The RDB file, and the log and checkpoints under the names of their counterparts in Redis: a checkpoint is reported as an
+//! AOF rewrite, the log as the AOF.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -8,12 +8,13 @@ use super::totals::Totals;
 use super::value::{Field, Value};
 use crate::engine::CheckpointStatus;
 use crate::node::{Node, last_backup};
+use crate::redis_replication::outbound::save;
 use crate::store::View;
 use crate::wal::LogStatus;
 
 pub(super) fn persistence(node: &Node, data: &dyn View) -> Vec<Field> {
     let status = node.engine.checkpoints().status();
-    let mut fields = checkpoints(node, data, &status);
+    let mut fields = saves(node, data, &status);
     fields.extend(rewrites(node, &status));
     fields.extend(log(node, &status, &node.engine.log().status()));
     fields
@@ -29,38 +30,43 @@ fn seconds(duration: Option<Duration>) -> Value {
     Value::Integer(duration.map_or(-1, |duration| duration.as_secs() as i64))
 }
 
-/// Returns how long the running checkpoint has taken so far; `None` if none is running.
-fn so_far(node: &Node, status: &CheckpointStatus) -> Option<Duration> {
-    let began_ms = status.began_ms?;
+/// Returns how long a checkpoint or save has taken so far; `None` if none is running.
+fn so_far(node: &Node, began_ms: Option<u64>) -> Option<Duration> {
+    let began_ms = began_ms?;
     Some(Duration::from_millis(
         node.now_ms().saturating_sub(began_ms),
     ))
 }
 
-fn checkpoints(node: &Node, data: &dyn View, status: &CheckpointStatus) -> Vec<Field> {
-    let (processed, total) = if status.running {
+fn saves(node: &Node, data: &dyn View, checkpoint: &CheckpointStatus) -> Vec<Field> {
+    let (processed, total) = if checkpoint.running {
         let totals = Totals::gather(node, data, node.now_ms());
-        (status.entries, totals.keys())
+        (checkpoint.entries, totals.keys())
     } else {
         (0, 0)
     };
     let statistics = &node.statistics;
-    let saved = statistics.changes_saved.load(Relaxed);
-    let unsaved = crate::node::checkpoints::changes(node).saturating_sub(saved);
+    let (status, unsaved) = (save::status(node), save::unsaved_changes(node));
     vec![
         Field::new("loading", Value::flag(node.is_restoring.load(Relaxed))),
         Field::new("async_loading", Value::flag(false)),
         Field::new("current_save_keys_processed", Value::count(processed)),
         Field::new("current_save_keys_total", Value::count(total)),
         Field::new("rdb_changes_since_last_save", Value::count(unsaved)),
-        Field::new("rdb_bgsave_in_progress", Value::flag(status.running)),
-        Field::new("rdb_last_save_time", Value::count(status.last_ms / 1000)),
         Field::new(
-            "rdb_last_bgsave_status",
-            verdict(status.last_error.is_none()),
+            "rdb_bgsave_in_progress",
+            Value::flag(status.began_ms.is_some()),
         ),
+        Field::new(
+            "rdb_last_save_time",
+            Value::count(status.last_ms(node) / 1000),
+        ),
+        Field::new("rdb_last_bgsave_status", verdict(status.failures == 0)),
         Field::new("rdb_last_bgsave_time_sec", seconds(status.last_duration)),
-        Field::new("rdb_current_bgsave_time_sec", seconds(so_far(node, status))),
+        Field::new(
+            "rdb_current_bgsave_time_sec",
+            seconds(so_far(node, status.began_ms)),
+        ),
         Field::new("rdb_saves", Value::count(status.made)),
         Field::new(
             "rdb_saves_consecutive_failures",
@@ -70,7 +76,7 @@ fn checkpoints(node: &Node, data: &dyn View, status: &CheckpointStatus) -> Vec<F
             "rdb_last_load_keys_loaded",
             Value::count(statistics.loaded_keys.load(Relaxed)),
         ),
-        // Checkpoints do not fork, so no memory page is copied.
+        // Saves do not fork, so no memory page is copied.
         Field::new("rdb_last_cow_size", Value::count(0)),
     ]
 }
@@ -84,7 +90,7 @@ fn rewrites(node: &Node, status: &CheckpointStatus) -> Vec<Field> {
         Field::new("aof_last_rewrite_time_sec", seconds(status.last_duration)),
         Field::new(
             "aof_current_rewrite_time_sec",
-            seconds(so_far(node, status)),
+            seconds(so_far(node, status.began_ms)),
         ),
         Field::new(
             "aof_last_bgrewrite_status",

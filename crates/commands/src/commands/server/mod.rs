@@ -1,4 +1,4 @@
-//! Commands on the server itself: time, checkpoints, shutdown, monitoring.
+//! Commands on the server itself: time, saving, checkpoints, shutdown, monitoring.
 
 mod picture;
 mod shutdown;
@@ -9,10 +9,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::text::parse_i64;
 
 use super::sentinel::replica::ReplicaRole;
+use crate::config::redis_files;
 use crate::engine::CheckpointError;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::checkpoints::{make_checkpoint, start_checkpoint};
+use crate::node::checkpoints::start_checkpoint;
 use crate::node::monitor::Monitor;
+use crate::redis_replication::outbound::save::{self, Claim};
 use shutdown::shutdown;
 
 pub use table::COMMANDS;
@@ -26,22 +28,18 @@ fn time(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn last_save(call: &mut Control<'_, '_>) -> CommandResult {
-    let status = call.node.engine.checkpoints().status();
-    call.reply.integer((status.last_ms / 1000) as i64);
+    let last_ms = save::status(call.node).last_ms(call.node);
+    call.reply.integer((last_ms / 1000) as i64);
     Ok(())
 }
 
 fn save(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
     Ok(call.defer_ok(async move {
-        make_checkpoint(&node).await.map_err(|error| match error {
-            CheckpointError::UnderWay => CommandError::line(SAVE_UNDER_WAY),
-            error => CommandError::err(error),
-        })
+        let claim = Claim::now(&node).map_err(CommandError::err)?;
+        claim.start().await.map_err(CommandError::err)
     }))
 }
-
-const SAVE_UNDER_WAY: &str = "ERR Background save already in progress";
 
 fn background_save(call: &mut Control<'_, '_>) -> CommandResult {
     let scheduled = call.request.get(1);
@@ -50,18 +48,23 @@ fn background_save(call: &mut Control<'_, '_>) -> CommandResult {
     {
         return Err(CommandError::Syntax);
     }
-    match start_checkpoint(call.node) {
-        // The checkpoint is completed and its outcome logged even if nobody waits for it.
-        Ok(_) => call.reply.simple("Background saving started"),
-        Err(CheckpointError::UnderWay) => return Err(CommandError::line(SAVE_UNDER_WAY)),
-        Err(error) => return Err(CommandError::err(error)),
-    }
+    save::destination(call.node).map_err(CommandError::err)?;
+    // The outcome is logged, and `INFO` shows it.
+    drop(Claim::now(call.node).map_err(CommandError::err)?.start());
+    call.reply.simple("Background saving started");
     Ok(())
 }
 
 /// `BGREWRITEAOF`: makes a checkpoint, so that the log before it can be deleted, which is the purpose of this command.
 /// A checkpoint that is already running keeps the log since its start, so another one follows it.
 fn rewrite_log(call: &mut Control<'_, '_>) -> CommandResult {
+    // A backup script would go on copying it.
+    if let Some(path) = redis_files::stale_log(&call.node.config.load()) {
+        return Err(CommandError::err(format_args!(
+            "Coterie does not update Redis' append-only file {}. Move it away, and use BGSAVE for backups",
+            path.display()
+        )));
+    }
     match start_checkpoint(call.node) {
         Ok(_) => call
             .reply

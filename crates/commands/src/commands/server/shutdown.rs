@@ -3,16 +3,18 @@
 use coterie_protocol::Request;
 
 use crate::executor::{CommandError, Control, Deferred};
-use crate::node::checkpoints::make_checkpoint_in_turn;
+use crate::redis_replication::outbound::save::{self, Claim};
 
 /// Action that the options of `SHUTDOWN` ask for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Order {
-    /// Stop without a checkpoint: the log contains all changes.
+    /// Stop without a checkpoint: the log contains all changes. The RDB file is written if there are save points.
     Stop,
-    /// `SAVE`: make a checkpoint, and stop only if it succeeds.
+    /// `NOSAVE`: stop without either.
+    NoSave,
+    /// `SAVE`: write a checkpoint and the RDB file, and stop only if that succeeds.
     Save,
-    /// `SAVE FORCE`: make a checkpoint while stopping, and stop even if it fails.
+    /// `SAVE FORCE`: write both while stopping, and stop even if that fails.
     SaveOrNot,
     /// `ABORT`: cancel a shutdown that is still waiting.
     Abort,
@@ -27,15 +29,20 @@ pub(super) fn shutdown(call: &mut Control<'_, '_>) -> Result<Deferred, CommandEr
         match order {
             Order::Abort if node.shutdowns.abort() => Ok(()),
             Order::Abort => Err(CommandError::err("No shutdown in progress.")),
-            Order::Stop | Order::SaveOrNot => {
+            Order::Stop | Order::NoSave | Order::SaveOrNot => {
+                if order != Order::Stop {
+                    save::order_at_stop(&node, order == Order::SaveOrNot);
+                }
                 node.stop(order == Order::SaveOrNot);
                 // This never returns: the server ends first.
                 std::future::pending().await
             }
             Order::Save => {
-                let checkpoint = make_checkpoint_in_turn(&node);
-                match node.shutdowns.wait_for(checkpoint).await {
+                let saved = async { Claim::in_turn(&node).await.start().await };
+                match node.shutdowns.wait_for(saved).await {
                     Some(Ok(())) => {
+                        // Clients may have written meanwhile.
+                        save::order_at_stop(&node, true);
                         node.stop(false);
                         std::future::pending().await
                     }
@@ -64,6 +71,7 @@ fn parse(request: Request<'_>) -> Result<Order, CommandError> {
     }
     Ok(match (abort, save, force) {
         (true, ..) => Order::Abort,
+        (_, false, _) if nosave => Order::NoSave,
         (_, false, _) => Order::Stop,
         (_, true, false) => Order::Save,
         (_, true, true) => Order::SaveOrNot,

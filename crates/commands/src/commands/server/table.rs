@@ -25,7 +25,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         categories: Categories::ADMIN.union(Categories::DANGEROUS),
         tips: &["nondeterministic_output"],
         docs: Docs {
-            summary: "Returns when the last checkpoint was completed.",
+            summary: "Returns when the RDB file was last written.",
             group: "server",
             ..Docs::NEW
         },
@@ -39,7 +39,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::NO_ASYNC_LOADING)
             .union(Flags::NO_MULTI),
         docs: Docs {
-            summary: "Makes a checkpoint and waits for it.",
+            summary: "Writes a checkpoint and the RDB file, and waits for them.",
             group: "server",
             complexity: "O(N) where N is the total number of keys in all databases",
             ..Docs::NEW
@@ -55,7 +55,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::NO_ASYNC_LOADING),
         secrets: Secrets::None,
         docs: Docs {
-            summary: "Makes a checkpoint in the background.",
+            summary: "Writes a checkpoint and the RDB file in the background.",
             group: "server",
             history: &[("3.2.2", "The option `SCHEDULE`.")],
             arguments: &[Argument {

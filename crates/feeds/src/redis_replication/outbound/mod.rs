@@ -8,6 +8,7 @@ pub mod leaders;
 pub mod link;
 mod pump;
 mod requirements;
+pub mod save;
 pub mod source;
 
 pub use barrier::wait;
@@ -29,8 +30,7 @@ pub enum FeedError {
     #[error("can't write the RDB snapshot to the data directory: {0}")]
     Spool(#[from] std::io::Error),
     #[error(
-        "the encoding of a stream depends on the server that will load the file: use coterie-ctl export --for, \
-         or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
+        "the encoding of a stream depends on the server that will load the file: use coterie-ctl export --for"
     )]
     AmbiguousStream,
     #[error("the replica could exit on loading it, because {0}")]
