@@ -84,20 +84,14 @@ fn a_replica_keeps_its_data_while_it_could_not_load_the_snapshot() {
         (Program::Oracle, "VADD k VALUES 1 1 x", "needs Redis 8.0"),
         (Program::Redis8, "TS.ADD k 1 nan", "needs Redis 8.6"),
         (Program::Valkey, "BF.ADD k x", "needs the bf module"),
+        (Program::Oracle, "JSON.SET k $ 1", "needs the json module"),
     ] {
         let (master, mut redis) = (
             Server::start(options()),
             Server::start(Options::new(program)),
         );
         let client = &mut master.connect();
-        run(
-            client,
-            &[
-                line,
-                "SET whose new",
-                "CONFIG SET replica-modules 'vectorset timeseries'",
-            ],
-        );
+        run(client, &[line, "SET whose new"]);
         let follow = format!("REPLICAOF 127.0.0.1 {}", master.port());
         run(&mut redis.connect(), &["SET whose old", "SAVE", &follow]);
         wait_until("it asks again", || client.info("sync_full") > 1);

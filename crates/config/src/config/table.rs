@@ -229,8 +229,9 @@ parameters! {
         /// needs a later version, unless its handshake proves that version.
         replica_version: RedisVersion = "7.0.0", Kind::Version, ClusterWide;
         /// Modules that all Redis replicas have, as INFO modules names them there: ReJSON or json, bf, search, timeseries
-        /// and vectorset. A replica is refused a snapshot that needs another. * stands for all that it was not found to lack.
-        replica_modules: Vec<String> = "*", Kind::List, ClusterWide;
+        /// and vectorset. A replica is refused a snapshot that needs another, since Redis would exit on it. * stands
+        /// for all that it was not found to lack.
+        replica_modules: Vec<String> = "", Kind::List, ClusterWide;
         /// Memory that the buffers of all clients together may use, in bytes or in percent of maxmemory; above it the
         /// largest clients are disconnected. 0 is no limit.
         maxmemory_clients: MemoryLimit = "0", Kind::MemoryOrPercent, Live;
