@@ -6,6 +6,7 @@ mod eventual;
 mod history;
 mod large_values;
 mod module_values;
+mod pipes;
 mod requests;
 mod streaming;
 

@@ -1,15 +1,24 @@
 //! `watch`: prints committed changes, and resumes at another node when one fails.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coterie_protocol::watch::{Event, Field, NOW, Page, Value};
+use rustix::event::{Nsecs, PollFd, PollFlags, Timespec, poll};
+use serde::Serialize;
 
 use super::{Common, DataError};
 use crate::Error;
 use crate::output::escaped;
+
+/// Bounds of the pause between two looks at a pipe, which does not tell when it is empty.
+const FIRST_PAUSE_NS: Nsecs = 100_000;
+const LONGEST_PAUSE_NS: Nsecs = 100_000_000;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -22,17 +31,27 @@ pub struct Arguments {
     /// Where to begin: now, snapshot, or a cursor
     #[arg(long, value_name = "CURSOR", default_value = NOW, allow_hyphen_values = true)]
     from: String,
-    /// Keep the cursor in this file, and begin there if the file exists
+    /// Keep the cursor in this file, and begin there if the file exists; it advances once a pipe's reader has taken the events
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
     /// Exit as soon as no change is left to print
     #[arg(long)]
     once: bool,
-    /// Print each event as one line of JSON
+    /// Print each event as one line of JSON; the first one, and the last of each page, have a cursor to resume from
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     common: Common,
+}
+
+/// An event in JSON.
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(flatten)]
+    event: &'a Event,
+    /// A reader that has handled this line misses nothing if it resumes from here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<&'a str>,
 }
 
 impl Arguments {
@@ -47,6 +66,7 @@ impl Arguments {
             .as_millis()
             .div_ceil(3)
             .to_string();
+        let mut is_first = true;
         loop {
             let mut words: Vec<&[u8]> = vec![b"COTERIE.WATCH", cursor.as_bytes()];
             words.extend(options.iter().map(Vec::as_slice));
@@ -60,18 +80,17 @@ impl Arguments {
                 }
             })?;
             let page = Page::from_frame(&reply).ok_or(DataError::Unexpected)?;
-            for event in &page.events {
-                match self.json {
-                    true => serde_json::to_writer(&mut *output, event).map_err(io::Error::from)?,
-                    false => write_text(output, event)?,
-                }
-                writeln!(output)?;
-            }
+            let first = (is_first && !cursor.eq_ignore_ascii_case(NOW)).then_some(cursor.as_str());
+            self.write(&page, first, output)?;
+            is_first &= page.events.is_empty();
             // Printing comes first, so that an interruption repeats events instead of losing them.
             output.flush()?;
             if let Some(path) = &self.cursor_file
                 && (page.cursor != cursor || !path.exists())
             {
+                if !page.events.is_empty() {
+                    await_delivery()?;
+                }
                 save(path, &page.cursor)
                     .map_err(|error| DataError::CursorFile(path.clone(), error))?;
             }
@@ -80,6 +99,25 @@ impl Arguments {
             }
             cursor = page.cursor;
         }
+    }
+
+    /// Prints a page. `first` is the cursor before it, if the reader has none yet.
+    fn write(
+        &self,
+        page: &Page,
+        mut first: Option<&str>,
+        output: &mut dyn Write,
+    ) -> io::Result<()> {
+        for (index, event) in page.events.iter().enumerate() {
+            let last = (index + 1 == page.events.len()).then_some(page.cursor.as_str());
+            let cursor = last.or(first.take());
+            match self.json {
+                true => serde_json::to_writer(&mut *output, &Line { event, cursor })?,
+                false => write_text(output, event)?,
+            }
+            writeln!(output)?;
+        }
+        Ok(())
     }
 
     fn options(&self) -> Result<Vec<Vec<u8>>, DataError> {
@@ -104,10 +142,38 @@ impl Arguments {
     }
 }
 
+/// Waits until what was printed can't be lost on its way: a file is synced, and the reader of a pipe has emptied it.
+fn await_delivery() -> io::Result<()> {
+    let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let kind = output.metadata()?.file_type();
+    if kind.is_file() {
+        return output.sync_data();
+    }
+    let (mut pause, mut is_closed) = (
+        Timespec {
+            tv_sec: 0,
+            tv_nsec: FIRST_PAUSE_NS,
+        },
+        false,
+    );
+    while kind.is_fifo() && rustix::io::ioctl_fionread(&output)? > 0 {
+        if is_closed {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        // Only the end of the reader ends this early.
+        is_closed = poll(
+            &mut [PollFd::new(&output, PollFlags::empty())],
+            Some(&pause),
+        )? > 0;
+        pause.tv_nsec = (2 * pause.tv_nsec).min(LONGEST_PAUSE_NS);
+    }
+    Ok(())
+}
+
 /// Replaces the file atomically.
 fn save(path: &Path, cursor: &str) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
-    let mut file = std::fs::File::create(&temporary)?;
+    let mut file = File::create(&temporary)?;
     writeln!(file, "{cursor}")?;
     file.sync_data()?;
     std::fs::rename(temporary, path)
