@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use coterie_harness::{Cluster, Connection, Link, Options, Server, Setup};
+use coterie_harness::{Cluster, Connection, Link, Options, Protocol, Server, Setup};
 use serde_json::{Value, json};
 
 use super::data::{LIBRARY, digest, run};
@@ -64,32 +64,40 @@ fn backup_with_users(backup: &Backup) -> Vec<String> {
 }
 
 #[test]
-fn protected_data_goes_into_an_open_target_only_on_request() {
-    let (backup, target) = (
-        Backup::new(),
-        Server::start(small().flag("protected-mode", "no")),
-    );
-    backup_with_users(&backup);
-    assert_fails(&ctl(&backup, "restore .", target.port()), "--users all");
-    assert_eq!(target.connect().run("DBSIZE").integer(), Some(0));
-    assert!(
-        ctl(&backup, "restore . --users missing", target.port())
-            .status
-            .success()
-    );
-    assert_eq!(target.connect().run("DBSIZE").integer(), Some(2));
+fn an_open_target_gets_the_default_user_of_the_backup() {
+    for (rules, refusal) in [(">secret", "NOAUTH"), ("-get", "NOPERM")] {
+        let (original, backup) = (Server::start(small()), Backup::new());
+        let change = format!("ACL SETUSER default {rules}");
+        run(
+            &mut original.connect(),
+            &["SET a 1", "ACL SETUSER ops on >old ~* +@all", &change],
+        );
+        backup.run("backup --user ops --password old", original.port());
+        let target = backup.restored("restore");
+        let mut client = Connection::open(target.port(), Protocol::Resp2).expect("a connection");
+        assert!(client.run("GET a").is_error(refusal));
+    }
 }
 
 #[test]
-fn an_export_fails_if_it_drops_the_expiry_of_fields_unasked() {
+fn an_export_for_an_older_server_tells_what_it_drops() {
     let (server, folder) = (Server::start(small()), Backup::new());
     run(
         &mut server.connect(),
-        &["HSET h a 1", "HEXPIRE h 9000 FIELDS 1 a"],
+        &["HSETEX h EX 9000 FIELDS 1 a 1", "XADD s IDMP p m * a b"],
     );
-    for (flags, code) in [("", 3), (" --for 7", 0), (" --for 8", 0)] {
+    for (flags, drops) in [
+        ("", [false, false]),
+        (" --for 7", [true, true]),
+        (" --for 8.4", [false, true]),
+        (" --for valkey9", [false, true]),
+        (" --for 8.6", [false, false]),
+    ] {
         let output = ctl(&folder, &format!("export e.rdb{flags}"), server.port());
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        let said = format!("{output:?}");
+        assert!(output.status.success(), "{said}");
+        let words = ["without their expiry", "lack their idempotency records"];
+        assert_eq!(words.map(|it| said.contains(it)), drops, "{said}");
     }
 }
 

@@ -119,7 +119,7 @@ fn led_and_merged_databases_are_copied_at_any_moment() {
     let output = backup.output("backup", port);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     let copy = server();
-    assert!(number(&backup.run("restore", copy.port()), "unheard") > 0);
+    backup.warns("restore", copy.port(), "was unreachable during the backup");
     assert_eq!(digest(&mut copy.connect()), latest);
 }
 

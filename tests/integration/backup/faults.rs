@@ -239,11 +239,16 @@ fn clients_are_refused_until_a_restore_is_finished_or_undone() {
 #[test]
 fn every_node_refuses_clients_until_a_flush_at_any_of_them() {
     let cluster = Cluster::start(crate::regions::setup(3));
+    let is_unready = |node| {
+        let info = cluster.client(node).run("CLUSTER INFO").text();
+        info.contains("A restore or import has not finished.")
+    };
     cluster.client(0).expect_ok("COTERIE.BACKUP LOADING ON");
     for node in 0..3 {
         for line in ["GET a", "SET a 1", "MGET a b c", "DBSIZE"] {
             assert!(cluster.client(node).run(line).is_error("LOADING"), "{line}");
         }
+        assert!(is_unready(node));
     }
     let port = cluster.address(0).port();
     Backup::new().refuses("backup", port, "a restore is not finished");
@@ -255,6 +260,7 @@ fn every_node_refuses_clients_until_a_flush_at_any_of_them() {
     );
     cluster.client(1).expect_ok("FLUSHALL");
     (0..3).for_each(|node| cluster.client(node).expect_ok("SET a 1"));
+    assert!(!(0..3).any(is_unready));
 }
 
 #[test]
@@ -315,14 +321,16 @@ fn a_time_is_taken_from_a_generation_that_has_heard_all_replicas() {
     rewrite(&backup, 2, &|_, part| part["unheard"] = true.into());
     let restore = || {
         let target = server();
-        let report = backup.run(&format!("restore --until {until_ms}"), target.port());
-        ["generation", "unheard"].map(|name| number(&report, name))
+        let output = backup.output(&format!("restore --json --until {until_ms}"), target.port());
+        let report = serde_json::from_slice(&output.stdout).expect("JSON");
+        let numbers = ["generation", "unheard"].map(|name| number(&report, name));
+        (numbers, output.status.code())
     };
-    assert_eq!(restore(), [1, 16]);
+    assert_eq!(restore(), ([1, 16], Some(3)));
     for _ in 0..2 {
         backup.run("backup", original.port());
     }
-    assert_eq!(restore(), [2, 0]);
+    assert_eq!(restore(), ([2, 0], Some(0)));
 }
 
 #[test]

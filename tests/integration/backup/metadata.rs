@@ -85,7 +85,7 @@ fn a_time_without_a_history_gets_the_earlier_metadata_and_a_warning() {
 }
 
 #[test]
-fn a_target_keeps_its_own_settings_and_gets_no_password() {
+fn a_target_keeps_its_own_settings_and_gets_no_password_as_one() {
     let (original, target, backup) = (small_server(), small_server(), Backup::new());
     run(
         &mut original.connect(),
@@ -93,9 +93,9 @@ fn a_target_keeps_its_own_settings_and_gets_no_password() {
     );
     run(&mut target.connect(), &["CONFIG SET maxmemory-samples 9"]);
     backup.run("backup --password hidden", original.port());
-    backup.run("restore --no-settings", target.port());
+    backup.run("restore --no-settings --users none", target.port());
     assert_eq!(
-        backup.run("restore", target.port())["settings"],
+        backup.run("restore --users none", target.port())["settings"],
         json!({"restored": ["lfu-decay-time"], "skipped": ["maxmemory-samples"], "refused": []})
     );
 }

@@ -24,6 +24,9 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if node.following.is_loading() {
         found.push("The full sync from the source has not finished.".to_owned());
     }
+    if node.is_restoring.load(Relaxed) {
+        found.push("A restore or import has not finished.".to_owned());
+    }
     if check_complete(node).is_err() {
         found.push("The copy from the primary region has not finished.".to_owned());
     }

@@ -42,11 +42,6 @@ pub enum BackupError {
     Overtaken(PathBuf),
     #[error("{} has no finished backup", .0.display())]
     Empty(PathBuf),
-    #[error(
-        "the backup's data needed a password, but the target has none, and protected-mode is off; nothing was restored. \
-         Give the target a password, restore the backup's with --users all, or accept this with --users missing"
-    )]
-    OpenTarget,
     #[error("the backup has no generation {0}")]
     NoGeneration(u32),
     #[error("the backup is damaged: {} {problem}", path.display())]

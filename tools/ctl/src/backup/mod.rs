@@ -91,7 +91,7 @@ pub struct Restore {
     /// Restore this generation instead of the last one
     #[arg(long, value_name = "NUMBER", conflicts_with = "until")]
     generation: Option<u32>,
-    /// Which users of the backup to restore; missing by default, but required if the target lets anyone in
+    /// Which users of the backup to restore; missing by default
     #[arg(long, value_name = "WHICH")]
     users: Option<users::Selection>,
     /// Don't restore the policies of databases
@@ -220,7 +220,7 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
         )?,
         false => write_restored(arguments, generation, &restored, output)?,
     }
-    Ok(exit_code(restored.is_complete()))
+    Ok(exit_code(restored.is_complete() && unheard == 0))
 }
 
 fn write_restored(

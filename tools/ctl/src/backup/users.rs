@@ -11,7 +11,6 @@ use super::error::BackupError;
 use super::nodes::call;
 use super::outcome::Outcome;
 use crate::client::{Client, ClientError};
-use crate::cluster::info::Info;
 use crate::cluster::topology::list;
 use crate::output::escaped;
 
@@ -28,7 +27,7 @@ const CLEAR: [&[u8]; 5] = [
 /// Which users of a backup are restored.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Selection {
-    /// Only users that the target does not have
+    /// Users that the target does not have, and the default user if the target's lets anyone in
     Missing,
     /// All users, replacing those with the same names, including the default user
     All,
@@ -66,19 +65,16 @@ fn is_open(rules: &[&[u8]]) -> bool {
     rules.contains(&&b"on"[..]) && rules.contains(&&b"nopass"[..])
 }
 
-fn lets_anyone_in(users: &Users<'_>) -> bool {
-    users.get(DEFAULT_USER).is_some_and(|it| is_open(it))
-}
-
-/// Returns whether the target accepts clients of other machines although it has no password.
-fn is_unprotected(destination: &mut Destination) -> Result<bool, BackupError> {
-    let settings = destination.attempt(|it| Info::ask_settings(it, &["protected-mode"]))?;
-    Ok(settings.is_ok_and(|it| it.get("protected-mode") == Some("no")))
+/// Whether the target's default user gives way to the backup's: it lets anyone in, and the other does not or allows no more.
+fn gives_way(own: &[&[u8]], saved: &[&[u8]]) -> bool {
+    let allows_all = own.ends_with(&[b"~*", b"&*", b"+@all"]);
+    is_open(own) && (allows_all || !is_open(saved))
 }
 
 /// Returns why a user is restored only on request.
 fn objection(name: &[u8], rules: &[&[u8]], present: &Users<'_>) -> Option<&'static str> {
     match present.get(name) {
+        Some(own) if name == DEFAULT_USER && gives_way(own, rules) => None,
         Some(own) if is_open(own) && !is_open(rules) => {
             Some("the target keeps its own, which needs NO PASSWORD, unlike the one in the backup")
         }
@@ -111,13 +107,6 @@ impl<'a> Plan<'a> {
         let listed = destination.attempt(ask)?;
         let present = listed.as_deref().map(parse);
         let saved = parse(saved);
-        if chosen.is_none()
-            && present.as_ref().is_ok_and(lets_anyone_in)
-            && !lets_anyone_in(&saved)
-            && is_unprotected(destination)?
-        {
-            return Err(BackupError::OpenTarget);
-        }
         let names = present.iter().flat_map(|it| it.keys());
         for name in names.filter(|it| !saved.contains_key(**it)) {
             plan.outcome
