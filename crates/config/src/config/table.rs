@@ -132,9 +132,9 @@ parameters! {
         api_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Origins of the web pages that may use the api-port, such as `https://app.example.com`. `*` allows all.
         api_allowed_origins: Vec<String> = "", Kind::List, Live;
-        /// Accept commands in the path of a request to the api-port, such as /get/key. Turn this off if programs build paths
+        /// Accept commands in the path of a request to the api-port, such as /get/key. Leave this off if programs build paths
         /// from keys that they don't trust: their HTTP library turns /items/../flushall into /flushall.
-        api_path_commands: bool = "yes", Kind::Bool, Live;
+        api_path_commands: bool = "no", Kind::Bool, Live;
         /// Largest body of a request to the api-port, in bytes, before and after decompression.
         api_max_body_size: u64 = "16mb", memory(1024, GIGABYTE), Live;
         /// Time in milliseconds for the head of a request to arrive at the api-port, and again for its body. A body gets
