@@ -149,7 +149,7 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
     assert_eq!(local.call("EXISTS k"), ":0\r\n", "it is in database 1");
     assert_eq!(local.processes.len(), 1);
     assert_eq!(local.call("SET k v"), "+OK\r\n");
-    assert_eq!(local.api.get("/get/k").ok()["result"], "v");
+    assert_eq!(local.api.get("/api/v1/kv/k").ok()["value"], "v");
 
     let status = ctl(port, &["cluster", "status"]);
     assert!(status.status.success(), "{}", text(&status));

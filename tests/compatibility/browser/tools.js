@@ -314,7 +314,7 @@ async function otherOrigin(browser) {
   assert.equal((await page.goto(`${address}api/session`)).status(), 200);
   const posts = {
     commands: { commands: [["SET", "foreign", "1"].map(btoa)] },
-    try: { method: "POST", target: "/set/foreign", body: "=" },
+    try: { method: "PUT", target: "/api/v1/kv/foreign", body: "=" },
   };
   for (const [route, content] of Object.entries(posts)) {
     await page.goto(`http://127.0.0.1:${site.address().port}/`);

@@ -25,7 +25,7 @@ fn use_every_node(layout: &str) {
         .expect_ok("ACL SETUSER app on >secret ~* &* +@all");
     wait_until("all nodes know the user", || {
         apis.iter()
-            .all(|api| api.as_user("app", "secret").get("/ping").status == 200)
+            .all(|api| api.as_user("app", "secret").post("/", r#"["PING"]"#).status == 200)
     });
     for mut script in [node_script("upstash.mjs"), python_script("upstash.py")] {
         script

@@ -8,11 +8,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use crate::{Cluster, DEADLINE, Options, Program, Server, Setup, free_port};
 
-/// Starts a server with an API port and these flags.
+/// Starts a server with these flags, and an API port that accepts commands in paths.
 pub fn server(flags: &[(&str, &str)]) -> (Server, Api) {
     let api = Api::at(free_port());
     let mut options = Options::new(Program::Subject).flag("api-port", &api.port.to_string());
-    for (name, value) in flags {
+    for (name, value) in [("api-path-commands", "yes")].iter().chain(flags) {
         options = options.flag(name, value);
     }
     (Server::start(options), api)

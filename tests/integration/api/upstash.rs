@@ -1,6 +1,6 @@
 //! Upstash's REST protocol.
 
-use coterie_harness::{Link, Setup, api, wait_until};
+use coterie_harness::{Link, Options, Program, Server, Setup, api, free_port, wait_until};
 use serde_json::json;
 
 #[test]
@@ -161,19 +161,26 @@ fn a_bad_argument_fails_only_its_own_command() {
 }
 
 #[test]
-fn commands_in_the_path_can_be_turned_off() {
-    let (_server, api) = api::server(&[("api-path-commands", "no"), ("requirepass", "secret")]);
+fn by_default_no_path_that_keys_can_lead_to_runs_a_command() {
+    let api = api::Api::at(free_port());
+    let options = Options::new(Program::Subject).flag("api-port", &api.port.to_string());
+    let _server = Server::start(options.flag("requirepass", "secret"));
     let api = api.with("Authorization", "Bearer secret");
     api.post("/", r#"["SET","a","1"]"#).ok();
     for method in ["GET", "PUT", "POST"] {
-        api.request(method, "/flushall", b"")
-            .expect_error(403, "api-path-commands");
+        for path in ["/flushall", "/get/a", "/psubscribe/*"] {
+            api.request(method, path, b"")
+                .expect_error(403, "api-path-commands");
+        }
     }
     for (path, value) in [("/", r#"["FLUSHALL"]"#), ("/pipeline", r#"[["FLUSHALL"]]"#)] {
         api.request("PUT", path, value.as_bytes())
             .expect_error(403, "api-path-commands");
     }
     assert_eq!(api.post("/", r#"["DBSIZE"]"#).ok()["result"], 1);
+    let mut events = api.connect();
+    events.post(&api.with("Accept", "text/event-stream"), "/subscribe/a", "");
+    assert_eq!(events.read_chunk(), "data: subscribe,a,1\n\n");
 }
 
 #[test]

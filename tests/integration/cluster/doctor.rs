@@ -106,11 +106,11 @@ fn a_move_that_waits_for_a_dead_node_is_stuck() {
 fn commands_in_paths_are_noted() {
     let api = free_port().to_string();
     let server = Server::start(Options::new(Program::Subject).flag("api-port", &api));
-    wait_for_words(&server, 0, "Set api-path-commands no");
+    assert!(!examine(&server).1.contains("api-path-commands"));
     server
         .connect()
-        .expect_ok("CONFIG SET api-path-commands no");
-    assert!(!examine(&server).1.contains("api-path-commands"));
+        .expect_ok("CONFIG SET api-path-commands yes");
+    wait_for_words(&server, 0, "Set api-path-commands no");
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn requests_that_reach_a_frozen_node_see_the_changes_that_it_has_missed() {
         connection.send(
             &apis[2]
                 .as_user(user, "word")
-                .encode("GET", "/echo/hello", b""),
+                .encode("POST", "/", br#"["ECHO","hello"]"#),
         );
         (connection, status)
     });

@@ -74,7 +74,7 @@ fn check_refusals(cluster: &Cluster, node: usize, api: &Api) {
         );
         assert_contained(cluster, template);
     }
-    api.get("/srandmember/s/-300")
+    api.post("/", r#"["SRANDMEMBER","s",-300]"#)
         .expect_error(507, "OOM This command needs");
     assert_eq!(client.run("DBSIZE"), keys);
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::regions::{follow, setup};
 
 const WRITES: (&str, &str) = ("console-writes", "yes");
+const PATHS: (&str, &str) = ("api-path-commands", "yes");
 
 fn commands(lines: &[&str]) -> Value {
     let encode =
@@ -42,7 +43,7 @@ fn tried(site: &Site, method: &str, target: &str) -> String {
 
 #[test]
 fn it_only_reads_until_writes_are_turned_on() {
-    let (server, site) = server(&[]);
+    let (server, site) = server(&[PATHS]);
     let mut client = server.connect();
     client.expect_ok("SET key 1");
     assert_eq!(
@@ -70,7 +71,7 @@ fn it_only_reads_until_writes_are_turned_on() {
 
 #[test]
 fn it_stays_the_user_who_logged_in() {
-    let (server, site) = server(&[WRITES]);
+    let (server, site) = server(&[WRITES, PATHS]);
     let mut client = server.connect();
     client.expect_ok("ACL SETUSER app on >word ~own +@read +@write +auth +reset +hello");
     let app = site.as_user("app", "word");

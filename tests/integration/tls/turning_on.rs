@@ -108,8 +108,11 @@ fn clients_without_tls_are_counted_and_still_need_the_password() {
     let server = without_plain_port(&identity, &flags);
     let mut plain = Connection::open(server.port, Protocol::Resp2).unwrap();
     assert!(plain.run("GET key").is_error("NOAUTH"));
-    assert_eq!(api.get("/get/key").status, 401);
-    assert_eq!(api.as_user("default", "secret").get("/get/key").status, 200);
+    assert_eq!(api.get("/api/v1/keys").status, 401);
+    assert_eq!(
+        api.as_user("default", "secret").get("/api/v1/keys").status,
+        200
+    );
     let mut client = Client::new(server.port, &identity);
     assert!(client.run("AUTH secret").is_ok());
     let mut counts = |count| {

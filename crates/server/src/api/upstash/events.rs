@@ -7,6 +7,8 @@ use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_protocol::internal::delivery::Fence;
+use hyper::HeaderMap;
+use hyper::header::ACCEPT;
 
 use crate::api::json::CHUNK_BYTES;
 use crate::api::streams::{Listener, Outlet};
@@ -22,6 +24,14 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 pub fn serves(path: &str) -> bool {
     let route = path.split('/').nth(1).unwrap_or_default();
     route.eq_ignore_ascii_case("subscribe") || route.eq_ignore_ascii_case("psubscribe")
+}
+
+/// Returns whether a request names the type of event streams, as Upstash's clients and `EventSource` do.
+pub fn are_asked_for(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT).into_iter();
+    (values.filter_map(|it| it.to_str().ok()))
+        .flat_map(|it| it.split([',', ';']))
+        .any(|it| it.trim().eq_ignore_ascii_case("text/event-stream"))
 }
 
 /// Subscribes for as long as the client reads the response.

@@ -68,7 +68,8 @@ pub async fn answer(
 
 fn check_path_commands(caller: &Caller) -> Result<(), ApiError> {
     if !caller.node().config.load().api_path_commands {
-        let message = "Commands in the path are turned off by 'api-path-commands'. Post the command to / as a JSON array.";
+        let message = "Commands in the path need 'api-path-commands yes'. Post the command to / as a JSON array, or \
+                       subscribe with the header 'Accept: text/event-stream'.";
         return Err(ApiError::new(ErrorKind::Forbidden, message));
     }
     Ok(())
@@ -114,6 +115,10 @@ async fn answer_path(
         ));
     }
     if events::serves(head.uri.path()) {
+        // A request for a key or an item never asks for events, whatever has become of its path.
+        if !events::are_asked_for(&head.headers) {
+            check_path_commands(&caller)?;
+        }
         return Box::pin(events::subscribe(caller, &request)).await;
     }
     check_path_commands(&caller)?;
