@@ -43,12 +43,10 @@ pub fn load_at_start(node: &Node) -> Result<(), String> {
 /// # Errors
 /// The users can't be loaded. The text contains all errors.
 pub fn configured_users(config: &Config) -> Result<Users, String> {
-    let mut default = User::everyone(known_commands());
     let mut users = match &config.aclfile {
         Some(_) if !config.user.is_empty() => return Err(BOTH.to_owned()),
         Some(path) => read(config, path)?,
         None => {
-            default.set_password(config.requirepass.expose().as_bytes());
             let lines = config.user.iter().map(|line| format!("user {line}\n"));
             let text: String = lines.collect();
             parse(
@@ -59,16 +57,27 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
             )?
         }
     };
-    users.entry(DEFAULT_USER.to_vec()).or_insert(default);
+    let default = users.entry(DEFAULT_USER.to_vec());
+    default.or_insert_with(|| User::everyone(known_commands()));
     set_passwords(config, &mut users)?;
     Ok(users)
 }
 
+/// Returns the users that `ACL LOAD` puts in force. The default user is among them only if the file names it, and otherwise
+/// stays as it is. Blocks on the disk.
+fn users_to_load(node: &Node, path: &Path) -> Result<Users, String> {
+    let config = node.config.load_full();
+    let mut users = read(&config, path)?;
+    set_passwords(&config, &mut users).map(|()| users)
+}
+
 /// Replaces all users by those of the file, or changes nothing if it has errors. Blocks on the disk.
-fn load(node: &Node, _: &Path) -> Result<(), String> {
+fn load(node: &Node, path: &Path) -> Result<(), String> {
     let _alone = (node.agreed.lone_change())
         .ok_or("Another node has just joined. Nothing was done, so repeat the command")?;
-    let users = configured_users(&node.config.load())?;
+    let mut users = users_to_load(node, path)?;
+    let default = users.entry(DEFAULT_USER.to_vec());
+    default.or_insert_with(|| User::clone(&node.acl.default_account().user()));
     super::check_database_rules(node, users.values())?;
     replace_users(node, users, dialect(node));
     note_aclfile(node);
@@ -105,15 +114,10 @@ pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
     accounts.iter().for_each(|it| end_listeners(node, it));
 }
 
-/// Replaces the users of the whole cluster by those of this node's file. The default user stays as it is on each node
-/// unless the file names it.
+/// Replaces the users of the whole cluster by those of this node's file.
 async fn load_everywhere(proposer: Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
-    let users = try_aside(move || {
-        let mut users = read(&node.config.load(), &path)?;
-        set_passwords(&node.config.load(), &mut users).map(|()| users)
-    })
-    .await;
+    let users = try_aside(move || users_to_load(&node, &path)).await;
     let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;

@@ -21,12 +21,19 @@ use crate::commands::config::edits;
 /// Interval at which the files are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
 
-/// Gives the default user, if it is among these, the passwords of the password files. Blocks on the disk.
+/// Gives the default user, if it is among these, the passwords of the password files, or else `requirepass` in place of
+/// `nopass`. Blocks on the disk.
 pub(super) fn set_passwords(config: &Config, users: &mut Users) -> Result<(), String> {
     if config.requirepass_file.is_none() && config.requirepass_second_file.is_some() {
         return Err("'requirepass-second-file' needs 'requirepass-file'".to_owned());
     }
-    let (Some(path), Some(user)) = (&config.requirepass_file, users.get_mut(DEFAULT_USER)) else {
+    let Some(user) = users.get_mut(DEFAULT_USER) else {
+        return Ok(());
+    };
+    let Some(path) = &config.requirepass_file else {
+        if user.no_password {
+            user.set_password(config.requirepass.expose().as_bytes());
+        }
         return Ok(());
     };
     let first =
@@ -107,7 +114,7 @@ fn reload(node: &Node) -> Result<(), String> {
     };
     if is_open(&next.users) && !is_open(&base.users) {
         return Err(
-            "the default user would need no password. If that is intended, run ACL LOAD".to_owned(),
+            "the default user would need no password. If that is intended, give it 'nopass' and run ACL LOAD".to_owned(),
         );
     }
     if next.users != base.users {

@@ -141,7 +141,13 @@ fn source_in_files(item: &Item, files: &Configured) -> Source {
         .filter_map(|line| line.split_whitespace().next());
     if name == DEFAULT_USER && item.stated(files).is_none() {
         Source::Default
-    } else if config.aclfile.is_some() || is_requirepass && config.requirepass_file.is_some() {
+    } else if is_requirepass && config.requirepass_file.is_some() {
+        Source::File
+    } else if is_requirepass
+        && (files.users.get(name)).is_some_and(|it| has_password(it, &config.requirepass))
+    {
+        config.source(PASSWORD)
+    } else if config.aclfile.is_some() {
         Source::File
     } else if lines.any(|it| it.as_bytes() == name) {
         config.source("user")
