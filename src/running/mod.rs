@@ -487,16 +487,12 @@ fn warnings(Configured { config, users }: &Configured) -> Vec<String> {
     }
     if config.requirepass_file.is_some() && !config.requirepass.is_empty() {
         found.push("requirepass is ignored because requirepass-file is set".to_owned());
-    } else if config.aclfile.is_some() && !config.requirepass.is_empty() {
-        found.push(
-            "requirepass is ignored because aclfile is set, unless it is changed later".to_owned(),
-        );
     } else if let Some(user) = users.get(DEFAULT_USER)
         && !config.requirepass.is_empty()
         && !commands::config::sources::has_password(user, &config.requirepass)
     {
         found.push(
-            "requirepass is ignored because the setting 'user' defines the default user".to_owned(),
+            "requirepass is ignored because aclfile or the setting 'user' gives the default user other passwords".to_owned(),
         );
     }
     found.extend(config.substitutes());

@@ -155,7 +155,7 @@ parameters! {
         /// Whether new users may use all pub/sub channels (allchannels) or none (resetchannels).
         acl_pubsub_default: ChannelDefault = "resetchannels", Kind::Keyword(ChannelDefault::WORDS), ClusterWide;
         /// ACL file with one user per line; empty for none. It is read at startup and by ACL LOAD, and written by ACL
-        /// SAVE. Its users replace the default user and its password.
+        /// SAVE. The default user keeps requirepass, unless the file gives it other passwords.
         aclfile: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Apply edits of the aclfile while the server runs. Unlike ACL LOAD, this changes only what was edited.
         reload_aclfile: bool = "no", Kind::Bool, AtStart;

@@ -12,6 +12,7 @@ pub mod unsaved;
 use super::acl::configured_users;
 use super::help;
 use super::report::totals::Totals;
+use crate::acl::DEFAULT_USER;
 use crate::aside::try_aside;
 use crate::config::{Config, RewriteError, descriptors};
 use crate::engine::tiering::{TierRefusal, TierSettings};
@@ -236,6 +237,12 @@ fn write_file(node: &Node) -> Result<(), RewriteError> {
     if saved.config.aclfile.is_none() {
         note_configured(node);
         files.users = configured_users(&files.config).unwrap_or(files.users);
+    } else if let Ok(next) = configured_users(&files.config)
+        && let Some((user, next)) = (files.users.get_mut(DEFAULT_USER)).zip(next.get(DEFAULT_USER))
+        && sources::has_password(next, &files.config.requirepass)
+    {
+        // The rest of the `aclfile` may have edits that wait for `ACL LOAD`.
+        user.copy_passwords(next);
     }
     edits::note_files(node, files, Some(saved));
     Ok(())
