@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Time after which a node that can't report its edits becomes ready all the same: it may have no majority.
 const READY_WITHIN: Duration = Duration::from_secs(10);
 
-/// Reports at the start, and whenever the files, the members or the metadata have changed.
+/// Reports at the start, and whenever the files, the members, their states or the metadata have changed.
 pub(super) async fn keep_reported(upkeep: Upkeep) {
     let (node, mut topologies) = (upkeep.cluster.node(), upkeep.topology.watch());
     // An operator who waits for readiness must find the edits in force, and its next command must be the later change.
@@ -25,6 +25,7 @@ pub(super) async fn keep_reported(upkeep: Upkeep) {
         .delays_readiness
         .store(is_awaited, Relaxed);
     node.agreed.reached(1).await;
+    let mut states = upkeep.membership.watch();
     loop {
         let (known, revision) = (upkeep.topology.current(), node.agreed.in_force().revision);
         report(&node).await;
@@ -33,6 +34,7 @@ pub(super) async fn keep_reported(upkeep: Upkeep) {
         tokio::select! {
             () = node.file_reports().due.notified() => {}
             () = node.agreed.reached(revision + 1) => {}
+            Ok(()) = states.changed() => {}
             changed = members => if changed.is_err() {
                 return;
             },

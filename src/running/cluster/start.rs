@@ -388,6 +388,8 @@ impl Begin {
             life,
             first_topology: members,
         };
+        let own = node.clone();
+        aside(move || commands::config::edits::anticipate(&own)).await;
         upkeep.start();
         Ok(cluster)
     }

@@ -12,17 +12,18 @@ use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::executor::{CommandError, CommandResult};
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::{AgreedValue, Importance};
-use coterie_executor::node::cluster_view::own_id;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness, own_id};
 use coterie_executor::node::configured::Configured;
 use coterie_feeds::regions::control;
+use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use xxhash_rust::xxh3::xxh3_64;
 
 use coterie_base::audit::{Event, Kind, printable};
 
 use super::agreed::entry_name;
-use super::history::{Digest, History};
-use super::item::{Item, Part, all_items, all_stated, by_user, merged};
+use super::history::{Digest, Edit, History};
+use super::item::{Item, Part, all_items, all_stated, by_user, merged, revokes};
 use crate::commands::acl;
 
 /// The cluster's history of its members' files. A node that has always been alone stores no commands, and so needs one only
@@ -86,8 +87,23 @@ pub(crate) fn note_files(node: &Node, next: Configured, saved: Option<Configured
     all_saved.extend(saved);
     drop(all_saved);
     *node.configured.lock() = Some(next);
+    anticipate(node);
     node.file_reports().due.notify_one();
     report_alone(node);
+}
+
+/// Puts the edits of users that the next report will make in force on this node, which may have no majority to report to.
+/// Blocks on the disk.
+pub fn anticipate(node: &Node) {
+    if !node.agreed.is_begun() || node.region.is_read_only() {
+        return;
+    }
+    let (files, (_, items)) = (files(node), draft_with(node, |_| false));
+    for (name, parts) in by_user(&items) {
+        let Ok(()) = acl::change_user::<Infallible>(node, name, |user| {
+            Ok(merged(user, files.users.get(name), &parts))
+        });
+    }
 }
 
 /// Compares a starting member's files with the entries that it had when it stopped. It may have saved them while it had no
@@ -202,6 +218,7 @@ pub fn report_alone(node: &Node) {
         &all_stated(&files),
         &[own].into(),
         |_| false,
+        |_| Edit::Other,
         |_| false,
     );
     if !node.region.is_read_only() {
@@ -216,6 +233,11 @@ pub fn report_alone(node: &Node) {
 
 /// Drafts a report. Returns the items that it changes, too.
 fn draft(node: &Node) -> (Entries, Vec<Item>) {
+    let view = ClusterView::of(node);
+    draft_with(node, |id| view.peer(id).liveness == Liveness::Down)
+}
+
+fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries, Vec<Item>) {
     let own = own_id(node.engine.log().id());
     let topology = node.cluster().map(|it| it.agreed_topology());
     let Some(topology) = topology.filter(|it| it.members.contains_key(&own)) else {
@@ -227,9 +249,19 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
         all_stated(&files),
         topology.members.keys().copied().collect(),
     );
-    let is_saved = |item: &Item| saved.contains(item);
+    let kind = |item: &Item| match item {
+        _ if saved.contains(item) => Edit::Saved,
+        Item::User(name, part) => {
+            let user = node.acl.get(name).map(|it| it.user());
+            match revokes(user.as_deref(), files.users.get(name), *part) {
+                true => Edit::Revocation,
+                false => Edit::Other,
+            }
+        }
+        Item::Setting(_) => Edit::Other,
+    };
     let mut unhindered = history.clone();
-    unhindered.report(own, &stated, &members, is_saved, |_| false);
+    unhindered.report(own, &stated, &members, is_down, kind, |_| false);
     let must_wait = |item: &Item| match item {
         _ if !may_store(node, item) => true,
         Item::Setting(_) => false,
@@ -248,7 +280,7 @@ fn draft(node: &Node) -> (Entries, Vec<Item>) {
                     .is_some_and(|it| acl::check_rollback(node, it).is_err())
         }
     };
-    let mut items = history.report(own, &stated, &members, is_saved, must_wait);
+    let mut items = history.report(own, &stated, &members, is_down, kind, must_wait);
     // A standby has the users of its primary.
     items.retain(|it| matches!(it, Item::Setting(_)) || !node.region.is_read_only());
     let mut entries = entries(node, &files, &items);

@@ -1,7 +1,8 @@
 //! The rule that orders edits of the members' files and commands, without I/O or clocks.
 //!
 //! Each member reports what its files say. An edit counts once, when the first member reports it. A value that the files
-//! have had before, or a removal, can't be told from an old or missing file, so it waits until all members report it.
+//! have had before can't be told from an old file, so it waits until all running members report it. A removal can't be told
+//! from a missing file, and waits for all members. A revocation never waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,6 +43,16 @@ enum Pending {
     Superseded,
 }
 
+/// What a member's value of an item means, if it differs from its last report.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Edit {
+    /// The server has written it itself, so it stands for a command that has had its effect.
+    Saved,
+    /// It only shuts somebody out, which is the safe mistake if the file is an old one.
+    Revocation,
+    Other,
+}
+
 impl<Item: Ord> Default for History<Item> {
     fn default() -> Self {
         History {
@@ -54,14 +65,14 @@ impl<Item: Ord> Default for History<Item> {
 
 impl<Item: Ord + Clone> History<Item> {
     /// Notes the files of `node`, which is one of `members`. Returns the items whose value in these files takes effect now.
-    /// `is_saved` tells the values that the server has written itself, which stand for commands that have had their effect.
     /// An edit for which `must_wait` holds is not used up, and takes effect with a later report.
     pub fn report(
         &mut self,
         node: NodeId,
         files: &BTreeMap<Item, Digest>,
         members: &BTreeSet<NodeId>,
-        is_saved: impl Fn(&Item) -> bool,
+        is_down: impl Fn(NodeId) -> bool,
+        kind: impl Fn(&Item) -> Edit,
         must_wait: impl Fn(&Item) -> bool,
     ) -> Vec<Item> {
         let is_first = self.members.is_empty();
@@ -82,15 +93,20 @@ impl<Item: Ord + Clone> History<Item> {
             record.earlier.extend(before.filter(|_| is_edit));
             record.differing.insert(node, value);
             // The files of a new member may be of any age, so they never take effect by themselves.
-            if is_edit && is_saved(item) {
+            let edit = is_edit.then(|| kind(item));
+            if edit == Some(Edit::Saved) {
                 record.pending.insert(value, Pending::Superseded);
+            } else if edit == Some(Edit::Revocation) {
+                record.pending.insert(value, Pending::Current);
             } else if is_edit || !is_known && is_new {
                 record.pending.entry(value).or_insert(Pending::Current);
             }
             record.prune(members);
-            let is_everywhere =
-                self.members == *members && members.iter().all(|id| record.of(*id) == value);
-            if (is_edit && is_new || is_everywhere)
+            let is_return = value.is_some() && !is_new;
+            let is_confirmed = members.iter().all(|id| {
+                self.members.contains(id) && record.of(*id) == value || is_return && is_down(*id)
+            });
+            if (is_edit && is_new || edit == Some(Edit::Revocation) || is_confirmed)
                 && let Some(&pending) = record.pending.get(&value)
                 && (pending == Pending::Superseded || !must_wait(item))
             {
@@ -176,19 +192,28 @@ mod tests {
     use super::*;
 
     /// Runs steps on the members 1 to 3. `1a` is a report of the value `a`, `1-` of none, and `1as` of a saved one. It ends in
-    /// `!` if it must take effect, and in `w` if it has to wait. `c` is a command, `+4` adds a member and `-4` removes it.
+    /// `!` if it must take effect, and in `w` if it has to wait. `1ar` is a revocation. `c` is a command, `+4` adds a member, `-4`
+    /// removes it and `~3` takes one down.
     fn run(steps: &str) {
         let id = |digit: u8| NodeId([digit; 20]);
         let (mut history, mut members) = (History::default(), BTreeSet::from(b"123".map(id)));
+        let mut down = BTreeSet::new();
         for (index, step) in steps.split(' ').enumerate() {
             match *step.as_bytes() {
                 [b'+', node] => assert!(members.insert(id(node))),
                 [b'-', node] => assert!(members.remove(&id(node))),
+                [b'~', node] => assert!(down.insert(id(node))),
                 [node, value, ..] => {
                     let files = BTreeMap::from_iter((value != b'-').then_some(('x', [value; 8])));
                     let waits = |_: &char| step.ends_with('w');
+                    let is_down = |it| down.contains(&it);
+                    let kind = |_: &char| match step.as_bytes().get(2) {
+                        Some(b's') => Edit::Saved,
+                        Some(b'r') => Edit::Revocation,
+                        _ => Edit::Other,
+                    };
                     let effective =
-                        history.report(id(node), &files, &members, |_| step.ends_with('s'), waits);
+                        history.report(id(node), &files, &members, is_down, kind, waits);
                     assert_eq!(
                         effective == ['x'],
                         step.ends_with('!'),
@@ -197,7 +222,7 @@ mod tests {
                     let once = history.clone();
                     assert!(
                         history
-                            .report(id(node), &files, &members, |_| false, waits)
+                            .report(id(node), &files, &members, is_down, kind, waits)
                             .is_empty()
                     );
                     assert!(history == once && !history.is_edited(id(node), &files));
@@ -234,6 +259,21 @@ mod tests {
         run("1a 2a 3a 1- 2- -3 1-!");
         run("1a 2a 1- 2- 3-!");
         run("-2 -3 1a 1b! 1a! 1-!");
+    }
+
+    #[test]
+    fn a_member_that_is_down_delays_a_removal_but_no_rollback() {
+        run("1a 2a 3a 1b! 2b 3b ~3 1a 2a! 3b");
+        run("1a 2a 3a ~3 1- 2-");
+    }
+
+    #[test]
+    fn a_revocation_counts_at_once_and_only_once() {
+        run("1a 2a 3a 1-r! c 2-r 3a 3-r");
+        run("1a 2a 3a 1b! 2b 3b 1ar! 2b");
+        run("1- 2- 3- c 1bs 1-r!");
+        run("1a 2a 3a 1-r! 1a!");
+        run("1a 2a 3a +4 4-r");
     }
 
     #[test]

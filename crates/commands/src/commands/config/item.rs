@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use coterie_config::acl::{DEFAULT_USER, User};
+use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
 use coterie_config::config::Config;
 use coterie_executor::node::configured::Configured;
 use serde::{Deserialize, Serialize};
@@ -92,6 +92,24 @@ impl Item {
             }
         };
         Some(xxh3_64(&text).to_le_bytes())
+    }
+}
+
+/// Returns whether taking a part of a user from the files can only shut clients out.
+pub fn revokes(user: Option<&User>, in_files: Option<&User>, part: Part) -> bool {
+    let Some(in_files) = in_files else {
+        return true;
+    };
+    let has = |user: &User, hash: &PasswordHash| {
+        user.no_password || user.passwords().any(|it| it.matches(hash))
+    };
+    match part {
+        Part::State => !in_files.is_on,
+        Part::Passwords => {
+            !in_files.no_password
+                && user.is_some_and(|user| in_files.passwords().all(|it| has(user, it)))
+        }
+        Part::Permissions => false,
     }
 }
 
