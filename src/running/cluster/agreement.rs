@@ -62,7 +62,9 @@ pub(super) async fn follow(upkeep: Upkeep) {
 /// Begins the agreement once all members understand it, and adds what commands had changed on this node alone.
 pub(super) async fn begin(upkeep: Upkeep) {
     let cluster = upkeep.cluster;
-    upkeep.replication.joined().await;
+    if !cluster.is_cluster_of_one() {
+        upkeep.replication.joined().await;
+    }
     loop {
         sleep(PAUSE).await;
         let was_begun = cluster.node().agreed.is_begun();
@@ -81,6 +83,11 @@ pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
 }
 
 impl ClusterNode {
+    /// Returns whether this node was told to be a cluster by itself, and so stores its users and settings like any member.
+    pub(super) fn is_cluster_of_one(&self) -> bool {
+        self.node().config.load().cluster_size == 1
+    }
+
     /// Proposes what commands have changed on this node alone, if all members understand amendments. The first
     /// amendment is made even if it is empty: it records that they do. Returns whether nothing is left to propose.
     pub(super) async fn share(&self) -> bool {

@@ -391,6 +391,10 @@ impl Begin {
         let own = node.clone();
         aside(move || commands::config::edits::anticipate(&own)).await;
         upkeep.start();
+        if cluster.is_cluster_of_one() && !node.agreed.is_begun() {
+            // Before any client can change a user in memory only. After a failure, a task repeats it.
+            cluster.share().await;
+        }
         Ok(cluster)
     }
 

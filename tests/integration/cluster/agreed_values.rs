@@ -84,7 +84,7 @@ impl Trial {
         let setup = (0..2).fold(setup(1), |setup, node| {
             setup.node_flag(node, "http-port", &free_port().to_string())
         });
-        let cluster = Cluster::start(setup.node_flag(0, "cluster-size", "1"));
+        let cluster = Cluster::start(setup);
         let peer = side(1);
         let trial = Trial {
             value,
@@ -143,8 +143,14 @@ fn passes_through_all_shapes(value: Value) {
     let file = trial.cluster.dir(0).join(trial.value.file);
     trial.check_shape();
 
-    // The founder of a cluster that is about to grow gets the flags of the new nodes.
+    assert!(file.exists());
     let alone = trial.cluster.setup_mut().clone();
+    *trial.cluster.setup_mut() = alone.clone().node_flag(0, "cluster-size", "1");
+    trial.crash();
+    assert!(!file.exists(), "a cluster of one has taken the value over");
+    trial.check_shape();
+
+    // The founder of a cluster that is about to grow gets the flags of the new nodes.
     let nobody = format!("127.0.0.1:{}", free_port());
     let growing = alone.clone().node_flag(0, "cluster-size", "3");
     *trial.cluster.setup_mut() = growing.node_flag(0, "join", &nobody);
@@ -152,10 +158,8 @@ fn passes_through_all_shapes(value: Value) {
     trial.expect(true);
     *trial.cluster.setup_mut() = alone;
 
-    assert!(file.exists());
     trial.cluster.add();
     trial.cluster.wait_until_settled(2);
-    assert!(!file.exists(), "the cluster has taken the value over");
     trial.check_shape();
 
     remove_second(&mut trial.cluster);
