@@ -132,6 +132,12 @@ impl MetadataLease {
             _ if now < renewal.running_since_ns + patience => MetadataState::CatchingUp,
             Some(since) if now < since + CAUGHT_UP_WITHIN_NS => MetadataState::CatchingUp,
             Some(_) => MetadataState::Stale,
+            // Requests wait for connected voters, but not for ever.
+            None if renewal.contact == Contact::Majority
+                && now >= self.until_ns.load(Acquire) + CAUGHT_UP_WITHIN_NS =>
+            {
+                MetadataState::Unconfirmed(Contact::Minority)
+            }
             None => MetadataState::Unconfirmed(renewal.contact),
         }
     }
@@ -189,5 +195,19 @@ mod tests {
         assert_eq!(states(40..60, true), [CatchingUp, Stale]);
         lease.renew(at(60));
         assert_eq!(states(60..70, true), [Current, CatchingUp]);
+    }
+
+    #[test]
+    fn voters_that_are_connected_but_grant_no_lease_count_as_lost() {
+        let (lease, at) = (MetadataLease::default(), |tick| tick * RENEW_EVERY_NS);
+        lease.expire();
+        lease.renew(at(20));
+        let mut states = Vec::from_iter((0..40).map(|tick| {
+            lease.report(at(tick), Contact::Majority, false);
+            lease.state(at(tick))
+        }));
+        states.dedup();
+        let [waiting, refused] = [Contact::Majority, Contact::Minority].map(Unconfirmed);
+        assert_eq!(states, [Current, waiting, refused]);
     }
 }

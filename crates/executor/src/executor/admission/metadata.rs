@@ -1,19 +1,22 @@
 //! Decides what a node serves while it may have missed a change of users, functions or indexes.
 
+use coterie_protocol::DatabaseId;
+
+use super::Source;
+use super::permissions::database_of;
 use crate::executor::CommandError;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
-use crate::executor::session::{Origin, Session, multi};
+use crate::executor::session::{Session, multi};
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::node::Node;
 use crate::node::metadata_lease::{Contact, MetadataState};
-use crate::topology::Quorum;
 
 const STALE: CommandError = CommandError::line(
     "TRYAGAIN This node has not applied the latest users, functions and indexes yet",
 );
 const UNCONFIRMED: CommandError = CommandError::line(
-    "CLUSTERDOWN No majority of the voting nodes confirms this node's functions and indexes",
+    "CLUSTERDOWN No majority of the voting nodes confirms this node's users, functions and indexes",
 );
 
 /// Returns what a request must wait for on a node without a metadata lease.
@@ -23,6 +26,7 @@ pub(super) fn check(
     session: &Session,
     spec: &CommandSpec,
     batch: &Batch,
+    source: Source,
 ) -> Result<Option<Delay>, CommandError> {
     let (origin, flags) = (&session.origin, multi::flags(session, spec));
     let runs_commands = flags.contains(Flags::CALLS_FUNCTION)
@@ -32,20 +36,16 @@ pub(super) fn check(
     if origin.internal && !looks_up || origin.is_link || node.is_removed() {
         return Ok(None);
     }
-    let uses_data = runs_commands || flags.may_write() || flags.contains(Flags::READONLY);
-    let uses_definitions = flags.contains(Flags::CALLS_FUNCTION)
-        || spec.uses_search_metadata() && flags.contains(Flags::READONLY);
+    let copies_all = copies_all_data(spec);
+    let uses_data = runs_commands || copies_all || flags.intersects(Flags::WRITE | Flags::READONLY);
     let waits = match batch.metadata {
         MetadataState::Current => false,
         MetadataState::CatchingUp => true,
         MetadataState::Stale if !is_served_when_stale(spec.name) => return Err(STALE),
         MetadataState::Stale => false,
         _ if !uses_data => false,
-        _ if accepts_stale_data(origin, flags, batch) => false,
-        MetadataState::Unconfirmed(Contact::Reconnecting) => true,
-        // These have a quorum of their own, which may outlast that of the voters.
-        _ if !uses_definitions => false,
-        MetadataState::Unconfirmed(Contact::Majority) => true,
+        _ if stays_available(node, (!copies_all).then(|| database_of(session, source))) => false,
+        MetadataState::Unconfirmed(Contact::Majority | Contact::Reconnecting) => true,
         MetadataState::Unconfirmed(Contact::Minority) => return Err(UNCONFIRMED),
     };
     Ok(waits.then_some(Delay::Append))
@@ -102,16 +102,38 @@ impl Node {
             _ => Ok(()),
         }
     }
+
+    /// The same for a request for data, which also needs a lease unless its database is eventually consistent.
+    #[doc(hidden)]
+    pub fn check_users_of(&self, database: DatabaseId) -> Result<(), CommandError> {
+        match self.metadata_state() {
+            MetadataState::Unconfirmed(_) if !stays_available(self, Some(database)) => {
+                Err(UNCONFIRMED)
+            }
+            _ => self.check_users(),
+        }
+    }
 }
 
-/// Returns whether the database or the client has chosen availability over consistency.
-fn accepts_stale_data(origin: &Origin, flags: Flags, batch: &Batch) -> bool {
-    batch.routes.as_ref().is_some_and(|(routes, _)| {
-        let (policy, chosen) = (routes.policy(origin.database), origin.consistency);
-        let reads_one =
-            chosen.local_reads || chosen.read.unwrap_or(policy.read_quorum) == Quorum::Count(1);
-        policy.merges() || reads_one && flags.contains(Flags::READONLY)
-    })
+/// Returns whether a command hands out the data of all databases.
+fn copies_all_data(spec: &CommandSpec) -> bool {
+    match spec.name.strip_prefix("coterie.backup|") {
+        Some(part) => matches!(part, "base" | "snapshot" | "log" | "read" | "metadata"),
+        None => matches!(spec.name, "sync" | "psync"),
+    }
+}
+
+/// Returns whether the operator has chosen availability over consistency for a database, or else for all. A client's choice
+/// does not count, since its user may be a deleted one.
+fn stays_available(node: &Node, database: Option<DatabaseId>) -> bool {
+    let Some(topology) = node.cluster().map(|it| it.topology()) else {
+        return true;
+    };
+    let merges = |database| topology.policy(database).merges();
+    match database {
+        Some(database) => merges(database),
+        None => topology.default_policy.merges() && topology.policies.keys().copied().all(merges),
+    }
 }
 
 #[cfg(test)]

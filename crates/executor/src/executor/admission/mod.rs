@@ -123,7 +123,7 @@ fn check(
     let spec = command.spec;
     if batch.metadata != MetadataState::Current
         && !matches!(source, Source::Queued | Source::Script)
-        && let Some(delay) = metadata::check(node, session, spec, batch)?
+        && let Some(delay) = metadata::check(node, session, spec, batch, source)?
     {
         return Err(Verdict::Delayed(delay));
     }

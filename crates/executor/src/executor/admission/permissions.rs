@@ -60,7 +60,7 @@ pub(super) fn check_from(
 }
 
 /// Returns the database that a command will run in. For one that is being queued, an earlier `SELECT` in the queue decides.
-fn database_of(session: &Session, source: Source) -> DatabaseId {
+pub(super) fn database_of(session: &Session, source: Source) -> DatabaseId {
     let queue = session.queue.as_ref().filter(|_| source.is_new());
     (queue.and_then(|it| it.selected)).unwrap_or(session.origin.database)
 }

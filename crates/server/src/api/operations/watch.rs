@@ -32,7 +32,7 @@ pub async fn watch<I: Iterator<Item: Send> + Send + 'static>(
             ));
         }
     };
-    caller.node().check_users()?;
+    caller.node().check_users_of(caller.database())?;
     caller.check_permission(&COMMAND)?;
     let selection = Selection {
         database: caller.database(),
