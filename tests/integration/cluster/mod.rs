@@ -30,6 +30,7 @@ mod recovery;
 mod reports;
 mod restarts;
 pub(crate) mod resync;
+mod revocations;
 mod secrets;
 mod siblings;
 mod stale_metadata;
