@@ -33,7 +33,8 @@ impl fmt::Debug for User {
 pub(crate) async fn log_in(stream: TcpStream, options: &Options) -> Result<Opened, ConnectError> {
     let (reader, mut writer): (Reader, Writer) = match &options.tls {
         Some(tls) => {
-            let (reader, writer) = tokio::io::split(tls.connect(stream).await.map_err(failure)?);
+            let stream = tls.connect(stream, &options.seeds).await;
+            let (reader, writer) = tokio::io::split(stream.map_err(failure)?);
             (Box::new(reader), Box::new(writer))
         }
         None => {

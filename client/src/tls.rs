@@ -4,7 +4,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::{fmt, io};
 
-use coterie_protocol::tls::{client_builder, provider};
+use coterie_protocol::tls::{client_builder, provider, verifier};
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -46,8 +46,8 @@ pub enum TlsError {
 }
 
 impl Tls {
-    /// Trusts the CA certificates in this PEM text. Nodes are reached by address, so their host names are not verified:
-    /// use a private CA, or set [`server_name`](Self::server_name).
+    /// Trusts the CA certificates in this PEM text. The certificate of a node must be valid for its IP address or for the
+    /// host of a seed, unless you set [`server_name`](Self::server_name).
     ///
     /// # Errors
     /// The text has no valid certificates.
@@ -97,14 +97,26 @@ impl Tls {
         Ok(self)
     }
 
-    pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn connect(
+        &self,
+        stream: TcpStream,
+        seeds: &[String],
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let mut config = self.config.clone();
         let name = match &self.name {
             Some(name) => name.clone(),
-            None => stream.peer_addr()?.ip().into(),
+            None => {
+                let address = ServerName::from(stream.peer_addr()?.ip());
+                let hosts = seeds.iter().filter_map(|it| it.rsplit_once(':'));
+                let hosts = hosts.filter_map(|(host, _)| host.to_owned().try_into().ok());
+                let names = hosts.chain([address.clone()]).collect();
+                Arc::make_mut(&mut config)
+                    .dangerous()
+                    .set_certificate_verifier(verifier(self.roots.clone(), names));
+                address
+            }
         };
-        TlsConnector::from(self.config.clone())
-            .connect(name, stream)
-            .await
+        TlsConnector::from(config).connect(name, stream).await
     }
 }
 

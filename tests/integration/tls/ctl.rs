@@ -10,14 +10,14 @@ use serde_json::Value;
 
 use super::nodes::only_tls;
 
-fn ctl(port: u16, words: &[&str]) -> Command {
+pub fn ctl(port: u16, words: &[&str]) -> Command {
     let mut command = Cluster::ctl_command();
     command.args(words);
     command.args(["--address", &format!("127.0.0.1:{port}")]);
     command
 }
 
-fn flags(identity: &Identity) -> Vec<&str> {
+pub fn flags(identity: &Identity) -> Vec<&str> {
     let files = [
         ["--cacert", &identity.authority],
         ["--cert", &identity.certificate],
@@ -27,7 +27,7 @@ fn flags(identity: &Identity) -> Vec<&str> {
 }
 
 #[track_caller]
-fn expect_failure(port: u16, flags: &[&str], message: &str) {
+pub fn expect_failure(port: u16, flags: &[&str], message: &str) {
     let output = ctl(port, &["doctor"])
         .args(flags)
         .output()
@@ -66,7 +66,7 @@ fn all_nodes_are_asked_and_restarted_over_tls() {
         ("COTERIE_CTL_CACERT", &operator.authority),
         ("COTERIE_CTL_CERT", &operator.certificate),
         ("COTERIE_CTL_KEY", &operator.key),
-        ("COTERIE_CTL_SNI", "coterie.example"),
+        ("COTERIE_CTL_SNI", "localhost"),
     ]);
     let output = restart.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");

@@ -6,6 +6,7 @@ mod client;
 mod connections;
 mod ctl;
 mod http;
+mod names;
 mod nodes;
 mod turning_on;
 

@@ -12,7 +12,7 @@ use rcgen::SanType;
 
 use super::client::Client;
 
-fn encrypted(nodes: usize, identity: &Identity) -> Setup {
+pub fn encrypted(nodes: usize, identity: &Identity) -> Setup {
     let setup = Setup::new(nodes, Link::Loopback)
         .flag("partitions", "16")
         .flag("tls-cluster", "yes");

@@ -176,7 +176,7 @@ impl Client {
 
     /// Connects without a word, so that the server may be any Redis, and speaks RESP2.
     pub fn open(target: &Target, patience: Duration) -> Result<Client, ClientError> {
-        let encryption = target.tls.begin()?;
+        let encryption = target.tls.begin(&target.address)?;
         let stream = open(&target.address, patience).and_then(|socket| {
             Ok::<Box<dyn Stream>, _>(match encryption {
                 Some(connection) => Box::new(tls::shake_hands(connection, socket)?),

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use coterie_config::tls::{CertificateError, Failure, Flaw, listed_side};
+use coterie_config::tls::{CertificateError, Failure, Flaw, host_of, listed_side};
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 
@@ -37,7 +37,8 @@ pub struct Tls {
     #[arg(long, value_name = "FILE", env = "COTERIE_CTL_KEY", requires = "cert")]
     #[arg(help_heading = "Connection options")]
     key: Option<PathBuf>,
-    /// Host name or IP address that the certificate of each node must have; with several, any of them
+    /// Host name or IP address that the certificate of each node must have; with several, any of them. By default,
+    /// its address or a name that the certificate of the first node has
     #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SERVER_NAME")]
     #[arg(
         requires = "tls",
@@ -45,7 +46,7 @@ pub struct Tls {
         help_heading = "Connection options"
     )]
     server_name: Vec<String>,
-    /// Server name to send in the handshake
+    /// Server name to send in the handshake and to verify, in place of the address
     #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SNI", requires = "tls")]
     #[arg(help_heading = "Connection options")]
     sni: Option<String>,
@@ -80,7 +81,9 @@ pub enum Disagreement {
     NotTls,
     #[error("the node's certificate is not signed by a CA in --cacert")]
     Foreign,
-    #[error("the node's certificate does not have the name in --server-name")]
+    #[error(
+        "the node's certificate does not have the name in --server-name, which by default is its address"
+    )]
     Name,
     #[error("the node's certificate has expired")]
     Expired,
@@ -108,8 +111,8 @@ impl Tls {
         }
     }
 
-    /// Returns this side of a new connection, before its handshake; `None` without TLS.
-    pub fn begin(&self) -> Result<Option<ClientConnection>, OptionError> {
+    /// Returns this side of a new connection to an address, before its handshake; `None` without TLS.
+    pub fn begin(&self, address: &str) -> Result<Option<ClientConnection>, OptionError> {
         if !self.tls {
             let is_meant = self.cacert.is_some() || self.cert.is_some() || self.sni.is_some();
             return if is_meant || !self.server_name.is_empty() {
@@ -121,8 +124,8 @@ impl Tls {
         let side = self.side()?;
         let name = match &self.sni {
             Some(name) => ServerName::try_from(name.clone()).map_err(|_| OptionError::Name)?,
-            // The library sends no name for an address.
-            None => Ipv4Addr::UNSPECIFIED.into(),
+            // No certificate is valid for the substitute.
+            None => host_of(address).unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         };
         let connection = ClientConnection::new(side, name);
         Ok(Some(connection.map_err(CertificateError::from)?))

@@ -69,24 +69,6 @@ pub fn optional_tls(name: &str, facts: &Facts) -> Option<Finding> {
     ))
 }
 
-pub fn server_names(name: &str, facts: &Facts) -> Option<Finding> {
-    let links = [
-        ("tls-cluster", "tls-cluster-server-names"),
-        ("tls-replication", "tls-replication-server-name"),
-    ];
-    let is_unverified = |(link, names): &(&str, &str)| {
-        facts.setting(link) == Some("yes") && facts.setting(names) == Some("")
-    };
-    let (link, names) = links.into_iter().find(is_unverified)?;
-    Some(Note.of(
-        "server-names",
-        format!(
-            "{name} verifies no host names for {link}, so any server certificate of its CAs passes."
-        ),
-        format!("Set {names} to a name that only the intended servers have."),
-    ))
-}
-
 pub fn password(name: &str, facts: &Facts) -> Option<Finding> {
     (facts.lets_anyone_in? && facts.setting("protected-mode")? == "no").then(|| {
         Warning.of(

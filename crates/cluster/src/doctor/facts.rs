@@ -36,10 +36,6 @@ pub fn settings() -> Vec<&'static str> {
             "leader-zone",
             "max-drift-ms",
             "protected-mode",
-            "tls-cluster",
-            "tls-cluster-server-names",
-            "tls-replication",
-            "tls-replication-server-name",
         ],
     ]
     .concat()

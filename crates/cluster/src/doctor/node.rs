@@ -35,7 +35,6 @@ const CHECKS: &[Check] = &[
     access::certificate,
     access::authority,
     access::optional_tls,
-    access::server_names,
     access::password,
     access::path_commands,
     unchecked,

@@ -21,7 +21,9 @@ fn advice(reason: &Reason) -> Option<&'static str> {
             "is not valid yet: check the clocks of this machine and of the CA"
         }
         Reason::NotValidForName => {
-            "has none of the names in 'tls-cluster-server-names': issue it with one of them in its subjectAltName"
+            "has none of the names that are expected: issue it with one of them in its subjectAltName. They are those in \
+             'tls-cluster-server-names' or, for a replication source, 'tls-replication-server-name'. By default, they are \
+             the dialled address and the names in this node's own certificate"
         }
         Reason::InvalidPurposeContext {
             required: ClientAuth,

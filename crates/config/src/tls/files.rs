@@ -25,6 +25,8 @@ pub(super) struct Settings {
     client: Option<Identity<Named>>,
     pub(super) links_nodes: bool,
     pub(super) node_names: Vec<ServerName<'static>>,
+    /// The hosts in `join`.
+    pub(super) join_hosts: Vec<ServerName<'static>>,
     pub(super) is_optional: bool,
     authorities: Option<Named>,
     pub(super) client_certificates: ClientCertificates,
@@ -85,6 +87,7 @@ impl Settings {
             client,
             links_nodes: config.tls_cluster,
             node_names: server_names("tls-cluster-server-names", &config.tls_cluster_server_names)?,
+            join_hosts: config.join.iter().filter_map(|it| host_of(it)).collect(),
             is_optional: config.tls_optional,
             authorities,
             client_certificates: config.tls_auth_clients,
@@ -109,6 +112,12 @@ pub(super) fn server_names(
     let parse =
         |name: &String| ServerName::try_from(name.clone()).map_err(|_| InvalidName(setting));
     Ok(names.iter().map(parse).collect::<Result<_, _>>()?)
+}
+
+/// Returns the name or IP address in `HOST:PORT`.
+pub fn host_of(address: &str) -> Option<ServerName<'static>> {
+    let (host, _) = address.rsplit_once(':')?;
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()
 }
 
 /// Reads `tls-protocols`.

@@ -4,6 +4,7 @@ mod advice;
 mod error;
 mod failure;
 mod files;
+mod names;
 mod pem;
 mod sides;
 mod subject;
@@ -23,6 +24,8 @@ use crate::lock::Mutex;
 use error::Rejection;
 pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
+#[doc(hidden)]
+pub use files::host_of;
 use files::{Contents, Settings};
 use sides::{Mutual, Sides};
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use coterie_protocol::tls::{self, provider};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -17,6 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::error::{CertificateError, Rejection};
 use super::files::{Contents, Settings};
+use super::names::ExpectedName;
 use crate::config::ClientCertificates;
 
 /// All sides that a node takes in handshakes.
@@ -60,8 +61,10 @@ impl Sides {
         // A resumed session would not notice that its certificate has expired.
         clients.session_storage = Arc::new(NoServerSessionStorage {});
         clients.send_tls13_tickets = 0;
-        let nodes = authorities
-            .map(|authorities| Mutual::new(provider, own, authorities, &settings.node_names));
+        let nodes = authorities.map(|authorities| {
+            let acceptors = node_verifier(authorities.clone(), &server, settings);
+            Mutual::new(provider, own, authorities, acceptors)
+        });
         let chains = [&server].into_iter().chain(&client);
         let expiries = chains.filter_map(|key| contents.authority_expiry(&key.cert));
         Ok(Sides {
@@ -106,18 +109,13 @@ impl Mutual {
         provider: Arc<CryptoProvider>,
         [as_server, as_client]: [Arc<SingleCertAndKey>; 2],
         authorities: Arc<RootCertStore>,
-        names: &[ServerName<'static>],
+        acceptors: Arc<dyn ServerCertVerifier>,
     ) -> Result<Mutual, CertificateError> {
-        let diallers = verifier(
-            &provider,
-            Some(authorities.clone()),
-            ClientCertificates::Yes,
-        )?;
+        let diallers = verifier(&provider, Some(authorities), ClientCertificates::Yes)?;
         let mut accepting = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(diallers.clone())
             .with_cert_resolver(as_server);
-        let acceptors = tls::verifier(authorities, names.to_vec());
         let mut dialling = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
@@ -133,6 +131,19 @@ impl Mutual {
             server_verifier: acceptors,
         })
     }
+}
+
+/// Returns the check of the nodes to which this one connects.
+fn node_verifier(
+    authorities: Arc<RootCertStore>,
+    own: &CertifiedKey,
+    settings: &Settings,
+) -> Arc<dyn ServerCertVerifier> {
+    if !settings.node_names.is_empty() {
+        return tls::verifier(authorities, settings.node_names.clone());
+    }
+    let (own, hosts) = (own.cert.first().cloned(), settings.join_hosts.clone());
+    Arc::new(ExpectedName::of_node(authorities, own, hosts))
 }
 
 /// Returns the check of those who connect.

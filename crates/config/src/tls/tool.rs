@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use coterie_protocol::tls::{provider, verifier};
 use rustls::client::WantsClientCert;
-use rustls::sign::SingleCertAndKey;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ConfigBuilder};
 
 use super::error::CertificateError;
 use super::files::{read_authorities, read_identity, server_names};
+use super::names::ExpectedName;
 
 /// Returns the settings of a client that trusts `authorities` and shows `identity`, a certificate and its key. Each file
-/// comes with the option that names it. Names in certificates are not compared: nodes are reached by their addresses.
+/// comes with the option that names it. A server's certificate must be valid for the dialled address, or share a name with
+/// `identity` or with that of the first server.
 ///
 /// # Errors
 /// A file is unfit.
@@ -23,7 +26,7 @@ pub fn tool_side(
     listed_side(authorities, identity, ("", &[]))
 }
 
-/// The same for a client that requires one of the names of an option, if it has any.
+/// The same for a client that requires one of the names of an option instead, if it has any.
 ///
 /// # Errors
 /// A file is unfit, or a name is invalid.
@@ -32,18 +35,18 @@ pub fn listed_side(
     identity: Option<[(&'static str, &Path); 2]>,
     (option, names): (&'static str, &[String]),
 ) -> Result<ClientConfig, CertificateError> {
-    let verifier = verifier(
-        read_authorities(authorities)?.into(),
-        server_names(option, names)?,
-    );
+    let authorities = Arc::new(read_authorities(authorities)?);
+    let identity = read(identity)?;
+    let verifier: Arc<dyn ServerCertVerifier> = if names.is_empty() {
+        let own = identity.as_ref().and_then(|it| it.cert.first().cloned());
+        Arc::new(ExpectedName::of_tool(authorities, own))
+    } else {
+        verifier(authorities, server_names(option, names)?)
+    };
     let builder =
         ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    with_identity(
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(verifier),
-        identity,
-    )
+    let builder = (builder.dangerous()).with_custom_certificate_verifier(verifier);
+    Ok(with_identity(builder, identity))
 }
 
 /// The same for a client that checks the name to which it connects.
@@ -56,21 +59,22 @@ pub fn named_side(
 ) -> Result<ClientConfig, CertificateError> {
     let builder =
         ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    with_identity(
-        builder.with_root_certificates(read_authorities(authorities)?),
-        identity,
-    )
+    let builder = builder.with_root_certificates(read_authorities(authorities)?);
+    Ok(with_identity(builder, read(identity)?))
+}
+
+fn read(
+    identity: Option<[(&'static str, &Path); 2]>,
+) -> Result<Option<CertifiedKey>, CertificateError> {
+    (identity.map(|files| read_identity(files, &provider()))).transpose()
 }
 
 fn with_identity(
     builder: ConfigBuilder<ClientConfig, WantsClientCert>,
-    identity: Option<[(&'static str, &Path); 2]>,
-) -> Result<ClientConfig, CertificateError> {
-    Ok(match identity {
-        Some(files) => {
-            let own = SingleCertAndKey::from(read_identity(files, &provider())?);
-            builder.with_client_cert_resolver(Arc::new(own))
-        }
+    identity: Option<CertifiedKey>,
+) -> ClientConfig {
+    match identity {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),
-    })
+    }
 }
