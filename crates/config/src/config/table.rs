@@ -193,7 +193,7 @@ parameters! {
         /// Use mutual TLS between nodes. All nodes must have the same value, unless those with TLS have tls-optional.
         tls_cluster: bool = "no", Kind::Bool, Settled;
         /// Host names or IP addresses, one of which a node's certificate must have for this one to connect to it. They need
-        /// not resolve to the node. Empty accepts any certificate of the CAs.
+        /// not resolve to the node. Empty requires its address, a host in join, or a name in this node's certificate.
         tls_cluster_server_names: Vec<String> = "", Kind::List, Live;
         /// Also accept connections without TLS at all ports that have TLS, and connect without it to nodes that lack it.
         /// Set this only while you turn TLS on or off in a running cluster.
@@ -439,8 +439,8 @@ parameters! {
         /// Connect to the replication source with TLS. Its certificate is verified against tls-ca-cert-file, and this
         /// node presents its own certificate if it has one.
         tls_replication: bool = "no", Kind::Bool, Live;
-        /// Host name that the certificates of the replication source and of the other region must have; empty accepts any
-        /// certificate of the CAs. Set it if these also sign certificates for others.
+        /// Host name that the certificates of the replication source and of the other region must have. Empty requires
+        /// the dialled address, or a name in the certificate that this node presents.
         tls_replication_server_name: String = "", Kind::Text, Live;
         /// Seconds of silence after which the connection to a replication source or a Redis replica is closed.
         repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
