@@ -22,12 +22,13 @@ spec:
         runAsNonRoot: true
         fsGroup: 999
         seccompProfile: {type: RuntimeDefault}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: {app: coterie}
+      # A pod stays pending rather than share a host, whose failure would take the majority away.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: coterie}
       containers:
         - name: coterie
           image: coterie:0.1.16

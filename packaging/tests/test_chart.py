@@ -1,5 +1,6 @@
 """Checks what the Helm chart renders and refuses, without a cluster."""
 
+import json
 import tempfile
 import unittest
 from pathlib import Path
@@ -18,9 +19,14 @@ def images(objects: list[Object]) -> set[str]:
     return {it["image"] for pod in pods(objects) for it in pod["spec"]["containers"]}
 
 
-def server(*values: str) -> Object:
+def node_spec(*values: str) -> Object:
     [nodes] = (it for it in render(*values) if it["kind"] == "StatefulSet")
-    container: Object = nodes["spec"]["template"]["spec"]["containers"][0]
+    spec: Object = nodes["spec"]["template"]["spec"]
+    return spec
+
+
+def server(*values: str) -> Object:
+    container: Object = node_spec(*values)["containers"][0]
     return container
 
 
@@ -28,6 +34,14 @@ class Chart(unittest.TestCase):
     def test_upgrades_are_held_unless_that_is_turned_off(self) -> None:
         for values, expected in {"upgrade={}": "yes", "upgrade=null": "yes", "upgrade.hold=false": "no"}.items():
             self.assertIn({"name": "COTERIE_HOLD_UPGRADE", "value": expected}, server(values)["env"])
+
+    def test_the_rule_for_hosts_is_added_to_the_affinity(self) -> None:
+        required, own = "requiredDuringSchedulingIgnoredDuringExecution", {"topologyKey": "rack"}
+        affinity = {"nodeAffinity": {}, "podAntiAffinity": {required: [own]}}
+        for shares, expected in {"null": ["rack", "kubernetes.io/hostname"], "true": ["rack"]}.items():
+            found = node_spec(f"affinity={json.dumps(affinity)}", f"shareHosts={shares}")["affinity"]
+            self.assertEqual(found.keys(), affinity.keys())
+            self.assertEqual([it["topologyKey"] for it in found["podAntiAffinity"][required]], expected)
 
     def test_lint(self) -> None:
         for values in (CHART / "values.yaml", PACKAGING / "tests/all-options.yaml"):

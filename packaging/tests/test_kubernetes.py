@@ -2,12 +2,13 @@
 
 import base64
 import contextlib
+import itertools
 import json
 import ssl
 import tempfile
 import time
 import unittest
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster import ZONES, Cluster
@@ -19,6 +20,7 @@ from support import CHART, PACKAGING, PATIENCE_SECONDS, eventually, issue_certif
 from writer import Connection, Refused, Writer
 
 TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
+NUMBERS = itertools.count()
 
 cluster: Cluster
 
@@ -35,7 +37,7 @@ class InNamespace(unittest.TestCase):
     writer: Writer
 
     def setUp(self) -> None:
-        self.namespace = type(self).__name__.lower()
+        self.namespace = f"{type(self).__name__.lower()}-{next(NUMBERS)}"
         self.objects = f"/api/v1/namespaces/{self.namespace}"
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         cluster.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace, "labels": labels}})
@@ -242,6 +244,62 @@ class Mistakes(InNamespace):
             self.apply("networkPolicy.enabled=true")
             self.assertFalse(any(it.deleted.is_set() for it in pods))
             self.assertNotIn("repair", self.kubectl("get", "jobs,roles"))
+
+
+class Placement(InNamespace):
+    INSTALL = ("install", "coterie", CHART, "--set=auth.existingSecret=coterie,shutdownDelaySeconds=0,config.partitions=16")
+
+    def cordon_all_but(self, *numbers: int) -> None:
+        """No controller is running that would add the taint. Without its label, a machine counts as little as one that is gone."""
+        for number, name in enumerate(ZONES):
+            taints = [] if number in numbers else [{"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}]
+            metadata = {"labels": {"kubernetes.io/hostname": None if taints else name}}
+            patch = {"metadata": metadata, "spec": {"unschedulable": bool(taints), "taints": taints}}
+            cluster.api.call("PATCH", f"/api/v1/nodes/{name}", patch)
+
+    def wait_for_pending_pod(self) -> None:
+        """Waits until the scheduler has decided on all three pods, of which it must have left one pending."""
+        machines: list[str] = []
+
+        def is_decided() -> bool:
+            pods = cluster.api.call("GET", f"{self.objects}/pods")["items"]
+            machines[:] = [it["spec"]["nodeName"] for it in pods if "nodeName" in it["spec"]]
+            reasons = [it.get("message", "") for pod in pods for it in pod["status"].get("conditions", [])]
+            return len(machines) + sum("didn't match pod" in it for it in reasons) == 3
+
+        eventually("the scheduler has decided", is_decided)
+        self.assertEqual((len(machines), len(set(machines))), (2, 2), machines)
+
+    def check_third_pod_waits(self, install: Callable[[], object], *machines: int) -> None:
+        """These machines have room for only two pods, so the third needs machine 2."""
+        self.addCleanup(self.cordon_all_but, *range(len(ZONES)))
+        self.create_secret("coterie", {"password": "a password", "cluster-secret": "s" * 32})
+        with self.step("install, and add the third machine"):
+            self.cordon_all_but(*machines)
+            install()
+            self.wait_for_pending_pod()
+            self.cordon_all_but(2, *machines)
+            self.wait_for_nodes(3)
+            self.start_writer("a password")
+
+        with self.step("drain it"):
+            [drained] = (it for it in map(self.node, range(3)) if it.spec["nodeName"] == "machine-2")
+            self.cordon_all_but(*machines)
+            self.kubectl("delete", "pod", drained.name)
+            self.wait_for_pending_pod()
+
+        with self.step("uncordon it"):
+            self.cordon_all_but(2, *machines)
+            self.wait_for_nodes(3)
+
+    def test_the_chart_gives_each_pod_a_host(self) -> None:
+        self.check_third_pod_waits(lambda: self.helm(*self.INSTALL), 0, 1)
+
+    def test_the_manifest_gives_each_pod_a_host(self) -> None:
+        self.check_third_pod_waits(lambda: self.kubectl("apply", "--filename", PACKAGING / "container/kubernetes.yaml"), 0, 1)
+
+    def test_required_zones_are_three(self) -> None:
+        self.check_third_pod_waits(lambda: self.helm(*self.INSTALL, "--set=zones.required=true"), 0, 1, 3, 4)
 
 
 class Encryption(InNamespace):

@@ -82,8 +82,11 @@ leaderService:
   # Adds the Service NAME-leader, and a sidecar that may patch this release's pods in order to label the leader.
   enabled: true
 
+# Lets several nodes run on one host, as for a trial in minikube. That host's failure stops the cluster, and can lose writes.
+shareHosts: false
+
 zones:
-  # Leaves a pod pending rather than spreading the pods unevenly over zones.
+  # Leaves a pod pending rather than spreading the pods unevenly, or over fewer than three zones.
   required: false
   # Reads the zone from the Kubernetes node, which takes a ClusterRole. Otherwise it comes from the pod's label
   # topology.kubernetes.io/zone, which only recent versions of Kubernetes set.

@@ -41,6 +41,18 @@
 {{- list (include "coterie.nodeSpec" . | fromYaml) .Values.commonLabels .Values.podLabels .Values.podAnnotations | toJson | sha256sum -}}
 {{- end -}}
 
+{{/* Adds one host for each pod to the affinity. A spread would not do: it counts only the hosts that can take a pod now. */}}
+{{- define "coterie.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if not .Values.shareHosts -}}
+{{- $own := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "coterie.nodeLabels" . | fromYaml)) -}}
+{{- $apart := $affinity.podAntiAffinity | default dict -}}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $apart $required (append (get $apart $required | default list) $own)) -}}
+{{- end -}}
+{{- toYaml $affinity -}}
+{{- end -}}
+
 {{- define "coterie.nodeSpec" -}}
 {{- $name := include "coterie.name" . -}}
 {{ include "coterie.pod" . }}
@@ -49,14 +61,18 @@ terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
 {{- with .Values.priorityClassName }}
 priorityClassName: {{ quote . }}
 {{- end }}
-{{- with .Values.affinity }}
+{{- with include "coterie.affinity" . | fromYaml }}
 affinity: {{ toJson . }}
 {{- end }}
 topologySpreadConstraints:
-  {{- range $key, $required := dict "kubernetes.io/hostname" true "topology.kubernetes.io/zone" .Values.zones.required }}
+  {{- range $key, $required := dict "kubernetes.io/hostname" false "topology.kubernetes.io/zone" .Values.zones.required }}
   - topologyKey: {{ $key }}
     maxSkew: 1
     whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $required }}
+    {{- if $required }}
+    # Otherwise two zones count as all while the third is drained.
+    minDomains: 3
+    {{- end }}
     nodeTaintsPolicy: Honor
     labelSelector:
       matchLabels:
