@@ -19,6 +19,7 @@ config:
   # Fewer partitions make the test faster.
   partitions: 16
   unixsocket: /sockets/coterie.sock
+  masterauth: "a$$b $(POD_NAME) \"c\" 'd'\ne"
   bf-error-rate: 0.001
   tls-auth-clients-user: off
   latency-tracking-info-percentiles: [50, 99.9]

@@ -6,6 +6,7 @@ import unittest
 from pathlib import Path
 
 from control_plane import Object
+from pods import expand
 from support import CHART, PACKAGING, render, run
 
 
@@ -92,6 +93,7 @@ class Chart(unittest.TestCase):
             "replicaCount=0": "replicaCount",
             "replicaCount=65": "replicaCount",
             'config.requirepass="secret"': "the chart manages it",
+            'config.user=["a on >$(A)"],extraEnv=[{"name": "A", "value": "a"}]': "set COTERIE_USER in extraEnv",
             'resources.limits.memory="2GB"': "maxmemory can't be derived",
             "resources=null": "Set resources.limits.memory",
             "backup.enabled=true": "either backup.url or",
@@ -105,10 +107,11 @@ class Chart(unittest.TestCase):
                 render(values)
 
     def test_a_backup_to_a_bucket_gets_its_credentials(self) -> None:
-        objects = render('backup={"enabled": true, "url": "s3://bucket/prefix", "existingSecret": "s3"}')
+        objects = render('backup={"enabled": true, "url": "s3://bucket/pre$$fix", "existingSecret": "s3"}')
         [backup] = (it for it in objects if it["kind"] == "CronJob")
         [container] = backup["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
-        self.assertEqual(container["command"], ["coterie-ctl", "backup", "s3://bucket/prefix", "--keep=7d", "--full-every=1d"])
+        command = [expand(it, {}) for it in container["command"]]
+        self.assertEqual(command, ["coterie-ctl", "backup", "s3://bucket/pre$$fix", "--keep=7d", "--full-every=1d"])
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
 
     def test_an_encrypted_backup_finds_its_key(self) -> None:
@@ -133,12 +136,31 @@ class Chart(unittest.TestCase):
         for values, expected in {
             "bf-error-rate=0.001": ["--bf-error-rate=0.001"],
             "maxclients=1000000": ["--maxclients=1000000"],
+            f"slowlog-max-len={2**53 - 1}": [f"--slowlog-max-len={2**53 - 1}"],
+            "unixsocketperm=660": ["--unixsocketperm=660"],
             "tls-auth-clients-user=false": ["--tls-auth-clients-user=off"],
             "latency-tracking-info-percentiles=[50, 99.9]": ["--latency-tracking-info-percentiles=50 99.9"],
             'user=["a on >x", "b off"]': ["--user=a on >x", "--user=b off"],
         }.items():
             usual = server()["args"]
             self.assertEqual([it for it in server(f"config.{values}")["args"] if it not in usual], expected)
+
+    def test_a_text_reaches_the_server_unchanged(self) -> None:
+        for text in ("a$$b$", "$(POD_NAME) $$(POD_NAME)", "a\n---\nb\t\r", " 'a' \"b\" \\n #c: {{d}} ", "é\x7f\x85\u2028😀", "007", ""):
+            objects = render(f"config={json.dumps({'masterauth': text, 'user': [text]})}")
+            servers = [it for pod in pods(objects) for it in pod["spec"]["containers"] if it["name"] == "coterie"]
+            self.assertEqual(len(servers), 2)
+            for container in servers:
+                arguments = {expand(it, {"POD_NAME": "coterie-0"}) for it in container["args"]}
+                self.assertLessEqual({f"--masterauth={text}", f"--user={text}"}, arguments)
+
+    def test_a_value_that_yaml_changes_is_refused(self) -> None:
+        values = Path(self.enterContext(tempfile.TemporaryDirectory())) / "values.yaml"
+        for name, text in (("masterauth", "007"), ("masteruser", "no"), ("unixsocketperm", "0660"), ("slowlog-max-len", str(2**53 + 1))):
+            values.write_text(f"config: {{{name}: {text}}}")
+            with self.assertRaisesRegex(AssertionError, f"config.{name} needs quotes"):
+                run("helm", "--kubeconfig=/dev/null", "template", CHART, "--values", values)
+            self.assertIn(f"--{name}={text}", server(f'config.{name}="{text}"')["args"])
 
     def test_all_pods_get_the_image_and_all_objects_the_labels(self) -> None:
         digest = f"sha256:{'0' * 64}"

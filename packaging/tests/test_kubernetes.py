@@ -348,6 +348,8 @@ class Options(InNamespace):
         with self.step("install one node"):
             self.helm("install", *release, "--set=replicaCount=1", "--wait")
             self.start_writer("a $(password)", tls)
+            with self.writer.connect(self.node(0).host.address) as connection:
+                self.assertEqual(connection.call("CONFIG", "GET", "masterauth")[1], "a$$b $(POD_NAME) \"c\" 'd'\ne")
             self.helm("test", "coterie", TIMEOUT)
             self.assertRaises((OSError, Refused), Connection, self.node(0).host.address, self.writer.password)
 

@@ -19,6 +19,11 @@
 {{ .Values.auth.existingSecret | default (include "coterie.name" .) }}
 {{- end -}}
 
+{{/* An argument of a container, in which Kubernetes would otherwise replace $$ and $(NAME). */}}
+{{- define "coterie.argument" -}}
+{{ replace "$" "$$" . | quote }}
+{{- end -}}
+
 {{- define "coterie.releaseLabels" -}}
 app.kubernetes.io/name: coterie
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

@@ -55,6 +55,26 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Refuses a value that would not be what was written or meant. Takes a list: the root context, the name, and the value. */}}
+{{- define "coterie.checkSetting" -}}
+{{- $name := index . 1 -}}
+{{- $value := last . -}}
+{{- if not (kindIs "string" $value) -}}
+{{- $number := kindIs "float64" $value | ternary $value 0 | float64 -}}
+{{- /* YAML turns the password 007 into 7 and the mode 0660 into 432, and rounds numbers from 2^53 on. */ -}}
+{{- $isText := has $name (list "masterauth" "masteruser" "primaryauth" "primaryuser" "zone" "leader-zone") -}}
+{{- $isOctal := and (eq $name "unixsocketperm") (gt $number 0.0) (lt $number 512.0) -}}
+{{- if or $isText $isOctal (ge $number 9007199254740992.0) (le $number -9007199254740992.0) -}}
+{{- fail (printf "config.%s needs quotes or --set-string, because YAML may have changed its value." $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range (first .).Values.extraEnv -}}
+{{- if contains (printf "$(%s)" .name) (include "coterie.settingText" $value) -}}
+{{- fail (printf "config.%s would get $(%s) as text. To use that variable, set COTERIE_%s in extraEnv instead." $name .name ($name | upper | replace "-" "_")) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "coterie.flags" -}}
 {{- $flags := dict "bind" "* -::*" "http-bind" "* -::*" "http-port" 9121 "dir" "/data" -}}
 {{- $_ := set $flags "join" (printf "%s:6379" (include "coterie.domain" .)) -}}
@@ -91,6 +111,7 @@
 {{- if has $name $reserved -}}
 {{- fail (printf "config.%s can't be set, because the chart manages it or a setting that conflicts with it." $name) -}}
 {{- else if not (kindIs "invalid" $value) -}}
+{{- include "coterie.checkSetting" (list $ $name $value) -}}
 {{- $_ = set $flags $name $value -}}
 {{- end -}}
 {{- end -}}
@@ -107,7 +128,7 @@
 {{- /* These take one flag for each element, as they take one line in redis.conf. */ -}}
 {{- $isRepeated := and (kindIs "slice" $value) (has $name (list "user" "rename-command")) -}}
 {{- range ternary $value (list $value) $isRepeated }}
-- {{ printf "--%s=%s" $name (include "coterie.settingText" .) | quote }}
+- {{ printf "--%s=%s" $name (include "coterie.settingText" .) | include "coterie.argument" }}
 {{- end -}}
 {{- end -}}
 {{- end -}}

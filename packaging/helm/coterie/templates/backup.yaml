@@ -34,7 +34,7 @@ spec:
               command:
                 - coterie-ctl
                 - backup
-                - {{ $backup.url | default (printf "/backup/%s" $name) | quote }}
+                - {{ $backup.url | default (printf "/backup/%s" $name) | include "coterie.argument" }}
                 {{- with $backup.keep }}
                 - --keep={{ . }}
                 {{- end }}
