@@ -116,10 +116,12 @@ class Pod:
     def start(self, container: Object) -> Container:
         environment: dict[str, str] = {}
         for source in container.get("envFrom", []):
-            environment |= self.data("secrets", source["secretRef"]["name"])
+            environment |= self.data("secrets", source["secretRef"])
         for variable in container.get("env", []):
             source = variable.get("valueFrom")
-            environment[variable["name"]] = self.value(source) if source else expand(variable.get("value", ""), environment)
+            value = self.value(source) if source else expand(variable.get("value", ""), environment)
+            if value is not None:
+                environment[variable["name"]] = value
         command = container.get("command", ENTRYPOINT) + container.get("args", [] if "command" in container else COMMAND)
         mounts = {it["mountPath"]: (self.volumes[it["name"]], not it.get("readOnly")) for it in container.get("volumeMounts", [])}
         search = [f"{self.metadata['namespace']}.svc.cluster.local", "svc.cluster.local", "cluster.local"]
@@ -130,17 +132,19 @@ class Pod:
     def log(self, container: str) -> Path:
         return self.logs / f"{self.name}.{container}.log"
 
-    def value(self, source: Object) -> str:
+    def value(self, source: Object) -> str | None:
         [(kind, reference)] = source.items()
         if kind != "fieldRef":
-            return self.data({"secretKeyRef": "secrets", "configMapKeyRef": "configmaps"}[kind], reference["name"])[reference["key"]]
+            data = self.data({"secretKeyRef": "secrets", "configMapKeyRef": "configmaps"}[kind], reference)
+            return data.get(reference["key"]) if reference.get("optional") else data[reference["key"]]
         if label := re.fullmatch(r"metadata\.labels\['(.*)'\]", reference["fieldPath"]):
             return str(self.metadata["labels"].get(label[1], ""))
         fields = {"metadata.name": self.name, "spec.nodeName": self.spec["nodeName"], "status.podIP": self.host.address}
         return str(fields[reference["fieldPath"]])
 
-    def data(self, kind: str, name: str) -> dict[str, str]:
-        data: dict[str, str] = self.api.call("GET", f"{self.namespace}/{kind}/{name}")["data"]
+    def data(self, kind: str, reference: Object) -> dict[str, str]:
+        path = f"{self.namespace}/{kind}/{reference.get('secretName') or reference['name']}"
+        data: dict[str, str] = self.api.call("GET", path, tolerate=(404,) if reference.get("optional") else ()).get("data", {})
         return {key: base64.b64decode(value).decode() for key, value in data.items()} if kind == "secrets" else data
 
     def volume(self, volume: Object) -> Path:
@@ -164,9 +168,9 @@ class Pod:
             case "emptyDir":
                 return {}
             case "secret":
-                return self.data("secrets", source["secretName"])
+                return self.data("secrets", source)
             case "configMap":
-                return self.data("configmaps", source["name"])
+                return self.data("configmaps", source)
             case "serviceAccountToken":
                 path = f"{self.namespace}/serviceaccounts/{self.spec['serviceAccountName']}/token"
                 return {source["path"]: self.api.call("POST", path, {"spec": {}})["status"]["token"]}

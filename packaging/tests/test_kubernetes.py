@@ -16,7 +16,7 @@ from containers import print_logs
 from control_plane import Object
 from network import get
 from pods import Pod
-from support import CHART, PACKAGING, PATIENCE_SECONDS, eventually, issue_certificate
+from support import CHART, PACKAGING, PATIENCE_SECONDS, eventually, issue_certificate, render
 from writer import Connection, Refused, Writer
 
 TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
@@ -132,6 +132,16 @@ class InNamespace(unittest.TestCase):
         [pod] = (it for it in cluster.pods.copy().values() if it.host.address == address)
         return pod
 
+    def run_hooks(self, objects: list[Object]) -> None:
+        """Does what Argo CD does with a rendering before each sync, also the first. All Jobs must succeed."""
+        hooks = [it for it in objects if "pre-upgrade" in it["metadata"].get("annotations", {}).get("helm.sh/hook", "")]
+        manifests = "\n".join(map(json.dumps, sorted(hooks, key=lambda it: it["kind"] == "Job")))
+        self.kubectl("delete", "--filename=-", "--ignore-not-found", stdin=manifests)
+        self.kubectl("create", "--filename=-", stdin=manifests)
+        jobs = [f"job/{it['metadata']['name']}" for it in hooks if it["kind"] == "Job"]
+        self.kubectl("wait", *jobs, "--for=condition=complete", TIMEOUT)
+        self.kubectl("delete", "--filename=-", stdin=manifests)
+
     def run_backup(self) -> Pod:
         self.kubectl("create", "job", "backup-now", "--from=cronjob/coterie-backup")
         self.kubectl("wait", "job/backup-now", "--for=condition=complete", TIMEOUT)
@@ -235,6 +245,13 @@ class Mistakes(InNamespace):
         with self.step("refuse a misspelt setting"):
             self.check_refused("check-settings", "durabilty", "config.durabilty=always")
 
+        with self.step("refuse a Secret that is missing, or lacks a key"):
+            self.check_refused("check-settings", "/run/tls/", "tls.existingSecret=missing")
+            self.create_secret("auth", {it: self.secret("coterie", it) for it in ("password", "cluster-secret")})
+            self.kubectl("apply", "--filename", Path(__file__).with_name("prerequisites.yaml"))
+            self.kubectl("wait", "crd", "--all", "--for=condition=established", TIMEOUT)
+            self.check_refused("check-settings", "metrics-password", "auth.existingSecret=auth", "serviceMonitor.enabled=true")
+
         with self.step("refuse to restart a pod while another one is down"):
             pods = [self.node(it) for it in range(3)]
             pods[0].volumes["data"].chmod(0)
@@ -244,6 +261,13 @@ class Mistakes(InNamespace):
             self.apply("networkPolicy.enabled=true")
             self.assertFalse(any(it.deleted.is_set() for it in pods))
             self.assertNotIn("repair", self.kubectl("get", "jobs,roles"))
+
+
+class FirstSync(InNamespace):
+    def test_the_hooks_need_nothing_that_the_installation_creates(self) -> None:
+        volumes = [{"name": "a", "configMap": {"name": "a"}}, {"name": "b", "projected": {"sources": [{"secret": {"name": "b"}}]}}]
+        values = ['auth.existingSecret="auth"', 'tls.existingSecret="tls"', "serviceMonitor.enabled=true"]
+        self.run_hooks(render(*values, f"extraVolumes={json.dumps(volumes)}", namespace=self.namespace))
 
 
 class Placement(InNamespace):

@@ -19,6 +19,22 @@ annotations:
   helm.sh/hook-output-log-policy: hook-failed
 {{- end -}}
 
+{{/*
+Takes a YAML list of variables or volumes, and lets their Secrets and ConfigMaps be missing. A hook would never start without
+them, and runs before those of the same upgrade are created. Argo CD even runs it before the installation.
+*/}}
+{{- define "coterie.optional" -}}
+{{- $items := fromYamlArray . -}}
+{{- range $item := $items -}}
+{{- range $source := concat (list $item $item.valueFrom) (($item.projected).sources | default list) | compact -}}
+{{- range pick $source "secret" "configMap" "secretKeyRef" "configMapKeyRef" -}}
+{{- $_ := set . "optional" true -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if $items }}{{ toYaml $items }}{{ end -}}
+{{- end -}}
+
 {{/* A service account with its role. Takes a list of two YAML texts: the metadata, and the rules. */}}
 {{- define "coterie.account" -}}
 {{- $metadata := first . | fromYaml -}}

@@ -14,6 +14,7 @@ metadata:
   {{- include "coterie.hookMetadata" (list . "check-pods" "pre-upgrade" 2) | nindent 2 }}
 spec:
   backoffLimit: 0
+  activeDeadlineSeconds: 600
   template:
     {{- include "coterie.inspectingPod" (list . "check-pods") | nindent 4 }}
 {{- end }}

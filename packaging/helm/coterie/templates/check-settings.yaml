@@ -1,18 +1,13 @@
 {{- /* The hook that has the new image check the new settings and the files that they name, before any node gets them. */ -}}
 {{- if include "coterie.checks" (list . "checkSettings") }}
-{{- /* The same upgrade may create what these refer to, after the hook. */}}
-{{- $extraEnv := deepCopy (.Values.extraEnv | default list) }}
-{{- range $extraEnv }}
-{{- with (.valueFrom).secretKeyRef | default (.valueFrom).configMapKeyRef }}
-{{- $_ := set . "optional" true }}
-{{- end }}
-{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
   {{- include "coterie.hookMetadata" (list . "check-settings" "pre-upgrade" 1) | nindent 2 }}
 spec:
   backoffLimit: 0
+  # Argo CD would wait for ever for a pod that can't start.
+  activeDeadlineSeconds: 600
   template:
     metadata:
       labels:
@@ -23,20 +18,21 @@ spec:
       containers:
         # As in the nodes' pods, since extraEnv may refer to it.
         - name: coterie
-          {{- include "coterie.container" . | nindent 10 }}
-          command: [coterie, --check-config]
+          {{- include "coterie.scriptContainer" (list . "check-settings") | nindent 10 }}
           args:
+            - check-settings # The script's $0.
             {{- include "coterie.flags" . | trim | nindent 12 }}
           env:
             - {name: COTERIE_CLUSTER_SIZE, value: {{ quote .Values.replicaCount }}}
-            {{- include "coterie.serverEnv" . | nindent 12 }}
-            {{- with $extraEnv }}
-            {{- toYaml . | nindent 12 }}
+            - name: INSTALLED_SIZE
+              valueFrom: {configMapKeyRef: {name: {{ include "coterie.name" . }}, key: cluster-size, optional: true}}
+            {{- include "coterie.serverEnv" . | include "coterie.optional" | nindent 12 }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | include "coterie.optional" | nindent 12 }}
             {{- end }}
-          resources: {{ toJson .Values.helperResources }}
           volumeMounts:
             {{- include "coterie.serverMounts" . | nindent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
-        {{- include "coterie.serverVolumes" . | nindent 8 }}
+        {{- include "coterie.serverVolumes" . | include "coterie.optional" | nindent 8 }}
 {{- end }}

@@ -42,11 +42,11 @@ spec:
             - {name: NAME, value: {{ $name }}}
             - {name: DOMAIN, value: {{ include "coterie.domain" . }}}
             - {name: REPLICAS, value: {{ quote .Values.replicaCount }}}
-            {{- include "coterie.ctlEnv" . | nindent 12 }}
+            {{- include "coterie.ctlEnv" . | include "coterie.optional" | nindent 12 }}
           volumeMounts:
             - {name: kubernetes, mountPath: /run/kubernetes, readOnly: true}
             {{- include "coterie.tlsMount" . | nindent 12 }}
       volumes:
         {{- include "coterie.tokenVolume" . | nindent 8 }}
-        {{- include "coterie.tlsVolume" . | nindent 8 }}
+        {{- include "coterie.tlsVolume" . | include "coterie.optional" | nindent 8 }}
 {{- end }}
