@@ -26,6 +26,7 @@ class ControlPlane:
         self.processes: list[subprocess.Popen[bytes]] = []
         self.token = secrets.token_hex()
         self.kubeconfig = folder / "kubeconfig"
+        self.common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
         issue_certificate(folder, f"IP:{GATEWAY},DNS:kubernetes.default.svc")
         self.tls = ssl.create_default_context(cafile=folder / "ca.crt")
         (folder / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
@@ -65,15 +66,23 @@ class ControlPlane:
             "--service-cluster-ip-range=10.58.0.0/24",
             # No controller is running that would take the taint of a new node away.
             "--disable-admission-plugins=TaintNodesByCondition",
-            # Copies a node's zone to the labels of its pods.
-            "--feature-gates=PodTopologyLabelsAdmission=true",
+            # The first copies a node's zone to the labels of its pods. The second only adds a field to StatefulSets.
+            "--feature-gates=PodTopologyLabelsAdmission=true,MaxUnavailableStatefulSet=true",
         )
         eventually("the API server is ready", self.is_ready)
-        common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
         # The scheduler can miss that a pod's claim was bound. By default it looks again after five minutes, longer than tests wait.
-        self.spawn("kube-scheduler", *common, "--pod-max-in-unschedulable-pods-duration=5s")
-        controllers = [f"--controllers={CONTROLLERS}", f"--root-ca-file={folder}/ca.crt", "--pvclaimbinder-sync-period=1s"]
-        self.spawn("kube-controller-manager", *common, *controllers)
+        self.spawn("kube-scheduler", *self.common, "--pod-max-in-unschedulable-pods-duration=5s")
+        self.start_controllers()
+
+    def start_controllers(self, *options: str) -> None:
+        controllers = [f"--controllers={CONTROLLERS}", f"--root-ca-file={self.folder}/ca.crt", "--pvclaimbinder-sync-period=1s"]
+        self.spawn("kube-controller-manager", *self.common, *controllers, *options)
+
+    def restart_controllers(self, *options: str) -> None:
+        process = self.processes.pop()
+        process.kill()
+        process.wait()
+        self.start_controllers(*options)
 
     def spawn(self, *command: str) -> None:
         with (self.folder / f"{command[0]}.log").open("w") as log:

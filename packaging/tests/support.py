@@ -23,9 +23,11 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def render(*values: str, release: str = "coterie", namespace: str = "default", chart: Path = CHART) -> list[dict[str, Any]]:
+def render(
+    *values: str, release: str = "coterie", namespace: str = "default", chart: Path = CHART, kubernetes: str = "1.34.0"
+) -> list[dict[str, Any]]:
     """Returns the objects of the chart. Each of `values` is NAME=JSON."""
-    options = [f"--namespace={namespace}", *(f"--set-json={it}" for it in values)]
+    options = [f"--namespace={namespace}", f"--kube-version={kubernetes}", *(f"--set-json={it}" for it in values)]
     return [it for it in yaml.safe_load_all(run("helm", "--kubeconfig=/dev/null", "template", release, chart, *options)) if it]
 
 

@@ -234,13 +234,22 @@ class Mistakes(InNamespace):
         self.assertRegex(said.read_text(), reason)
         self.assertEqual(self.kubectl(*state), before)
 
-    def test_an_upgrade_repairs_mistakes_and_makes_none(self) -> None:
+    def install_and_repair(self) -> None:
         with self.step("install with a misspelt setting, and repair that"):
             self.apply("config.durabilty=always")
             eventually("all pods have run", lambda: len(list(cluster.folder.glob("coterie-?.coterie.log"))) == 3)
             self.helm("upgrade", "coterie", CHART, "--wait", TIMEOUT, self.FOR_SPEED)
             self.wait_for_nodes(3)
             self.start_writer(self.secret("coterie", "password"))
+
+    def test_an_upgrade_repairs_a_cluster_in_which_kubernetes_replaces_no_pod(self) -> None:
+        # As by default from 1.35.0 to 1.35.3.
+        cluster.api.restart_controllers("--feature-gates=MaxUnavailableStatefulSet=true")
+        self.addCleanup(cluster.api.restart_controllers)
+        self.install_and_repair()
+
+    def test_an_upgrade_repairs_mistakes_and_makes_none(self) -> None:
+        self.install_and_repair()
 
         with self.step("refuse a misspelt setting"):
             self.check_refused("check-settings", "durabilty", "config.durabilty=always")
@@ -258,6 +267,7 @@ class Mistakes(InNamespace):
             pods[0].containers["coterie"].stop(0)
             eventually("the pod is not ready", lambda: len(self.endpoints()) == 2)
             self.check_refused("check-pods", "coterie-0 is not ready, and restarting coterie-2", "config.durability=always")
+            self.run_hooks(render('config.durability="always"', namespace=self.namespace, kubernetes="1.37.0"))
             self.apply("networkPolicy.enabled=true")
             self.assertFalse(any(it.deleted.is_set() for it in pods))
             self.assertNotIn("repair", self.kubectl("get", "jobs,roles"))

@@ -2,7 +2,16 @@
 # shellcheck shell=sh
 #
 # Kubernetes replaces pods from the highest down, and waits for each to be ready. It looks neither at the lower ones nor at
-# the disruption budget.
+# the disruption budget. With the feature MaxUnavailableStatefulSet it does, and from 1.37 on replaces a pod that is down first.
+# Only that feature sets maxUnavailable, but the field alone may be left from 1.35, in which it was turned off again.
+
+nodes=$(read_statefulset)
+case $MAY_WAIT$nodes in
+true*'"maxUnavailable":1'[!0-9]*)
+    echo "Kubernetes restarts no ready pod while another one is down."
+    exit 0
+    ;;
+esac
 
 current=$(pod_count)
 

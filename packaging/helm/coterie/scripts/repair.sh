@@ -1,10 +1,13 @@
-# Deletes the outdated pods of a cluster that is down. Kubernetes would replace only one, and no node becomes ready alone.
+# Deletes the outdated pods of a cluster that is down. Kubernetes may replace only one or none, and no node becomes ready alone.
 # shellcheck shell=sh
 
-# Until Kubernetes has replaced the highest pod, it might create the others from the old template again.
+# Until Kubernetes has seen the new template, it would create the pods from the old one again.
 while true; do
-    pod=$(read_pod $((REPLICAS - 1)))
-    is_outdated "$pod" || break
+    nodes=$(read_statefulset)
+    generation=$(printf '%s\n' "$nodes" | sed -n 's/.*"generation":\([0-9]*\).*/\1/p')
+    case $nodes in
+    *"\"observedGeneration\":$generation"[!0-9]*) is_outdated "$nodes" || break ;;
+    esac
     sleep 1
 done
 

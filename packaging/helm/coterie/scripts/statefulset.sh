@@ -27,9 +27,14 @@ delete() {
     esac
 }
 
+# read_statefulset [/SUBRESOURCE]
+read_statefulset() {
+    object "/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$NAME${1-}"
+}
+
 # There are none if Argo CD runs the hook before the installation.
 pod_count() {
-    scale=$(object "/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$NAME/scale") || exit
+    scale=$(read_statefulset /scale) || exit
     count=$(printf '%s\n' "$scale" | sed -n 's/.*"spec":{"replicas":\([0-9]*\).*/\1/p')
     echo "${count:-0}"
 }

@@ -56,9 +56,10 @@ subjects:
   - {kind: ServiceAccount, name: {{ $metadata.name }}, namespace: {{ quote $metadata.namespace }}}
 {{- end -}}
 
-{{/* A rule for the pods of as many nodes as a release can have. Takes a list: the root context, and the verbs. */}}
-{{- define "coterie.podRule" -}}
+{{/* Rules to read the StatefulSet, and for as many pods as it can have. Takes a list: the root context, and the verbs for pods. */}}
+{{- define "coterie.inspectingRules" -}}
 {{- $name := include "coterie.name" (first .) -}}
+- {apiGroups: [apps], resources: [statefulsets, statefulsets/scale], verbs: [get], resourceNames: [{{ $name }}]}
 - apiGroups: [""]
   resources: [pods]
   verbs: {{ rest . | toJson }}
@@ -86,6 +87,7 @@ spec:
         - {name: NAMESPACE, value: {{ quote $root.Release.Namespace }}}
         - {name: NAME, value: {{ $name }}}
         - {name: REPLICAS, value: {{ quote $root.Values.replicaCount }}}
+        - {name: MAY_WAIT, value: {{ semverCompare ">=1.37.0-0" $root.Capabilities.KubeVersion.Version | quote }}}
         - {name: CHECKSUM, value: {{ include "coterie.checksum" $root | quote }}}
       volumeMounts:
         - {name: kubernetes, mountPath: /run/kubernetes, readOnly: true}

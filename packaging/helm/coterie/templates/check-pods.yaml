@@ -1,12 +1,7 @@
 {{- /* The hook that keeps an upgrade from taking the majority away. It skips rollbacks, since Helm leaves a refused one pending. */ -}}
-{{- define "coterie.checkPodsRules" -}}
-- {apiGroups: [apps], resources: [statefulsets/scale], verbs: [get], resourceNames: [{{ include "coterie.name" . }}]}
-{{ include "coterie.podRule" (list . "get") }}
-{{- end -}}
-
 {{- if include "coterie.checks" (list . "checkPods") }}
 {{- $metadata := include "coterie.hookMetadata" (list . "check-pods" "pre-upgrade" 0) }}
-{{ include "coterie.account" (list $metadata (include "coterie.checkPodsRules" .)) }}
+{{ include "coterie.account" (list $metadata (include "coterie.inspectingRules" (list . "get"))) }}
 ---
 apiVersion: batch/v1
 kind: Job

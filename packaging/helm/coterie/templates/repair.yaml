@@ -3,7 +3,7 @@
 {{- $nodes := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $nodes (not ($nodes.status).readyReplicas) (include "coterie.checks" (list . "checkPods")) }}
 {{- $metadata := printf "name: %s-repair\n%s" $name (include "coterie.metadata" .) }}
-{{ include "coterie.account" (list $metadata (include "coterie.podRule" (list . "get" "delete"))) }}
+{{ include "coterie.account" (list $metadata (include "coterie.inspectingRules" (list . "get" "delete"))) }}
 ---
 apiVersion: batch/v1
 kind: Job
