@@ -1,6 +1,6 @@
 //! `CLIENT MAINT_NOTIFICATIONS`: tells clients that ask for it to move, when their node is drained or about to stop.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,13 +54,16 @@ fn destination(word: &[u8]) -> Result<Destination, CommandError> {
 
 /// Gives notice to clients, also to new ones, whenever the node is being drained or replaced.
 pub async fn give_notice_of_drains(node: Arc<Node>) {
+    let mut began_ms = None;
     loop {
         crate::clock::next_tick(INTERVAL).await;
         if gives_notices(&node) {
             let view = ClusterView::of(&node);
             let own = view.topology.members.get(&view.own);
             if own.is_none_or(|own| own.state != MemberState::Normal) {
-                give_notice(&node, &view);
+                give_notice(&node, &view, *began_ms.get_or_insert(node.now_ms()));
+            } else {
+                began_ms = None;
             }
         }
     }
@@ -71,7 +74,7 @@ pub async fn give_notice_of_stop(node: &Node) {
     if !gives_notices(node) || node.failure().is_some() {
         return;
     }
-    let told = give_notice(node, &ClusterView::of(node));
+    let told = give_notice(node, &ClusterView::of(node), node.now_ms());
     let gone = async {
         while told.iter().any(|id| node.clients.get(*id).is_some()) {
             sleep(INTERVAL).await;
@@ -91,23 +94,39 @@ fn gives_notices(node: &Node) -> bool {
     config.maintenance_notice > 0 && !config.redirects() && node.others().is_some()
 }
 
-/// Sends `MOVING` to every client that awaits it. Returns their ids.
-fn give_notice(node: &Node, view: &ClusterView) -> Vec<u64> {
+/// Sends `MOVING` to every client that awaits it and can follow it. Returns their ids.
+///
+/// The notice's number is the time at which the node began to leave. Clients act once on equal numbers, and some ignore one
+/// that is not above the last from that address, behind which may be any node.
+fn give_notice(node: &Node, view: &ClusterView, began_ms: u64) -> Vec<u64> {
     let config = node.config.load();
     let mut told = Vec::new();
     for client in node.clients.all() {
-        let awaited = client.details.lock().awaits_notice.take();
+        let awaited = client.details.lock().awaits_notice;
         let Some(wanted) = awaited.filter(|_| client.outbox.version() == RespVersion::Resp3) else {
             continue;
         };
+        let endpoint = endpoint(node, view, &client, wanted);
+        // At a null that it has not asked for, node-redis ends its process.
+        if endpoint.is_none() && wanted != Destination::Unnamed {
+            continue;
+        }
+        if client
+            .details
+            .lock()
+            .awaits_notice
+            .take_if(|it| *it == wanted)
+            .is_none()
+        {
+            continue;
+        }
         let mut message = Vec::new();
         let mut writer = ReplyWriter::new(&mut message, RespVersion::Resp3);
         writer.push(4);
         writer.bulk(b"MOVING");
-        // Clients act once on notices with the same number.
-        writer.integer(view.topology.epoch.0 as i64);
+        writer.integer(began_ms as i64);
         writer.integer(config.maintenance_notice.into());
-        match endpoint(node, view, &client, wanted) {
+        match endpoint {
             Some(endpoint) => writer.bulk(endpoint.as_bytes()),
             None => writer.null(),
         }
@@ -117,7 +136,7 @@ fn give_notice(node: &Node, view: &ClusterView) -> Vec<u64> {
     told
 }
 
-/// Returns where a client is to go; `None` leaves it to the name that the client was configured with.
+/// Returns where a client is to go, if any member can be named as it wants.
 ///
 /// Only members on the port that it uses now will do: redis-py takes the host from a notice, and keeps its port. All
 /// connections from one machine get the same member, so that the notices of a pool agree.
@@ -130,13 +149,14 @@ fn endpoint(
     let local: SocketAddr = client.local_address.parse().ok()?;
     let remote: SocketAddr = client.address.parse().ok()?;
     let endpoints = Endpoints::of(node, client);
-    let named = |member: &Member| match wanted {
-        Destination::Ip => {
-            let ip = endpoints.ip(member);
-            Some(SocketAddr::new(ip, local.port()).to_string())
-        }
-        Destination::Hostname => Some(format!("{}:{}", member.hostname.as_ref()?, local.port())),
-        Destination::Unnamed => None,
+    let named = |member: &Member| {
+        let host = match (wanted, endpoints.ip(member)) {
+            (Destination::Unnamed, _) => return None,
+            (Destination::Ip, IpAddr::V4(ip)) => ip.to_string(),
+            // No spelling of an IPv6 address suits all clients: some split at the first colon, and others keep brackets.
+            _ => member.hostname.clone()?,
+        };
+        Some(format!("{host}:{}", local.port()))
     };
     let fit = view.topology.members.iter().filter(|(id, member)| {
         **id != view.own
