@@ -15,6 +15,8 @@ pub(super) struct Claim<'a> {
     own: OnceLock<Box<Own>>,
     /// The bytes that its changes have added to the data. Those that they remove stay allocated for a rollback.
     pub added_bytes: usize,
+    /// The bytes that its edits of immutable trees allocate.
+    copied_bytes: usize,
 }
 
 #[derive(Default)]
@@ -31,6 +33,7 @@ impl<'a> Claim<'a> {
             total,
             own: OnceLock::new(),
             added_bytes: 0,
+            copied_bytes: 0,
         }
     }
 
@@ -60,6 +63,15 @@ impl Drop for Claim<'_> {
 }
 
 impl Transaction<'_> {
+    /// Adds what the next edit of an immutable tree allocates to the changes that [`Transaction::reserve_changes`] covers.
+    #[doc(hidden)]
+    #[inline]
+    pub fn expect_copies(&mut self, bytes: usize) {
+        // Only a rollback needs the versions before earlier edits.
+        let kept = self.undo.as_ref().map_or(0, |_| self.claim.copied_bytes);
+        self.claim.copied_bytes = kept + bytes;
+    }
+
     /// Reserves working memory for the changes so far, their undo records and `more` bytes, until the transaction ends.
     ///
     /// Changes of up to `requested` bytes only repeat a request that the pool has admitted. They may overdraw it, or the
@@ -72,7 +84,7 @@ impl Transaction<'_> {
         requested: impl FnOnce() -> usize,
     ) -> Result<(), PoolExhausted> {
         let undo = self.undo.as_deref().map_or(0, size_of_val);
-        match (self.payload.len() + undo).saturating_add(more) {
+        match (self.payload.len() + undo + self.claim.copied_bytes).saturating_add(more) {
             ..=SMALL_BYTES => Ok(()),
             bytes => self.reserve_large_changes(bytes, requested()),
         }
