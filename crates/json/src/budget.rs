@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use coterie_base::working_memory::{PoolExhausted, Reservation};
+use coterie_types::Value;
 
 use crate::document::Document;
 use crate::path::Patterns;
@@ -36,6 +37,9 @@ pub struct Budget {
     free_written_bytes: Cell<usize>,
     memory: Option<RefCell<Reservation>>,
     refusal: Cell<Option<PoolExhausted>>,
+    /// The memory of the admitted documents, and an estimate of what applying the edits copies of it.
+    document_bytes: Cell<usize>,
+    copied_bytes: Cell<usize>,
     /// The last admitted document. Counting its values takes a pass over it, so that waits until the steps run out.
     uncounted: RefCell<Option<Document>>,
     /// The regular expressions that have been paid for.
@@ -60,6 +64,8 @@ impl Budget {
             free_written_bytes: Cell::new(0),
             memory: None,
             refusal: Cell::new(None),
+            document_bytes: Cell::new(0),
+            copied_bytes: Cell::new(0),
             uncounted: RefCell::default(),
             patterns: RefCell::default(),
         }
@@ -126,7 +132,18 @@ impl Budget {
         self.refusal.get()
     }
 
+    /// Returns about how much of the documents is copied when the edits are applied.
+    pub fn copied_bytes(&self) -> usize {
+        self.copied_bytes.get().min(self.document_bytes.get())
+    }
+
+    pub(crate) fn expect_copy(&self, bytes: usize) {
+        self.copied_bytes.update(|sum| sum + bytes);
+    }
+
     pub(crate) fn admit_document(&self, document: &Document) {
+        self.document_bytes
+            .update(|sum| sum + document.allocated_bytes());
         if !self.is_short {
             self.admit(document.root().encoded_bytes_max());
             self.uncounted.replace(Some(document.clone()));

@@ -190,15 +190,15 @@ impl Node<'_> {
 
     /// Returns it as JSON text without white space.
     pub fn to_json(self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(text_bytes_guess(self));
+        let mut out = Vec::with_capacity(text_bytes_guess(&[self]));
         self.write_json(&mut out);
         out
     }
 }
 
 /// Returns a capacity that holds the text of most values.
-pub fn text_bytes_guess(node: Node<'_>) -> usize {
-    node.encoded_bytes_max() * 3 / 2 + 24
+pub fn text_bytes_guess(nodes: &[Node<'_>]) -> usize {
+    nodes.iter().map(|it| it.encoded_bytes_max()).sum::<usize>() * 3 / 2 + 24
 }
 
 /// Returns the number of bytes before the first quote, backslash or control character.

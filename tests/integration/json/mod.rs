@@ -2,6 +2,7 @@
 
 mod clusters;
 mod limits;
+mod memory;
 mod single;
 
 use coterie_harness::{Connection, Protocol, split_line};

@@ -8,7 +8,7 @@ use super::{Call, Error, Outcome};
 use crate::DOCUMENT_BYTES_MAX;
 use crate::edit::Action;
 use crate::location::Location;
-use crate::node::Array;
+use crate::node::{Array, Node};
 use crate::packed::Open;
 use crate::path::position;
 
@@ -47,7 +47,8 @@ fn insert<'a>(
     }
     open.close_array(call.request.len() - first, &mut values);
     let inserted = Array::packed(&values);
-    let (lengths, change) = call.edit_each(2, order, |editor, location, node| {
+    let added = |old: Node<'_>| old.as_array().map(|_| values.len());
+    let (lengths, change) = call.extend_each(2, order, added, |editor, location, node| {
         let Some(length) = node.as_array().map(Array::len) else {
             return Ok(None);
         };

@@ -5,8 +5,8 @@ use std::ops::Bound;
 
 use coterie_types::Value;
 
-use super::{Call, Change, Error, write_count};
-use crate::budget::Budget;
+use super::{Call, Change, Error, Growth, write_count};
+use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::edit::{Action, Operation};
 use crate::location::Location;
@@ -73,6 +73,7 @@ impl<'b> Editor<'b> {
         let depth = location.steps().count();
         self.budget
             .allow_bytes(self.document_bytes.min(depth * LEVEL_BYTES))?;
+        self.budget.expect_copy((depth + 1) * LEVEL_BYTES);
         if depth + value.levels() > LEVELS_MAX {
             return Err(Error::TooDeep);
         }
@@ -179,15 +180,49 @@ pub fn edit_matches<T>(
 }
 
 impl Call<'_, '_, '_> {
-    /// Edits all matches of the path in an argument.
+    /// Asks for the memory that writing a value to all matches takes, so that a refusal comes before any is allocated.
+    pub(super) fn allow_growth(
+        &self,
+        matches: &[Match<'_>],
+        growth: impl Fn(Node<'_>) -> Result<Growth, Exhausted>,
+    ) -> Result<(), Error> {
+        // One copy is no larger than the request, by which any write may exceed the limit of memory.
+        if matches.len() < 2 {
+            return Ok(());
+        }
+        let mut total = Growth::default();
+        for found in matches {
+            total += growth(found.node)?;
+        }
+        if total.written > DOCUMENT_BYTES_MAX {
+            return Err(Error::TooLarge);
+        }
+        Ok(self.documents.allow(total)?)
+    }
+
+    /// Edits all matches of the path in an argument, and makes none much larger.
     pub(super) fn edit_each<T>(
         &self,
         path: usize,
         order: Order,
         edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
     ) -> Result<Edited<T>, Error> {
+        self.extend_each(path, order, |_| None, edit)
+    }
+
+    /// Does the same for an edit that adds so many bytes to each match of the right type.
+    pub(super) fn extend_each<T>(
+        &self,
+        path: usize,
+        order: Order,
+        added: impl Fn(Node<'_>) -> Option<usize>,
+        edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
+    ) -> Result<Edited<T>, Error> {
         let (document, path) = (self.existing_document()?, self.path(path)?);
         let matches = path.locate(document.root(), self.budget)?;
+        self.allow_growth(&matches, |old| {
+            Ok(Growth::of(added(old).unwrap_or(0), None))
+        })?;
         edit_matches(document, (&path, &matches, order), self.budget, edit)
     }
 

@@ -12,12 +12,15 @@ mod remove;
 mod scalars;
 mod set;
 
+use std::ops::AddAssign;
+
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
 
 use crate::DOCUMENT_BYTES_MAX;
 use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
+use crate::node::Node;
 use crate::parse::parse;
 use crate::path::{Path, is_legacy};
 use crate::print::{Printer, Style};
@@ -42,6 +45,35 @@ pub type Outcome<'a> = Result<Vec<Write<'a>>, Error>;
 pub trait Documents {
     /// Returns the document of a key, or [`Error::WrongType`].
     fn get(&self, key: &[u8]) -> Result<Option<&Document>, Error>;
+
+    /// Asks for memory before an edit is built that repeats a value. Calls add up.
+    fn allow(&self, _: Growth) -> Result<(), Exhausted> {
+        Ok(())
+    }
+}
+
+/// The bytes that an edit writes, and those that it replaces or removes.
+#[derive(Clone, Copy, Default)]
+pub struct Growth {
+    pub written: usize,
+    pub removed: usize,
+}
+
+impl Growth {
+    /// Returns the growth of writing this many bytes in place of a value, or in addition.
+    fn of(written: usize, old: Option<Node<'_>>) -> Growth {
+        Growth {
+            written,
+            removed: old.map_or(0, Node::encoded_bytes_max),
+        }
+    }
+}
+
+impl AddAssign for Growth {
+    fn add_assign(&mut self, other: Growth) {
+        self.written += other.written;
+        self.removed += other.removed;
+    }
 }
 
 /// The call of a command.

@@ -54,6 +54,11 @@ pub fn get<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     Ok(Vec::new())
 }
 
+/// Returns the matches that a reply has.
+fn printed<'m, 'a>(matches: &'m [Node<'a>], is_legacy: bool) -> &'m [Node<'a>] {
+    &matches[..if is_legacy { 1 } else { matches.len() }]
+}
+
 /// Prints the first of some matches, or an array of all.
 fn print_matches(
     printer: &mut Printer<'_>,
@@ -77,7 +82,7 @@ fn text_of_one(
     if matches.is_empty() && path.is_legacy() {
         return Ok(None);
     }
-    let capacity = matches.first().copied().map_or(2, text_bytes_guess);
+    let capacity = text_bytes_guess(printed(&matches, path.is_legacy()));
     text(budget, (style, capacity), |printer| {
         print_matches(printer, &matches, path.is_legacy())
     })
@@ -98,7 +103,8 @@ fn text_of_several(
             matches => members.push((*name, matches)),
         }
     }
-    Ok(text(budget, (style, 0), |printer| {
+    let capacity = (members.iter()).map(|it| text_bytes_guess(printed(&it.1, is_legacy)));
+    Ok(text(budget, (style, capacity.sum()), |printer| {
         printer.object(members.into_iter(), |printer, matches| {
             print_matches(printer, &matches, is_legacy)
         })
@@ -108,7 +114,7 @@ fn text_of_several(
 pub(super) fn compact_text(node: Node<'_>, budget: &Budget) -> Result<Vec<u8>, Exhausted> {
     text(
         budget,
-        (Style::default(), text_bytes_guess(node)),
+        (Style::default(), text_bytes_guess(&[node])),
         |printer| printer.value(node),
     )
 }

@@ -107,21 +107,23 @@ pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         (2, 3)
     };
     let value = call.operand(value);
-    let (lengths, change) = call.edit_each(path, Order::AsFound, |editor, location, node| {
-        let Node::String(old) = node else {
-            return Ok(None);
-        };
-        let value = packed::read(value.as_ref().map_err(Error::clone)?);
-        let suffix = value.as_text().ok_or(Error::Expected("string"))?.to_bytes();
-        editor.push(
-            location,
-            Action::Append {
-                offset: old.len(),
-                suffix: &suffix,
-            },
-        )?;
-        Ok(Some(old.len() + suffix.len()))
-    })?;
+    let added = |old: Node<'_>| old.as_text().and(value.as_ref().ok()).map(Vec::len);
+    let (lengths, change) =
+        call.extend_each(path, Order::AsFound, added, |editor, location, node| {
+            let Node::String(old) = node else {
+                return Ok(None);
+            };
+            let value = packed::read(value.as_ref().map_err(Error::clone)?);
+            let suffix = value.as_text().ok_or(Error::Expected("string"))?.to_bytes();
+            editor.push(
+                location,
+                Action::Append {
+                    offset: old.len(),
+                    suffix: &suffix,
+                },
+            )?;
+            Ok(Some(old.len() + suffix.len()))
+        })?;
     call.reply_lengths(path, lengths, Error::NoString)?;
     call.writes(change, "json.strappend")
 }

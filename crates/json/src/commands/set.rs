@@ -6,9 +6,9 @@ use coterie_types::Value;
 
 use super::editor::{Editor, Order, apply, edit_matches, outermost};
 use super::precision::Precision;
-use super::{Call, Change, Error, Outcome, Write};
+use super::{Call, Change, Error, Growth, Outcome, Write};
 use crate::DOCUMENT_BYTES_MAX;
-use crate::budget::Budget;
+use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
 use crate::edit::Action;
 use crate::location::{Location, Step};
@@ -55,7 +55,7 @@ fn set_and_reply<'a>(
     condition: Condition,
     event: &'static str,
 ) -> Outcome<'a> {
-    let change = change_to_set(document, &call.path(2)?, value, condition, call.budget)?;
+    let change = change_to_set(call, document, &call.path(2)?, value, condition)?;
     match change {
         Some(_) => call.reply.ok(),
         None => call.reply.null(),
@@ -97,7 +97,7 @@ fn change_to_set_all(
     for &at in places {
         let (value, path) = (call.value(at + 2)?, call.path(at + 1)?);
         match (
-            change_to_set(copy.as_ref(), &path, value, Condition::Always, call.budget)?,
+            change_to_set(call, copy.as_ref(), &path, value, Condition::Always)?,
             &mut copy,
         ) {
             (only, _) if places.len() == 1 => return Ok(only),
@@ -105,6 +105,7 @@ fn change_to_set_all(
                 (copy, is_replaced) = (Some(Document::new(packed::read(&value))), true)
             }
             (Some(Change::Edit(edit)), Some(copy)) => {
+                call.budget.reserve(edit.len())?;
                 apply(copy, &edit, call.budget)?;
                 edits.extend_from_slice(&edit);
             }
@@ -122,26 +123,30 @@ fn change_to_set_all(
 
 /// Returns the change that sets an encoded value; `None` if the condition fails or the parent is missing.
 fn change_to_set(
+    call: &Call<'_, '_, '_>,
     document: Option<&Document>,
     path: &Path,
     value: Vec<u8>,
     condition: Condition,
-    budget: &Budget,
 ) -> Result<Option<Change>, Error> {
     let document = match (document, path.is_root(), condition) {
         (None, _, Condition::IfPresent) | (Some(_), true, Condition::IfAbsent) => return Ok(None),
         (_, true, _) => return Ok(Some(Change::Put(value))),
         (document, false, _) => document.ok_or(Error::NotAtRoot)?,
     };
-    let (mut editor, value) = (Editor::new(document, budget), packed::read(&value));
-    let matches = outermost(path.locate(document.root(), budget)?);
+    let (mut editor, value) = (Editor::new(document, call.budget), packed::read(&value));
+    let matches = outermost(path.locate(document.root(), call.budget)?);
     match (matches.is_empty(), condition) {
         (false, Condition::IfAbsent) if !path.is_singular() => return Err(Error::NotSingular),
         (true, Condition::IfPresent) | (false, Condition::IfAbsent) => {}
         (true, _) => add_member(&mut editor, document, path, value)?,
-        (false, _) => matches
-            .iter()
-            .try_for_each(|it| editor.replace(it.location(), it.node, value))?,
+        (false, _) => {
+            let written = value.encoded_bytes_max();
+            call.allow_growth(&matches, |old| Ok(Growth::of(written, Some(old))))?;
+            for found in &matches {
+                editor.replace(found.location(), found.node, value)?;
+            }
+        }
     }
     Ok(editor.finish())
 }
@@ -181,22 +186,42 @@ pub fn merge<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             "json.merge",
         );
     };
+    let patch = packed::read(&encoded_patch);
+    call.allow_growth(&matches, |old| merge_growth(Some(old), patch, call.budget))?;
     let (_, change) = edit_matches(
         document,
         (&path, &matches, Order::InnerFirst),
         call.budget,
         |editor, location, old| {
-            merge_at(
-                editor,
-                &mut location.0.to_vec(),
-                Some(old),
-                packed::read(&encoded_patch),
-            )
-            .map(Some)
+            merge_at(editor, &mut location.0.to_vec(), Some(old), patch).map(Some)
         },
     )?;
     call.reply.ok();
     call.writes(change, "json.merge")
+}
+
+/// Returns about what [`merge_at`] would write and remove.
+fn merge_growth(
+    old: Option<Node<'_>>,
+    patch: Node<'_>,
+    budget: &Budget,
+) -> Result<Growth, Exhausted> {
+    let (Some(Node::Object(old)), Node::Object(patch)) = (old, patch) else {
+        return Ok(Growth::of(patch.encoded_bytes_max(), old));
+    };
+    let mut total = Growth::default();
+    for (name, value) in patch.iter() {
+        budget.spend_lookup(old.len(), name.len())?;
+        total += match (old.get(name), value) {
+            (old, Node::Null) => Growth::of(0, old),
+            (None, _) => Growth::of(
+                packed::string_bytes(name.len()) + value.encoded_bytes_max(),
+                None,
+            ),
+            (old, _) => merge_growth(old, value, budget)?,
+        };
+    }
+    Ok(total)
 }
 
 /// Applies a merge patch (RFC 7396) to the value at a location, with one operation for each value that changes.

@@ -29,6 +29,8 @@ const APPEND: u8 = 0x04;
 
 /// The most operations that are applied together. Each takes some hundred bytes meanwhile, on every replica.
 const BATCH_MAX: usize = if cfg!(test) { 7 } else { 256 };
+/// A batch also ends at this length, since an inserted element of one byte takes dozens meanwhile.
+const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Copy)]
 pub struct Operation<'a> {
@@ -117,12 +119,13 @@ fn take_number(bytes: &mut &[u8]) -> Result<usize, Malformed> {
 
 /// Reads the operations of an edit.
 pub fn decode(mut edit: &[u8]) -> Result<Vec<Operation<'_>>, Malformed> {
-    take_operations(&mut edit, usize::MAX)
+    std::iter::from_fn(|| (!edit.is_empty()).then(|| Operation::take(&mut edit))).collect()
 }
 
-fn take_operations<'a>(edit: &mut &'a [u8], most: usize) -> Result<Vec<Operation<'a>>, Malformed> {
-    std::iter::from_fn(|| (!edit.is_empty()).then(|| Operation::take(edit)))
-        .take(most)
+fn take_batch<'a>(edit: &mut &'a [u8]) -> Result<Vec<Operation<'a>>, Malformed> {
+    let rest = edit.len().saturating_sub(BATCH_BYTES);
+    std::iter::from_fn(|| (edit.len() > rest).then(|| Operation::take(edit)))
+        .take(BATCH_MAX)
         .collect()
 }
 
@@ -131,7 +134,7 @@ pub fn apply(original: Node<'_>, mut edit: &[u8]) -> Result<Owned, Malformed> {
     let mut edited = None;
     while !edit.is_empty() {
         let node = edited.as_ref().map_or(original, Owned::node);
-        edited = Some(apply::apply(node, &take_operations(&mut edit, BATCH_MAX)?)?);
+        edited = Some(apply::apply(node, &take_batch(&mut edit)?)?);
     }
     edited.ok_or(Malformed)
 }

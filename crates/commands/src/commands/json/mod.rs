@@ -2,23 +2,45 @@
 
 mod table;
 
-use coterie_base::working_memory::Consumer;
-use coterie_json::commands::{self, Change, Documents, Error, Handler, Write};
-use coterie_json::{Budget, Document, JsonType};
+use std::cell::Cell;
+
+use coterie_base::working_memory::{Consumer, Overdraft};
+use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_json::commands::{self, Change, Documents, Error, Growth, Handler, Write};
+use coterie_json::{Budget, Document, Exhausted, JsonType};
 use coterie_modules::modules::writes;
 use coterie_protocol::DatabaseId;
 
 use crate::engine::Transaction;
 use crate::executor::{
     Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
+    working_memory,
 };
+use crate::node::Node;
 use crate::store::events::EventClasses;
 use crate::store::module;
 pub use table::COMMANDS;
 
+/// A written value is in memory as the edit, in the log's record, and in the document.
+const WRITTEN_COPIES: usize = 3;
+
 struct Keys<'t, 'x> {
+    node: &'t Node,
     transaction: &'t Transaction<'x>,
     database: DatabaseId,
+    growth: Cell<Growth>,
+    refusal: Cell<Option<CommandError>>,
+}
+
+impl Keys<'_, '_> {
+    fn check(&self, Growth { written, removed }: Growth) -> CommandResult {
+        // A command that another server has committed can't be refused.
+        if !Overdraft::is_allowed() {
+            check_allocation(self.node, self.transaction, written.saturating_sub(removed))?;
+            working_memory::reserve(self.node, WRITTEN_COPIES * written)?;
+        }
+        Ok(())
+    }
 }
 
 impl Documents for Keys<'_, '_> {
@@ -26,6 +48,15 @@ impl Documents for Keys<'_, '_> {
         let entry = self.transaction.find(self.database, key);
         let document = entry.map(|it| it.module()?.downcast());
         document.map(|it| it.ok_or(Error::WrongType)).transpose()
+    }
+
+    fn allow(&self, mut growth: Growth) -> Result<(), Exhausted> {
+        growth += self.growth.get();
+        self.growth.set(growth);
+        self.check(growth).map_err(|refusal| {
+            self.refusal.set(Some(refusal));
+            Exhausted
+        })
     }
 }
 
@@ -57,21 +88,29 @@ fn run_on(
                     .reservation(Consumer::Query),
             ),
     };
+    let documents = Keys {
+        node: call.node,
+        transaction: call.transaction,
+        database: call.database,
+        growth: Cell::default(),
+        refusal: Cell::default(),
+    };
     let outcome = handler(&mut commands::Call {
         request,
-        documents: &Keys {
-            transaction: call.transaction,
-            database: call.database,
-        },
+        documents: &documents,
         reply: call.reply,
         budget: &budget,
     });
-    if let Some(refusal) = budget.refusal() {
-        return Err(refusal.into());
+    if let Some(refusal) = documents
+        .refusal
+        .take()
+        .or(budget.refusal().map(Into::into))
+    {
+        return Err(refusal);
     }
     match outcome {
         Ok(writes) if writes.is_empty() => Ok(()),
-        Ok(writes) => write(call, &writes),
+        Ok(writes) => write(call, &writes, budget.copied_bytes()),
         Err(Error::Exhausted(_)) if is_shared => Err(CommandError::TakesLong),
         Err(Error::Arity) => Err(CommandError::Arity(
             command_table::find(request)?.spec.name.into(),
@@ -80,7 +119,14 @@ fn run_on(
     }
 }
 
-fn write(call: &mut Call<'_, '_>, all: &[Write<'_>]) -> CommandResult {
+fn write(call: &mut Call<'_, '_>, all: &[Write<'_>], copied_bytes: usize) -> CommandResult {
+    let written = all.iter().map(|it| match &it.change {
+        Change::Put(bytes) | Change::Edit(bytes) => bytes.len(),
+        Change::Delete => 0,
+    });
+    let requested = call.request.iter().map(<[u8]>::len).sum();
+    let repeated = written.sum::<usize>().saturating_sub(requested);
+    call.transaction.expect_copies(copied_bytes + repeated);
     let change = |change| writes::Write::Change(JsonType::TAG, change);
     let changes = all.iter().map(|it| match &it.change {
         Change::Put(value) => (it.key, change(module::Change::Put(value))),
