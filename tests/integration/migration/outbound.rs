@@ -114,7 +114,7 @@ fn an_export_skips_documents_with_their_expiry_and_nothing_else() {
 fn redis_gets_no_option_that_would_delete_or_skip_documents() {
     let ((server, mut client), folder) = (server(), tempfile::tempdir().unwrap());
     run(&mut client, &["HSET a a x"]);
-    client.expect_ok("FT.CREATE idx PREFIX 1 a SKIPINITIALSCAN TEMPORARY 9000 SCHEMA a TAG");
+    client.expect_ok("FT._CREATEIFNX idx PREFIX 1 a SKIPINITIALSCAN TEMPORARY 9000 SCHEMA a TAG");
     ctl(folder.path(), &server, "export back.rdb").unwrap();
     let commands = std::fs::read_to_string(folder.path().join("back.rdb.indexes")).unwrap();
     has(&commands, "HASH\r\n$6\r\nPREFIX");

@@ -1,10 +1,12 @@
-//! The keys that `SKIPINITIALSCAN` was to leave out are never deleted with the index.
+//! `SKIPINITIALSCAN` is refused if there are keys to leave out. A copied index has them, and never deletes them.
 
 use coterie_harness::{Cluster, Link, Server, Setup, wait_until};
 
 use super::{fill, flat, options, refuses, run};
 
 const SKIPPING: &str = "FT.CREATE idx PREFIX 1 doc: SKIPINITIALSCAN SCHEMA n NUMERIC";
+/// The form in which a replication or a restore creates it.
+const COPIED: &str = "FT._CREATEIFNX idx PREFIX 1 doc: SKIPINITIALSCAN SCHEMA n NUMERIC";
 
 #[test]
 fn older_keys_are_protected_after_an_alter_a_restart_and_a_restore() {
@@ -13,7 +15,7 @@ fn older_keys_are_protected_after_an_alter_a_restart_and_a_restore() {
         &mut server.connect(),
         &[
             "HSET doc:old n 1",
-            SKIPPING,
+            COPIED,
             "HSET doc:new n 2",
             "FT.ALTER idx SCHEMA ADD t TAG",
         ],
@@ -47,7 +49,7 @@ fn a_temporary_index_leaves_older_keys_behind() {
         client,
         &[
             "HSET doc:old n 1",
-            &SKIPPING.replace("SCHEMA", "TEMPORARY 1 SCHEMA"),
+            &COPIED.replace("SCHEMA", "TEMPORARY 1 SCHEMA"),
         ],
     );
     wait_until("it is dropped", || flat(&client.run("FT._LIST")).is_empty());
@@ -55,7 +57,7 @@ fn a_temporary_index_leaves_older_keys_behind() {
 }
 
 #[test]
-fn the_option_matters_only_if_some_node_has_a_key_to_skip() {
+fn the_option_is_refused_only_if_some_node_has_a_key_to_skip() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback).sharded());
     fill(&mut cluster.client(0), 2500);
     for node in 0..3 {
@@ -68,21 +70,45 @@ fn the_option_matters_only_if_some_node_has_a_key_to_skip() {
                 "FT.DROPINDEX idx DD",
             ],
         );
-        client.expect_ok(&SKIPPING.replace("doc:", "doc:2499"));
-        refuses(client, "FT.DROPINDEX idx DD", "SKIPINITIALSCAN");
-        client.expect_ok("FT.DROP idx KEEPDOCS DD");
+        refuses(
+            client,
+            &SKIPPING.replace("doc:", "doc:2499"),
+            "can't leave out",
+        );
+        assert_eq!(flat(&client.run("FT._LIST")), "");
         assert_eq!(flat(&client.run("DBSIZE")), "2500");
     }
+}
+
+#[test]
+fn an_application_that_creates_its_index_at_each_start_learns_that_it_exists() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(client, &[SKIPPING, "HSET doc:1 n 1"]);
+    refuses(client, SKIPPING, "Index already exists");
+}
+
+#[test]
+fn a_transaction_is_refused_the_option_too() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    run(client, &["HSET doc:old n 1", "MULTI", SKIPPING]);
+    let replies = client.run("EXEC");
+    assert!(
+        replies.items()[0].is_error("ERR SKIPINITIALSCAN"),
+        "{replies}"
+    );
+    assert_eq!(flat(&client.run("FT._LIST")), "");
 }
 
 #[test]
 fn older_keys_are_protected_on_a_promoted_replica() {
     let (master, replica) = (Server::start(options()), Server::start(options()));
     let (writer, client) = (&mut master.connect(), &mut replica.connect());
-    run(writer, &["HSET doc:old n 1", SKIPPING]);
+    run(writer, &["HSET doc:old n 1", COPIED]);
     client.expect_ok(&format!("REPLICAOF 127.0.0.1 {}", master.port()));
     let wait = "COTERIE.WAITREPLICAS 1 0";
-    run(writer, &[wait, &SKIPPING.replace("idx", "later"), wait]);
+    run(writer, &[wait, &COPIED.replace("idx", "later"), wait]);
     client.expect_ok("REPLICAOF NO ONE");
     for line in ["FT.DROPINDEX idx DD", "FT.DROPINDEX later DD"] {
         refuses(client, line, "SKIPINITIALSCAN");
@@ -102,6 +128,6 @@ fn a_key_of_another_type_is_not_a_skipped_document() {
             "FT.DROPINDEX idx DD",
         ],
     );
-    client.expect_ok("FT.CREATE idx ON JSON SKIPINITIALSCAN SCHEMA $.n NUMERIC");
-    refuses(client, "FT.DROPINDEX idx DD", "SKIPINITIALSCAN");
+    let of_documents = "FT.CREATE idx ON JSON SKIPINITIALSCAN SCHEMA $.n NUMERIC";
+    refuses(client, of_documents, "can't leave out");
 }

@@ -26,6 +26,10 @@ const DELETED_TOGETHER: usize = 1024;
 const EXISTS: CommandError = CommandError::line("Index already exists");
 const NOT_UPGRADED: CommandError =
     CommandError::line("ERR Indexes can be created once all nodes of the cluster are upgraded");
+const WOULD_SKIP: CommandError = CommandError::line(
+    "ERR SKIPINITIALSCAN can't leave out existing keys, because all replicas must find the same documents. \
+     Omit it to index them, or exclude them with PREFIX or FILTER",
+);
 const HAS_SKIPPED_KEYS: CommandError = CommandError::line(
     "ERR This index also has the keys that SKIPINITIALSCAN was to leave out, so its documents can't be deleted with it. \
      Use FT.DROPINDEX without DD, and delete the keys yourself",
@@ -142,19 +146,20 @@ impl<'d> Draft<'d> {
 pub fn create(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
     let change = Change::of(call, if_done);
-    // In a replication, a restore or a transaction, older keys may arrive after the index.
-    let sees_older_keys =
-        if_done == IfDone::Fail && !origin.is_link && call.session.queue.is_none();
+    // A replication or a restore copies an index that exists. It keeps `SKIPINITIALSCAN`, which then only protects its keys.
+    let is_new = if_done == IfDone::Fail && !origin.is_link;
     Ok(Some(call.defer_encoded(async move {
         let arguments = Vec::from_iter(change.request.request().iter().skip(1));
         let mut definition = Definition::parse(&arguments).map_err(refusal)?;
-        if definition.skips_initial_scan && sees_older_keys {
-            definition.skips_initial_scan =
-                skipped::may_have_keys(&node, &origin, &definition).await;
-        }
-        change
-            .make(&node, move |draft| add(draft, &definition))
-            .await
+        let would_skip = is_new
+            && std::mem::take(&mut definition.skips_initial_scan)
+            && skipped::has_keys(&node, &origin, &definition).await?;
+        let create = move |draft: &mut Draft<'_>| {
+            // Its errors come first: applications create their indexes at each start, and expect that they exist.
+            add(draft, &definition)?;
+            if would_skip { Err(WOULD_SKIP) } else { Ok(()) }
+        };
+        change.make(&node, create).await
     })))
 }
 

@@ -6,31 +6,34 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_search::Definition;
 
-use crate::executor::execute_one;
 use crate::executor::session::{Origin, Session};
+use crate::executor::{CommandError, execute_one};
 use crate::node::Node;
 
-/// Number of `SCAN`s of a thousand keys after which `FT.CREATE` waits no longer.
-const SCANS_MAX: usize = 1000;
-
-/// Returns `false` only if no key has the type and a prefix of the index.
-pub async fn may_have_keys(node: &Arc<Node>, origin: &Origin, definition: &Definition) -> bool {
+/// Returns whether any key has the type and a prefix of the index.
+pub async fn has_keys(
+    node: &Arc<Node>,
+    origin: &Origin,
+    definition: &Definition,
+) -> Result<bool, CommandError> {
     let (mut session, mut cursor) = (Session::of(origin.internal()), b"0".to_vec());
     let key_type = definition.source().key_type().as_bytes();
-    for _ in 0..SCANS_MAX {
+    loop {
         let scan = OwnedRequest::new(&[b"SCAN", &cursor[..], b"COUNT", b"1000", b"TYPE", key_type]);
         let reply = execute_one(node, &mut session, &scan).await;
+        if let Some(line) = reply.error() {
+            return Err(CommandError::quoting("", line, ""));
+        }
         let mut rest = &reply.bytes[..];
         let mut strings = std::iter::from_fn(|| next_token(&mut rest)).filter(|it| it.kind == b'$');
-        // An error has no cursor.
-        let Some(next) = strings.next() else { break };
+        let next = strings.next().map_or(&b"0"[..], |it| it.content);
         if strings.any(|key| definition.covers(key.content)) {
-            break;
+            return Ok(true);
         }
-        if next.content == b"0" {
-            return false;
+        if next == b"0" {
+            return Ok(false);
         }
-        cursor = next.content.to_vec();
+        cursor = next.to_vec();
+        tokio::task::yield_now().await;
     }
-    true
 }
