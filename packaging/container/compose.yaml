@@ -10,13 +10,9 @@ x-environment: &environment
   COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
   # The memory limit is 1.5 times this plus 100 MiB, so that a full node refuses writes and is not killed.
   COTERIE_MAXMEMORY: 1536mb
-  # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
+  # The default, but a cluster that was created before 0.1.16 would announce cluster mode without it.
   COTERIE_CLUSTER_ENABLED: "no"
-  # Containers share their host, and pause for longer than the default allows.
-  COTERIE_FAILURE_TIMEOUT_MS: "1000"
   COTERIE_API_PORT: "8080"
-  # HTTP libraries turn /items/../flushall into /flushall. Leave this out if clients send commands as paths.
-  COTERIE_API_PATH_COMMANDS: "no"
   COTERIE_HTTP_BIND: "* -::*"
   COTERIE_HTTP_PORT: "9121"
 

@@ -47,10 +47,8 @@ spec:
               valueFrom: {secretKeyRef: {name: coterie, key: password}}
             - name: COTERIE_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: coterie, key: cluster-secret}}
-            # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
+            # The default, but a cluster that was created before 0.1.16 would announce cluster mode without it.
             - {name: COTERIE_CLUSTER_ENABLED, value: "no"}
-            # Pods share their host, and pause for longer than the default allows.
-            - {name: COTERIE_FAILURE_TIMEOUT_MS, value: "1000"}
             - {name: COTERIE_HTTP_BIND, value: "* -::*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
             # The memory limit is 1.5 times this plus 100 MiB, so that a full node refuses writes and is not killed.

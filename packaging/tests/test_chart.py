@@ -32,9 +32,8 @@ def server(*values: str) -> Object:
 
 
 class Chart(unittest.TestCase):
-    def test_upgrades_are_held_unless_that_is_turned_off(self) -> None:
-        for values, expected in {"upgrade={}": "yes", "upgrade=null": "yes", "upgrade.hold=false": "no"}.items():
-            self.assertIn({"name": "COTERIE_HOLD_UPGRADE", "value": expected}, server(values)["env"])
+    def test_the_hold_of_an_older_chart_changes_nothing(self) -> None:
+        self.assertEqual(node_spec("upgrade.hold=true"), node_spec())
 
     def test_the_rule_for_hosts_is_added_to_the_affinity(self) -> None:
         required, own = "requiredDuringSchedulingIgnoredDuringExecution", {"topologyKey": "rack"}
@@ -90,6 +89,7 @@ class Chart(unittest.TestCase):
         for values, message in {
             "replicas=5": "replicas",
             "auth.users=true": "needs auth.existingSecret",
+            "upgrade.hold=false": "Every upgrade is held",
             "replicaCount=0": "replicaCount",
             "replicaCount=65": "replicaCount",
             'config.requirepass="secret"': "the chart manages it",

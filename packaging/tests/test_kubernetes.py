@@ -346,22 +346,22 @@ class Encryption(InNamespace):
         tls.load_cert_chain(certificates / "tls.crt", certificates / "tls.key")
         release: list[str | Path] = ["coterie", CHART, "--set=shutdownDelaySeconds=1,config.partitions=16", TIMEOUT]
         encrypted = [*release, "--set=tls.existingSecret=tls"]
-        named = [*encrypted, "--set=tls.serverNames={db.example}"]
 
         with self.step("install without TLS"):
             self.helm("install", *release, "--wait")
             self.start_writer(self.secret("coterie", "password"))
 
-        with self.step("refuse a certificate that names no Service"):
-            self.assertRaisesRegex(AssertionError, "coterie-check-settings", self.helm, "upgrade", *encrypted, "--set=tls.optional=true")
+        with self.step("refuse a name that the certificate lacks"):
+            misnamed = "--set=tls.optional=true,tls.serverNames={other.example}"
+            self.assertRaisesRegex(AssertionError, "coterie-check-settings", self.helm, "upgrade", *encrypted, misnamed)
 
         with self.step("accept clients with and without TLS"):
-            self.helm("upgrade", *named, "--set=tls.optional=true")
+            self.helm("upgrade", *encrypted, "--set=tls.optional=true")
             self.wait_for_nodes(3)
 
         with self.step("require TLS"):
             self.writer.tls = tls
-            self.helm("upgrade", *named)
+            self.helm("upgrade", *encrypted, "--set=tls.serverNames={db.example}")
             self.wait_for_nodes(3)
             self.assertRaises((OSError, Refused), Connection, self.node(0).host.address, self.writer.password)
 

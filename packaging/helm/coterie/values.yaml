@@ -15,8 +15,6 @@ image:
 imagePullSecrets: []
 
 upgrade:
-  # Lets helm rollback return to the previous version until you run coterie-ctl upgrade finalize.
-  hold: true
   # Before an upgrade changes anything, a hook has the new image check the new settings. With null, this check and the next
   # are on if scaleDown.enabled is.
   checkSettings: null
@@ -41,7 +39,7 @@ tls:
   # So does the console. Its port, 9121, still answers probes and Prometheus without TLS.
   existingSecret: ""
   requireClientCertificates: true
-  # Nodes and jobs require one of these names in a node's certificate. The default is each name of the two Services.
+  # Nodes and jobs require one of these names in a node's certificate. If this is empty, any name of tls.crt will do.
   serverNames: []
   # Also accepts connections without TLS. Set it in the upgrade that turns TLS on, and remove it once all clients use TLS.
   optional: false
@@ -50,12 +48,8 @@ tls:
 # memory limit that you set.
 # Values are strings, numbers, booleans or lists.
 config:
-  # Every library then takes the nodes for one Redis. Set this to null if you have cluster clients.
+  # The server's default, but a cluster that was created before 0.1.16 would announce cluster mode without it.
   cluster-enabled: false
-  # Pods share their host, and pause for longer than the server's default allows.
-  failure-timeout-ms: 1000
-  # HTTP libraries turn /items/../flushall into /flushall. Set this to true if clients send commands as paths.
-  api-path-commands: false
 
 # There is no CPU limit, because throttling pauses a node until the others take it for failed.
 resources:

@@ -92,16 +92,6 @@ command:
     {{- end }}
 {{- end -}}
 
-{{/* The names of which a node's certificate needs one, separated by spaces. A wildcard for the pods covers the first. */}}
-{{- define "coterie.serverNames" -}}
-{{- $names := list (printf "%s-0.%s" (include "coterie.name" .) (include "coterie.domain" .)) -}}
-{{- range list (include "coterie.name" .) (printf "%s-nodes" (include "coterie.name" .)) -}}
-{{- $qualified := printf "%s.%s" . $.Release.Namespace -}}
-{{- $names = concat $names (list . $qualified (printf "%s.svc" $qualified) (printf "%s.svc.%s" $qualified $.Values.clusterDomain)) -}}
-{{- end -}}
-{{ .Values.tls.serverNames | default $names | join " " }}
-{{- end -}}
-
 {{/* The variables with which coterie-ctl logs in. */}}
 {{- define "coterie.ctlEnv" -}}
 - name: COTERIE_CTL_PASSWORD
@@ -109,7 +99,9 @@ command:
 {{- /* While TLS is optional, some nodes may still lack it. */}}
 {{- if and .Values.tls.existingSecret (not .Values.tls.optional) }}
 - {name: COTERIE_CTL_TLS, value: "yes"}
-- {name: COTERIE_CTL_SERVER_NAME, value: {{ include "coterie.serverNames" . | replace " " "," | quote }}}
+{{- with .Values.tls.serverNames }}
+- {name: COTERIE_CTL_SERVER_NAME, value: {{ join "," . | quote }}}
+{{- end }}
 - {name: COTERIE_CTL_CACERT, value: /run/tls/ca.crt}
 - {name: COTERIE_CTL_CERT, value: /run/tls/tls.crt}
 - {name: COTERIE_CTL_KEY, value: /run/tls/tls.key}

@@ -5,8 +5,6 @@
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: COTERIE_CLUSTER_ANNOUNCE_HOSTNAME
   value: $(POD_NAME).{{ include "coterie.domain" . }}
-{{- /* An upgrade with --reuse-values lacks the defaults of a newer chart. */}}
-- {name: COTERIE_HOLD_UPGRADE, value: {{ dig "upgrade" "hold" true .Values.AsMap | ternary "yes" "no" | quote }}}
 - name: COTERIE_CLUSTER_ANNOUNCE_IP
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 {{- if and .Values.serviceMonitor.enabled (not .Values.auth.users) }}

@@ -93,9 +93,11 @@
 {{- end -}}
 {{- if .Values.tls.existingSecret -}}
 {{- range $name, $value := dict "port" 0 "tls-port" 6379 "tls-cluster" true "tls-auth-clients" .Values.tls.requireClientCertificates
-    "tls-cert-file" "/run/tls/tls.crt" "tls-key-file" "/run/tls/tls.key" "tls-ca-cert-file" "/run/tls/ca.crt"
-    "tls-cluster-server-names" (include "coterie.serverNames" .) -}}
+    "tls-cert-file" "/run/tls/tls.crt" "tls-key-file" "/run/tls/tls.key" "tls-ca-cert-file" "/run/tls/ca.crt" -}}
 {{- $_ = set $flags $name $value -}}
+{{- end -}}
+{{- with .Values.tls.serverNames -}}
+{{- $_ = set $flags "tls-cluster-server-names" . -}}
 {{- end -}}
 {{- if .Values.tls.optional -}}
 {{- $_ = set $flags "tls-optional" true -}}

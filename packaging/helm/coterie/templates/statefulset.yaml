@@ -5,6 +5,9 @@
 {{- if ne $password (trim $password) -}}
 {{- fail "The password in the Secret begins or ends with white space, which the nodes ignore but clients would send. Remove it." -}}
 {{- end -}}
+{{- if eq (toString (.Values.upgrade).hold) "false" -}}
+{{- fail "Every upgrade is held now. Remove upgrade.hold, and run coterie-ctl upgrade finalize after an upgrade." -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
