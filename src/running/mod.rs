@@ -175,7 +175,6 @@ impl Prepared {
             true => redis_files::warn_of_stale_snapshot(&node.config.load()),
             false => redis_files::warn_of_unread(&node.config.load()),
         }
-        redis_replication::inbound::warn_of_swapdb(&node.config.load());
         redis_replication::inbound::open(&node, replicaof)?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
@@ -265,7 +264,9 @@ impl Prepared {
         running.keep("region-resume", control::upkeep::resume);
         running.keep("region-confirm", control::wait::confirm);
         running.keep("announce-masters", commands::announce_masters);
-        running.keep("follow", redis_replication::inbound::follow);
+        running.keep("follow", |node| {
+            redis_replication::inbound::follow(node, commands::check_library)
+        });
         running.keep("region-link", coterie_feeds::regions::link::run);
         running.keep("finalize-upgrade", upgrade::finalize_when_ready);
         running.keep("give-notice", commands::give_notice_of_drains);

@@ -22,6 +22,7 @@ const LAYERS: &[&str] = &[
     "indexes",
     "regions",
     "redis_replication",
+    "staged_copy",
     "changes",
     "executor",
     "node",

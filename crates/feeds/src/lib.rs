@@ -13,6 +13,8 @@ pub mod changes;
 pub mod redis_replication;
 #[doc(hidden)]
 pub mod regions;
+#[doc(hidden)]
+pub mod staged_copy;
 
 use coterie_base::{aside, clock, lock, seams};
 use coterie_cluster::topology;

@@ -101,14 +101,3 @@ fn import(server: &Server, bytes: &[u8], options: &str) -> Result<String, String
 fn has(text: &str, words: &str) {
     assert!(text.contains(words), "{text}");
 }
-
-#[test]
-fn diskless_load_with_swapdb_is_accepted_with_a_warning() {
-    let started =
-        Server::start(Options::new(Program::Subject).flag("repl-diskless-load", "swapdb"));
-    let (changed, mut client) = server();
-    let warns = |server: &Server| server.log_tail().contains("deletes the data here first");
-    assert!(!warns(&changed));
-    client.expect_ok("CONFIG SET repl-diskless-load swapdb");
-    coterie_harness::wait_until("both warn", || warns(&started) && warns(&changed));
-}

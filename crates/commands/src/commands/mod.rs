@@ -63,6 +63,6 @@ pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
 pub use cluster::cluster_info;
 pub use coterie::write_topology;
 pub use functions::{
-    hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
+    check_library, hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };
 pub use sentinel::announce_masters;

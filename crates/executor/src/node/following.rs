@@ -24,6 +24,9 @@ pub struct Plan {
     pub stage: Stage,
     /// Whether an earlier runner may still hold its lease.
     pub is_taken_over: bool,
+    /// Whether the runner has a whole copy in a file, and is loading it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
 }
 
 /// How much of the source's data is here.
@@ -68,7 +71,7 @@ pub struct LinkProgress {
     pub copy_bytes: Option<u64>,
     /// Bytes of the copy that have been read.
     pub copied_bytes: u64,
-    /// Keys of the copy that have been stored.
+    /// Keys of the copy that have been read.
     pub copied_keys: u64,
     /// Offset up to which the master's stream was received.
     pub read_offset: u64,

@@ -45,7 +45,7 @@ impl MadeUp {
     }
 
     /// Answers with a copy of this size, of which it sends these bytes.
-    fn copy(&self, size: usize, bytes: &[u8]) -> TcpStream {
+    pub(super) fn copy(&self, size: usize, bytes: &[u8]) -> TcpStream {
         let head = format!("\n\n+FULLRESYNC {ID} 100\r\n\n\n${size}\r\n");
         self.answer("? -1", &[head.as_bytes(), bytes])
     }

@@ -7,6 +7,7 @@ mod boundary_values;
 mod cluster;
 mod data;
 mod every_write;
+mod replacement;
 mod series;
 
 use std::time::{Duration, Instant};

@@ -19,7 +19,6 @@ use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::statistics::Baseline;
-use crate::redis_replication::inbound::warn_of_swapdb;
 use crate::regions::control::users::note_configured;
 use crate::service;
 use crate::store::events::EventClasses;
@@ -73,19 +72,6 @@ fn set_pairs(
 ) -> Result<Option<Deferred>, CommandError> {
     check_tier_off(call, pairs)?;
     check_subkey_events(call, pairs)?;
-    if pairs
-        .iter()
-        .any(|it| it.0.eq_ignore_ascii_case(b"repl-diskless-load"))
-    {
-        warn_of_swapdb(
-            &call
-                .node
-                .config
-                .load()
-                .set(pairs)
-                .map_err(CommandError::err)?,
-        );
-    }
     // Even the path in force has the files read again, as in Redis.
     let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));

@@ -49,6 +49,14 @@ pub fn compile(code: &[u8], within: Duration) -> Result<Library, CommandError> {
     Ok(library)
 }
 
+/// Checks that `FUNCTION LOAD` can compile a library.
+///
+/// # Errors
+/// It can't.
+pub fn check_library(code: &[u8]) -> Result<(), CommandError> {
+    compile(code, LOADED_WITHIN).map(drop)
+}
+
 /// Loads a library into an interpreter. Returns the functions that it registers.
 ///
 /// # Errors

@@ -8,8 +8,8 @@ mod show;
 mod spread;
 mod table;
 
-pub use library::open;
 pub(super) use library::{ACCEPTED_WITHIN, LOADED_WITHIN, compile as compile_library};
+pub use library::{check_library, open};
 pub(super) use manage::change as change_libraries;
 pub use spread::{hear, tell_again};
 pub use table::COMMANDS;

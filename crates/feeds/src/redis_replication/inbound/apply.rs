@@ -103,6 +103,10 @@ impl<'a> Applier<'a> {
         Applier { node, wishes }
     }
 
+    pub(super) fn is_halted(&self) -> bool {
+        *self.wishes.borrow() == Wish::Halt
+    }
+
     /// Deletes all keys and libraries.
     pub(crate) async fn clear(&self) -> Result<(), Trouble> {
         let requests = vec![
@@ -293,7 +297,7 @@ impl<'a> Applier<'a> {
                 None if is_too_large => None,
                 None => redo(&tried(&requests, &statuses, repeat)),
             };
-            let Some(again) = again.filter(|_| *self.wishes.borrow() != Wish::Halt) else {
+            let Some(again) = again.filter(|_| !self.is_halted()) else {
                 return Err(Trouble::Anew(error));
             };
             may_have_changed |= again
@@ -315,19 +319,25 @@ impl<'a> Applier<'a> {
         database: u64,
         requests: &[OwnedRequest],
     ) -> Result<Replies, Trouble> {
-        let is_here = |number: &u16| u32::from(*number) < self.node.engine.store().databases();
-        let Some(number) = u16::try_from(database).ok().filter(is_here) else {
-            return Err(Trouble::Stop(format!(
-                "the source uses database {database}: raise 'databases' here"
-            )));
-        };
+        let database = known_database(database, self.node.engine.store().databases())?;
         let mut session = session(self.node);
-        session.origin.database = DatabaseId(number);
+        session.origin.database = database;
         let replies = execute(self.node, &mut session, Pipeline::new(requests)).await;
         // A single node never has to wait, and would keep the thread from its other tasks.
         tokio::task::yield_now().await;
         Ok(replies)
     }
+}
+
+/// Checks that a database of the source is among the `databases` here.
+pub(super) fn known_database(database: u64, databases: u32) -> Result<DatabaseId, Trouble> {
+    let number = u16::try_from(database).ok();
+    let known = number.filter(|it| u32::from(*it) < databases);
+    known.map(DatabaseId).ok_or_else(|| {
+        Trouble::Stop(format!(
+            "the source uses database {database}: raise 'databases' here"
+        ))
+    })
 }
 
 /// Asks for a new copy if a master of a Redis Cluster takes in or drops the keys of whole slots.

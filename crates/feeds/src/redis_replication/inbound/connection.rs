@@ -1,5 +1,6 @@
 //! A connection to a source: TCP or TLS, logged in, with a limit on its silence.
 
+use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use coterie_protocol::remote::{self, Reply};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::trouble::{Trouble, shown};
@@ -22,6 +23,8 @@ use crate::tls::{Failure, named_side, tool_side};
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval at which a wait notices that its limit has changed.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
+/// It is below the least `repl-timeout` of a master.
+const KEPT_ALIVE_EVERY: Duration = Duration::from_millis(500);
 /// Room for one read.
 const READ_BYTES: usize = 256 << 10;
 /// Size of the largest reply to a question.
@@ -161,9 +164,22 @@ impl Connection {
     pub(crate) async fn send_bytes(&mut self, words: &[&[u8]]) -> Result<(), Trouble> {
         let mut out = Vec::new();
         remote::encode(words, &mut out);
+        self.write(&out).await
+    }
+
+    /// Sends empty lines for as long as it is polled. A master drops a replica that is silent while it loads a snapshot.
+    pub(super) async fn keep_alive(&mut self) -> Infallible {
+        loop {
+            sleep(KEPT_ALIVE_EVERY).await;
+            // The stream finds a broken connection, and resumes on another.
+            let _ = self.write(b"\n").await;
+        }
+    }
+
+    async fn write(&mut self, out: &[u8]) -> Result<(), Trouble> {
         let socket = &mut self.socket;
         let write = async {
-            socket.write_all(&out).await?;
+            socket.write_all(out).await?;
             socket.flush().await
         };
         match self.patience.wait_for(write).await {

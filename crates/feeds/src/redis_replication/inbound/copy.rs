@@ -8,13 +8,16 @@ use bytes::{Buf, BytesMut};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
 
+use super::apply::known_database;
 use super::connection::skip_newlines;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::aside::aside;
+use crate::executor::CommandResult;
 use crate::rdb::file::{FileReader, Item, Key};
 use crate::redis_replication::definitions::{DICTIONARIES, Hints, is_of_search};
 use crate::redis_replication::losses;
+use crate::staged_copy::PACKED_FRACTION;
 
 const MARK_BYTES: usize = 40;
 /// Length of the longest line before the file, which may be an error.
@@ -32,12 +35,25 @@ enum Framing {
     Mark(Vec<u8>),
 }
 
+/// Checks the code of a function library.
+pub type CheckLibrary = fn(&[u8]) -> CommandResult;
+
+/// What a copy has to meet before it may replace another.
+#[derive(Clone, Copy)]
+pub(super) struct Checks {
+    pub databases: u32,
+    pub library: CheckLibrary,
+}
+
 /// The reader of one copy.
 #[derive(Default)]
 pub(super) struct FullCopy {
     framing: Option<Framing>,
     file: FileReader,
     has_file_ended: bool,
+    checks: Option<Checks>,
+    /// The least memory of the keys that were checked since the caller took this.
+    pub(super) least_bytes: u64,
     /// Whether the copy has ended. The input begins with the stream then.
     pub(super) is_whole: bool,
     /// The database that is selected where the stream begins.
@@ -52,10 +68,12 @@ pub(super) struct FullCopy {
 }
 
 impl FullCopy {
-    /// Creates a reader that stores long lists and streams in parts if `is_in_parts`.
-    pub(super) fn new(is_in_parts: bool) -> Self {
+    /// Creates a reader that stores long lists and streams in parts if `is_in_parts`. With checks, it refuses all that
+    /// would fail to be stored.
+    pub(super) fn new(is_in_parts: bool, checks: Option<Checks>) -> Self {
         FullCopy {
             file: FileReader::in_parts(is_in_parts),
+            checks,
             ..FullCopy::default()
         }
     }
@@ -73,12 +91,12 @@ impl FullCopy {
         self.file.offset()
     }
 
-    /// Like [`FullCopy::take`], but on another thread if the input may have a large module value, which is decoded and split.
+    /// Like [`FullCopy::take`], but on another thread if values may be decoded: for the checks, or to split a large module value.
     pub(super) async fn take_aside(
         &mut self,
         input: &mut BytesMut,
     ) -> Result<Vec<Change>, Trouble> {
-        if input.len() < LONG_BYTES {
+        if input.len() < LONG_BYTES && self.checks.is_none() {
             return self.take(input);
         }
         let (mut copy, mut bytes) = (std::mem::take(self), std::mem::take(input));
@@ -107,6 +125,7 @@ impl FullCopy {
             let has_item = item.is_some();
             match item {
                 Some(item) => {
+                    let item = self.checked(item)?;
                     let change = self.change(item)?;
                     let words = change.iter().flat_map(|it| it.1.request().iter());
                     taken_bytes += words.map(<[u8]>::len).sum::<usize>();
@@ -135,6 +154,36 @@ impl FullCopy {
         }
         self.is_whole = true;
         Ok(())
+    }
+
+    /// Returns the item, or a foreign one in place of a value whose variant is unknown.
+    fn checked<'a>(&mut self, item: Item<'a>) -> Result<Item<'a>, Trouble> {
+        match (&item, self.checks) {
+            (Item::Key(key), Some(checks)) => {
+                known_database(key.database, checks.databases)?;
+                let string = key.string();
+                // The file's reader has decoded a module value that it has split.
+                let is_split = key.preceding.is_some() && key.module_encoding().is_some();
+                if string.is_none()
+                    && !is_split
+                    && let Err(error) = key.any_value()
+                {
+                    return key.as_foreign(error).map_err(unreadable);
+                }
+                self.least_bytes += match string {
+                    Some(value) => (key.name.len() + value.len()) as u64,
+                    None => key.payload().len() as u64 / PACKED_FRACTION,
+                };
+            }
+            (Item::Library(code), Some(checks)) => (checks.library)(code).map_err(|error| {
+                let error = shown(error.to_string().as_bytes());
+                Trouble::Stop(format!(
+                    "a function library of the source can't be loaded: {error}"
+                ))
+            })?,
+            _ => {}
+        }
+        Ok(item)
     }
 
     fn change(&mut self, item: Item<'_>) -> Result<Option<Change>, Trouble> {

@@ -6,9 +6,11 @@ use coterie_protocol::remote::Reply;
 use super::apply::{Applier, Repeat};
 use super::connection::Connection;
 use super::runner::note_error;
+use super::staged::Step;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
 use crate::config::Address;
+use crate::node::Node;
 use crate::node::indexes::Lexicon;
 use crate::redis_replication::definitions::{
     self, Definitions, Described, Hints, PERMISSIONS, Source, is_encoded_update,
@@ -27,13 +29,21 @@ impl Source for Connection {
     }
 }
 
-/// Creates the indexes, synonyms and dictionaries that the source has now. The stream may repeat some of that, in forms that allow it.
-pub(super) async fn copy(
-    applier: &Applier<'_>,
+/// Creates the indexes, synonyms and dictionaries that the source has now.
+async fn copy(applier: &Applier<'_>, address: &Address) -> Result<Definitions, Trouble> {
+    let (found, steps) = fetch(applier.node, address, &Hints::default()).await?;
+    for step in steps {
+        step.apply(applier).await?;
+    }
+    Ok(found)
+}
+
+/// Returns those definitions, and the steps that create them. The stream may repeat some of that, in forms that allow it.
+pub(super) async fn fetch(
+    node: &Node,
     address: &Address,
     hints: &Hints,
-) -> Result<Definitions, Trouble> {
-    let node = applier.node;
+) -> Result<(Definitions, Vec<Step>), Trouble> {
     let mut connection = Connection::open(node.config.load_full(), address).await?;
     let databases = node.engine.store().databases();
     let mut found = definitions::ask(&mut connection, databases, &hints.dictionaries).await?;
@@ -52,6 +62,7 @@ pub(super) async fn copy(
             format!("indexes may be missing, because {address} refused {refusal}. {way}"),
         );
     }
+    let mut steps = Vec::new();
     for index in &mut found.indexes {
         if hints.skipping_indexes.contains(&index.name) {
             index.note_skipping();
@@ -60,19 +71,23 @@ pub(super) async fn copy(
         if hints.temporary_indexes.contains(&index.name) {
             tracing::warn!("{what} is TEMPORARY, but its copy never expires");
         }
-        note_refusal(applier, &what, create(applier, index).await)?;
+        steps.push(Step {
+            changes: creation(index),
+            definition: Some(what),
+        });
     }
     for (database, words) in found.lexicon.commands_since(&Lexicon::default()) {
         let what = format!("{} {} of {address}", shown(words[0]), shown(words[1]));
-        let requests = vec![OwnedRequest::new(&words)];
-        let done = applier.perform(database.0.into(), requests, Repeat::Any);
-        note_refusal(applier, &what, done.await.map(drop))?;
+        steps.push(Step {
+            changes: vec![(database.0.into(), OwnedRequest::new(&words))],
+            definition: Some(what),
+        });
     }
-    Ok(found)
+    Ok((found, steps))
 }
 
 /// Reports that something can't be copied. Only other trouble stops the copy.
-fn note_refusal(
+pub(super) fn note_refusal(
     applier: &Applier<'_>,
     what: &str,
     outcome: Result<(), Trouble>,
@@ -84,7 +99,7 @@ fn note_refusal(
     outcome
 }
 
-async fn create(applier: &Applier<'_>, index: &Described) -> Result<(), Trouble> {
+fn creation(index: &Described) -> Vec<Change> {
     let mut requests = vec![OwnedRequest::new(&[ADOPT])];
     tokens(&index.info, 0, &mut requests[0]);
     for alias in &index.aliases {
@@ -95,10 +110,7 @@ async fn create(applier: &Applier<'_>, index: &Described) -> Result<(), Trouble>
         ]));
     }
     let database = index.database.0.into();
-    applier
-        .perform(database, requests, Repeat::Any)
-        .await
-        .map(drop)
+    requests.into_iter().map(|it| (database, it)).collect()
 }
 
 /// Goes on after a change of an index has failed. It may have an option that only Valkey knows, or concern an index that was
@@ -112,7 +124,7 @@ pub(super) async fn recover(
         applier.node,
         format!("{error}; copying the definitions of {address} instead"),
     );
-    match copy(applier, address, &Hints::default()).await {
+    match copy(applier, address).await {
         // The stream can't be resumed, because the changes before this one would be applied twice.
         Err(Trouble::Broken(how)) => Err(Trouble::Anew(how)),
         copied => copied.map(drop),
@@ -132,7 +144,7 @@ pub(super) async fn take_updates(
     {
         return Ok(());
     }
-    let found = copy(applier, address, &Hints::default()).await?;
+    let found = copy(applier, address).await?;
     let catalog = applier.node.indexes.catalog();
     for (database, name) in catalog.indexes.keys() {
         let is_kept = (found.indexes.iter()).any(|it| it.database == *database && it.name == *name);

@@ -13,6 +13,7 @@ use super::indexes;
 use super::lookout::{Lookout, Sample};
 use super::runner::Round;
 use super::source_clock::SourceClock;
+use super::staged::Step;
 use super::stream::{Position, Resync, Stream};
 use super::trouble::{Trouble, Wish, unless_halted};
 use crate::node::following::{LinkProgress, LinkState};
@@ -162,25 +163,44 @@ impl Link {
             self.clock.start();
         }
         tracing::info!("starting a full sync from {}", self.lookout.address());
-        let (applier, mut copy) = (
-            Applier::new(&round.node, &round.wishes),
-            FullCopy::new(round.node.engine.tiering().is_on()),
-        );
+        let copy = self.read_snapshot(&mut connection).await?;
+        tokio::select! {
+            biased;
+            ended = self.end_copy(&copy) => ended?,
+            never = connection.keep_alive() => match never {},
+        }
+        let database = copy.database;
+        Ok((
+            connection,
+            Position {
+                database,
+                ..position
+            },
+        ))
+    }
+
+    async fn read_snapshot(&self, connection: &mut Connection) -> Result<FullCopy, Trouble> {
+        let round = &self.round;
+        let mut copy = FullCopy::new(round.node.engine.tiering().is_on(), round.checks());
         loop {
             let changes = copy.take_aside(&mut connection.input).await?;
-            // The earlier data stays until there is something to replace it.
-            if !changes.is_empty() || copy.is_whole {
-                round.begin_copy().await?;
-            }
             let may_have_more = !changes.is_empty();
-            applier.store(changes).await?;
+            if may_have_more || copy.is_whole {
+                let step = Step {
+                    changes,
+                    definition: None,
+                };
+                round
+                    .store(step, std::mem::take(&mut copy.least_bytes))
+                    .await?;
+            }
             let now_ms = round.node.now_ms();
             self.tell(|link| {
                 (link.copy_bytes, link.copied_bytes) = (copy.size(), copy.offset());
                 (link.copied_keys, link.heard_ms) = (copy.keys, now_ms);
             });
             if copy.is_whole {
-                break;
+                return Ok(copy);
             } else if may_have_more {
                 continue;
             }
@@ -193,26 +213,25 @@ impl Link {
                 other => other,
             })?;
         }
+    }
+
+    /// Adds the definitions of indexes to a snapshot, and waits until the data is ready for the stream.
+    async fn end_copy(&self, copy: &FullCopy) -> Result<(), Trouble> {
+        let round = &self.round;
         if copy.may_have_indexes {
-            let copied = indexes::copy(&applier, self.lookout.address(), &copy.hints);
-            unless_halted(&round.wishes, copied)
-                .await
-                .map_err(|trouble| match trouble {
-                    Trouble::Broken(how) => {
-                        Trouble::Anew(format!("{how} while its indexes were copied"))
-                    }
-                    other => other,
-                })?;
+            let fetched = indexes::fetch(&round.node, self.lookout.address(), &copy.hints);
+            let fetched = unless_halted(&round.wishes, fetched).await;
+            let (_, steps) = fetched.map_err(|trouble| match trouble {
+                Trouble::Broken(how) => {
+                    Trouble::Anew(format!("{how} while its indexes were copied"))
+                }
+                other => other,
+            })?;
+            for step in steps {
+                round.store(step, 0).await?;
+            }
         }
-        round.end_copy().await?;
-        let database = copy.database;
-        Ok((
-            connection,
-            Position {
-                database,
-                ..position
-            },
-        ))
+        round.end_copy().await
     }
 
     /// Applies the stream of one connection, and moves the position with it.

@@ -16,6 +16,7 @@ mod redo;
 mod runner;
 mod shards;
 mod source_clock;
+mod staged;
 mod stream;
 mod switch;
 pub mod trouble;
@@ -28,18 +29,3 @@ pub use runner::follow;
 pub const NEWS: &str = "coterie.following";
 /// Name of the command that returns a value with everything that `DUMP` leaves out.
 pub const WHOLE: &str = "coterie.whole";
-
-/// Warns of `repl-diskless-load swapdb`, whose promise a full sync does not keep.
-#[doc(hidden)]
-pub fn warn_of_swapdb(config: &crate::config::Config) {
-    if config
-        .get(b"repl-diskless-load")
-        .iter()
-        .any(|it| it.1 == "swapdb")
-    {
-        tracing::warn!(
-            "'repl-diskless-load swapdb' has no effect: after REPLICAOF, each full sync deletes the data here first, and a \
-             sync that fails does not bring it back. Keep a backup if the source may be lost meanwhile"
-        );
-    }
-}

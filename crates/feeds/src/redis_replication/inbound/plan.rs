@@ -23,6 +23,7 @@ pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
         since_ms: node.now_ms(),
         stage: earlier.map_or(Stage::Waiting, |it| it.stage),
         is_taken_over: earlier.is_some_and(|it| it.runner != runner || it.is_taken_over),
+        is_staged: earlier.is_some_and(|it| it.runner == runner && it.is_staged),
     }
 }
 

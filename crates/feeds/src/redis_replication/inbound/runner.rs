@@ -11,9 +11,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::apply::{Applier, check_empty, check_ordered};
+use super::copy::{CheckLibrary, Checks};
 use super::link::Link;
 use super::lookout::Lookout;
 use super::plan::{self, OVERTAKEN};
+use super::staged::{self, Staging, Step};
 use super::switch::{Switch, incomplete};
 use super::trouble::{Trouble, Wish, unless_halted};
 use super::upkeep::{TAKEN_OVER_AFTER, own_plan, renew_lease, tell_progress};
@@ -28,25 +30,33 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const ENDED_WITHIN: Duration = Duration::from_secs(20);
 const UNDER_WAY: &str = "NOQUORUM All data from the source has arrived, but the promotion has not finished and may \
      still complete: check role in INFO. REPLICAOF NO ONE FORCE does not wait for the replication links";
+const BEING_LOADED: &str = "TRYAGAIN A whole snapshot of the source is replacing the data. Try again once INFO has \
+     master_copy_whole:1, and see master_last_error if that does not come";
 
 /// Follows the source whenever the plan names this node.
-pub async fn follow(node: Arc<Node>) {
+pub async fn follow(node: Arc<Node>, check_library: CheckLibrary) {
     let run = async {
+        let file = staged::file(&node);
+        file.remove_unfinished().await;
         loop {
-            run_plan(&node, own_plan(&node).await).await;
+            run_plan(&node, own_plan(&node).await, check_library).await;
+            if !node.following.plan().is_some_and(|it| it.is_staged) {
+                file.remove().await;
+            }
         }
     };
     tokio::join!(run, renew_lease(&node), tell_progress(&node));
 }
 
-async fn run_plan(node: &Arc<Node>, plan: Plan) {
+async fn run_plan(node: &Arc<Node>, plan: Plan, check_library: CheckLibrary) {
     if plan.is_taken_over {
         sleep(TAKEN_OVER_AFTER).await;
     }
     let (mut pause, mut longer) = (Duration::ZERO, PAUSE);
     let mut is_stopped = false;
     while node.following.plan().is_some_and(|it| it.turn == plan.turn) {
-        let (round, began) = (Arc::new(Round::new(node, &plan)), Instant::now());
+        let round = Arc::new(Round::new(node, &plan, check_library));
+        let began = Instant::now();
         let start = (!is_stopped).then_some(pause);
         let (outcome, ending) = round.supervise(start).await;
         if let Err(trouble) = &outcome {
@@ -75,20 +85,25 @@ pub(super) struct Round {
     pub(super) wishes: watch::Sender<Wish>,
     pub(super) switch: Switch,
     plan: Plan,
-    /// Set once the earlier data is gone.
-    begun: OnceCell<()>,
+    check_library: CheckLibrary,
+    /// Set once a snapshot arrives. It is staged if it replaces a whole copy, and otherwise the earlier data is gone.
+    begun: OnceCell<Option<Staging>>,
+    /// Whether the staged snapshots are loaded, so that the streams can begin.
+    is_loaded: watch::Sender<bool>,
     /// Number of links whose copy is not whole, or one as long as the masters are unknown.
     copying: AtomicUsize,
 }
 
 impl Round {
-    fn new(node: &Arc<Node>, plan: &Plan) -> Self {
+    fn new(node: &Arc<Node>, plan: &Plan, check_library: CheckLibrary) -> Self {
         Round {
             node: node.clone(),
             wishes: watch::Sender::new(Wish::Run),
             switch: Switch::default(),
             plan: plan.clone(),
+            check_library,
             begun: OnceCell::new(),
+            is_loaded: watch::Sender::new(false),
             copying: AtomicUsize::new(1),
         }
     }
@@ -109,6 +124,7 @@ impl Round {
                 biased;
                 _ = following.plan_that(is_other) => break None,
                 ending = following.ending() => match self.obstacle() {
+                    _ if self.is_staged() => drop(ending.outcome.send(Err(BEING_LOADED.to_owned()))),
                     _ if ending.is_forced => break Some(ending),
                     Some(obstacle) => drop(ending.outcome.send(Err(obstacle))),
                     None => waiting = Some((ending, Instant::now())),
@@ -160,6 +176,11 @@ impl Round {
 
     /// Returns `Ok` once the links and following have ended for the switch.
     async fn run(self: &Arc<Self>, pause: Option<Duration>) -> Result<(), Trouble> {
+        if self.is_staged() {
+            // The source may be gone, and this file the only whole copy.
+            self.rest(PAUSE).await?;
+            self.load().await?;
+        }
         let links = unless_halted(&self.wishes, self.links_after(pause)).await?;
         let mut tasks = JoinSet::new();
         for link in links {
@@ -205,34 +226,89 @@ impl Round {
         Ok(links.map(link).collect())
     }
 
-    /// Marks the data as a part of a copy, and deletes it. The first link whose copy arrives does so for all.
-    pub(super) async fn begin_copy(&self) -> Result<(), Trouble> {
-        let begin = || async {
-            check_ordered(&self.node)?;
-            if self.stage() == Some(Stage::Waiting) {
-                // Clients could still write when the command checked.
-                check_empty(&self.node).await?;
-            }
-            self.enter(Stage::Copying).await?;
-            self.node.following.progress.lock().copies += 1;
-            Applier::new(&self.node, &self.wishes).clear().await
-        };
-        self.begun.get_or_try_init(begin).await.copied()
+    /// Returns what a snapshot has to meet if it replaces a whole copy.
+    pub(super) fn checks(&self) -> Option<Checks> {
+        (self.stage() == Some(Stage::Whole)).then(|| Checks {
+            databases: self.node.engine.store().databases(),
+            library: self.check_library,
+        })
     }
 
-    /// Notes that the copy of one link is whole.
-    pub(super) async fn end_copy(&self) -> Result<(), Trouble> {
-        if self.copying.fetch_sub(1, Relaxed) == 1 {
-            self.enter(Stage::Whole).await?;
-            tracing::info!("the full sync from {} is complete", self.plan.source);
+    /// Stages or applies a step of a copy, whose keys take at least this much memory.
+    pub(super) async fn store(&self, step: Step, least_bytes: u64) -> Result<(), Trouble> {
+        match self.begun.get_or_try_init(|| self.begin_copy()).await? {
+            Some(staging) => staging.push(&self.node, step, least_bytes).await,
+            None => step.apply(&Applier::new(&self.node, &self.wishes)).await,
         }
+    }
+
+    /// Makes way for a copy. The first link whose snapshot arrives does so for all.
+    async fn begin_copy(&self) -> Result<Option<Staging>, Trouble> {
+        check_ordered(&self.node)?;
+        let stage = self.stage().ok_or(Trouble::Halted)?;
+        if stage == Stage::Waiting {
+            // Clients could still write when the command checked.
+            check_empty(&self.node).await?;
+        }
+        self.node.following.progress.lock().copies += 1;
+        if stage == Stage::Whole {
+            return Staging::begin(&self.node).await.map(Some);
+        }
+        self.enter(Stage::Copying, false).await?;
+        Applier::new(&self.node, &self.wishes).clear().await?;
+        Ok(None)
+    }
+
+    /// Notes that the copy of one link is whole. If it is staged, this waits until those of all links are loaded.
+    pub(super) async fn end_copy(&self) -> Result<(), Trouble> {
+        let is_last = self.copying.fetch_sub(1, Relaxed) == 1;
+        match self.begun.get().and_then(Option::as_ref) {
+            None if is_last => self.enter_whole().await,
+            None => Ok(()),
+            Some(staging) if is_last => {
+                staging.finish().await?;
+                self.enter(Stage::Copying, true).await?;
+                self.load().await?;
+                self.is_loaded.send_replace(true);
+                Ok(())
+            }
+            Some(_) => {
+                let mut is_loaded = self.is_loaded.subscribe();
+                unless_halted(&self.wishes, async {
+                    // The sender lives as long as `self`.
+                    let _ = is_loaded.wait_for(|it| *it).await;
+                    Ok(())
+                })
+                .await
+            }
+        }
+    }
+
+    /// Replaces the data by the staged copy. After an interruption, the next round of this node starts that again.
+    async fn load(&self) -> Result<(), Trouble> {
+        tracing::info!("loading the snapshot from {}", self.plan.source);
+        let loaded = staged::load(&Applier::new(&self.node, &self.wishes)).await;
+        match &loaded {
+            Ok(()) => self.enter_whole().await?,
+            // Loading it again would fail again.
+            Err(Trouble::Stop(_)) => self.enter(Stage::Copying, false).await?,
+            Err(_) => return loaded,
+        }
+        staged::file(&self.node).remove().await;
+        loaded
+    }
+
+    async fn enter_whole(&self) -> Result<(), Trouble> {
+        self.enter(Stage::Whole, false).await?;
+        tracing::info!("the full sync from {} is complete", self.plan.source);
         Ok(())
     }
 
-    async fn enter(&self, stage: Stage) -> Result<(), Trouble> {
+    async fn enter(&self, stage: Stage, is_staged: bool) -> Result<(), Trouble> {
         let next = |plan| {
             Some(Plan {
                 stage,
+                is_staged,
                 is_taken_over: false,
                 ..plan
             })
@@ -253,6 +329,7 @@ impl Round {
     async fn end_regardless(&self) -> Result<(), String> {
         match self.stage() {
             None => return Err(OVERTAKEN.to_string()),
+            Some(_) if self.is_staged() => return Err(BEING_LOADED.to_owned()),
             Some(Stage::Copying) => {
                 let wishes = watch::Sender::new(Wish::Run);
                 let applier = Applier::new(&self.node, &wishes);
@@ -276,6 +353,11 @@ impl Round {
         let plan = self.node.following.plan();
         plan.filter(|it| it.turn == self.plan.turn)
             .map(|it| it.stage)
+    }
+
+    fn is_staged(&self) -> bool {
+        let plan = self.node.following.plan();
+        plan.is_some_and(|it| it.turn == self.plan.turn && it.is_staged)
     }
 
     /// Returns the refusal of a switch while data is missing.
