@@ -17,7 +17,7 @@ use coterie_executor::executor::distributed::resolve_abandoned;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::cluster_view::made_up::{self, MadeUp};
-use coterie_feeds::changes;
+use coterie_feeds::{changes, regions};
 use coterie_protocol::NodeId;
 use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_replication::replication::{Replication, ordered, used_keys, watch_silence};
@@ -154,6 +154,7 @@ fn transport(node: &Arc<Node>, view: &ClusterView, plug: Plug) -> Arc<Transport>
         executors: Executors::default(),
     };
     changes::register(&dispatch.endpoints, node);
+    regions::apply::register(&dispatch.endpoints, node);
     Transport::simulated(options, Arc::new(dispatch), Arc::new(plug))
 }
 

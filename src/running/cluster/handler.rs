@@ -16,7 +16,7 @@ use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Tra
 use coterie_commands::commands;
 use coterie_executor::executor::upgrade;
 use coterie_executor::node::Node;
-use coterie_feeds::changes;
+use coterie_feeds::{changes, regions};
 use coterie_protocol::{ClusterId, NodeId};
 use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
@@ -75,6 +75,7 @@ impl Dispatch {
         recorded_replies::register(&self.endpoints, &self.node);
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
+        regions::apply::register(&self.endpoints, &self.node);
         super::eviction::register(&self.endpoints, &self.node);
         super::overfull::register(&self.endpoints, &self.node);
         let _ = self.cluster.set(cluster.clone());

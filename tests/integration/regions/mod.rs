@@ -4,6 +4,7 @@ mod data;
 mod failback;
 mod guide;
 mod monitoring;
+mod new_copy;
 mod restarts;
 mod roles;
 

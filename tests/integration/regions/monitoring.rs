@@ -66,14 +66,15 @@ fn both_sides_report_the_lag_and_a_broken_link() {
 
 #[test]
 fn the_primary_reports_a_standby_that_is_stuck_in_a_new_copy() {
-    let (primary, mut standby) = (side(1), Cluster::start(setup(1).flag("maxmemory", "2mb")));
+    let (primary, mut standby) = (side(1), Cluster::start(setup(1).flag("maxmemory", "20mb")));
     follow(&standby, &primary);
     wait_for_finding(&primary, 0, "ms behind");
     standby.kill(0);
     let mut writer = client(&primary);
     writer.expect_ok("CONFIG SET change-log-size 0");
+    // Unlike strings, hashes turn out to be too large only while they are loaded.
     for number in 0..80 {
-        writer.run(&format!("SETRANGE key:{number} 100000 x"));
+        writer.call(&["HSET", &format!("key:{number}"), "f", &"x".repeat(400_000)]);
     }
     writer.expect_ok("CONFIG SET change-log-size 1gb");
     standby.restart(0);

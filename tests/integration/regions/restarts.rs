@@ -122,42 +122,6 @@ fn a_restored_primary_overwrites_its_standby_only_when_it_is_told_to() {
 }
 
 #[test]
-fn without_automatic_resync_a_standby_that_fell_behind_keeps_its_copy() {
-    let (primary, mut standby) = (side(1), side(1));
-    let mut writer = client(&primary);
-    writer.expect_ok("CONFIG SET region-auto-resync no");
-    writer.expect_ok("SET older 1");
-    follow(&standby, &primary);
-    standby.kill(0);
-    writer.expect_ok("CONFIG SET change-log-size 0");
-    for number in 0..80 {
-        writer.run(&format!("SETRANGE key:{number} 100000 x"));
-    }
-    writer.expect_ok("CONFIG SET change-log-size 1gb");
-    standby.restart(0);
-    wait_for_error(&standby, "set region-auto-resync yes");
-    assert_eq!(client(&standby).run("GET older").text(), "1");
-
-    writer.expect_ok("CONFIG SET region-auto-resync yes");
-    caught_up(&primary);
-    assert_same(&primary, &standby);
-}
-
-#[test]
-fn without_automatic_resync_a_standby_keeps_the_writes_that_a_disk_snapshot_lacks() {
-    let mut primary = Cluster::start(setup(1).flag("region-auto-resync", "no"));
-    let standby = side(1);
-    follow(&standby, &primary);
-    lose_last_write(&mut primary, 1);
-    primary.hide_copy(0);
-    restart_all(&mut primary, 1);
-    wait_for_error(&standby, "set region-auto-resync yes");
-    primary.kill(0);
-    standby.operate(0, &["region", "promote"]);
-    assert_eq!(client(&standby).run("GET newer").text(), "1");
-}
-
-#[test]
 fn a_standby_refuses_clients_while_its_primary_is_being_restored() {
     for nodes in [1, 3] {
         let (primary, standby) = (side(1), side(nodes));

@@ -100,6 +100,10 @@ pub enum Refusal {
         "The copy from the primary is incomplete, so keys are missing here. Wait until 'region status' shows a lag, or run 'region unlink --force' to keep the partial data"
     )]
     Incomplete,
+    #[error(
+        "A new copy from the primary is whole, and is still being loaded. Try again, and see 'region status' if that does not end"
+    )]
+    Loading,
     #[error("This cluster is not linked to another region. 'region follow' makes a link")]
     NotLinked,
     #[error("The address belongs to this cluster itself, or to a copy of its data directory")]

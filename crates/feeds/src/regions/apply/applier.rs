@@ -1,91 +1,30 @@
 //! Applies the feed of one link in batches. Each has all that arrived while the one before it was being committed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_protocol::PartitionId;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::ApplyError;
-use super::change::{Change, Stage, Target};
+use super::batch::{BATCH_BYTES, Gathered};
+use super::change::{Stage, Target};
 use super::fencing::{Claimant, Progress, claim, position_in};
 use super::leaders::{FIRST, Leaders, merging};
-use super::message::{Blob, Message, Part, Reset, Round};
+use super::message::{Blob, Message, Part, Round};
 use super::sequencer::{Sequencer, Step};
+use super::staging::{self, Header, Loading, Staging};
 use crate::changes::{Batch, Cursor};
 use crate::node::Node;
-use crate::seams::batch_limit;
+use crate::regions::link::pairing;
+use crate::staged_copy::{Reader, StagingError};
 use crate::store::region::Token;
 
-/// Size at which a batch is full, in bytes of memory.
-const BATCH_BYTES: usize = 2 << 20;
-/// Number of changes in a batch that may bring cold values into memory. Spilling catches up between batches.
-const COLD_EDITS_MAX: usize = 256;
 /// Memory of the changes that wait for other partitions, besides the largest.
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// Interval at which an idle link stores the primary's time, in milliseconds.
 const STORED_EVERY_MS: u64 = 1000;
-
-/// The changes of a batch.
-#[derive(Default)]
-struct Gathered {
-    parts: BTreeMap<PartitionId, Part<'static>>,
-    merged: BTreeMap<DatabaseId, BTreeMap<PartitionId, Vec<u8>>>,
-    /// The partitions whose parts must all take effect if one does.
-    linked: BTreeSet<PartitionId>,
-    /// Whether each part needs a record of its own.
-    is_wide: bool,
-    bytes: usize,
-    edits: usize,
-    /// Whether it only marks partitions as incomplete, or as complete.
-    resets: bool,
-    completes: bool,
-    heartbeat_ms: u64,
-}
-
-impl Gathered {
-    /// Returns whether a step can join it. Resets and completions are committed apart from the data that they guard.
-    fn takes(&self, step: &Step, is_cold: bool) -> bool {
-        let is_full = self.completes
-            || self.bytes >= batch_limit(BATCH_BYTES)
-            || is_cold && self.edits >= COLD_EDITS_MAX;
-        match step {
-            Step::Heartbeat(_) => true,
-            _ if self.parts.is_empty() => true,
-            Step::Complete => false,
-            Step::Change(change) => {
-                !is_full
-                    && change.pieces.iter().all(|it| match it.reset {
-                        Some(_) => self.resets && !self.parts.contains_key(&it.partition),
-                        None => !self.resets,
-                    })
-            }
-        }
-    }
-
-    fn add(&mut self, change: Change, cursor: &mut Cursor) {
-        let is_linked = change.is_linked();
-        self.bytes += change.bytes();
-        for piece in change.pieces {
-            cursor.set(piece.partition, Some(piece.progress));
-            self.linked.extend(is_linked.then_some(piece.partition));
-            self.resets = piece.reset.is_some();
-            self.is_wide |= piece.is_wide || self.resets;
-            self.edits += usize::from(piece.edits);
-            let part = self.parts.entry(piece.partition).or_default();
-            part.reset = piece.reset;
-            part.effects.0.to_mut().extend(piece.effects);
-            for (database, effects) in piece.merged {
-                self.merged
-                    .entry(database)
-                    .or_default()
-                    .entry(piece.partition)
-                    .or_default()
-                    .extend(effects);
-            }
-        }
-    }
-}
 
 /// The owner of a standby's partitions. After an error, only a new one can go on.
 pub struct Applier {
@@ -95,9 +34,15 @@ pub struct Applier {
     sequences: Vec<u64>,
     sequencer: Sequencer,
     received: Cursor,
+    /// It includes the batches that are staged.
     applied: Cursor,
+    /// Present while a new copy arrives, and then while it replaces the complete one.
+    staging: Option<Staging>,
+    loading: Option<Loading>,
     largest_bytes: usize,
     stored_until_ms: u64,
+    /// The time of the last complete copy before the claim.
+    pub(super) complete_until_ms: u64,
     pub is_complete: bool,
     /// All that the primary had committed at this time is committed here.
     pub applied_until_ms: u64,
@@ -129,8 +74,11 @@ impl Applier {
             sequencer: Sequencer::new(progress.is_complete, intents),
             received: cursor.clone(),
             applied: cursor,
+            staging: None,
+            loading: None,
             largest_bytes: 0,
             stored_until_ms: progress.applied_until_ms,
+            complete_until_ms: progress.complete_until_ms,
             is_complete: progress.is_complete,
             applied_until_ms: progress.applied_until_ms,
             heartbeat_ms: 0,
@@ -147,12 +95,12 @@ impl Applier {
     }
 
     pub fn has_work(&self) -> bool {
-        self.sequencer.peek().is_some()
+        self.loading.is_some() || self.sequencer.peek().is_some()
     }
 
     /// Returns whether the next batch has room for more.
     pub fn has_room(&self) -> bool {
-        self.sequencer.ready_bytes() < BATCH_BYTES
+        self.loading.is_none() && self.sequencer.ready_bytes() < BATCH_BYTES
     }
 
     /// Takes the next items of a history, which the primary sent at this time.
@@ -186,14 +134,87 @@ impl Applier {
         }
     }
 
-    /// Commits the next batch. Returns the number of partitions whose whole copy it begins.
+    /// Commits or stages the next batch. Returns the number of partitions whose whole copy it begins.
     pub async fn apply(&mut self) -> Result<usize, ApplyError> {
-        let mut batch = self.gather();
-        let resets = batch
-            .parts
-            .values()
-            .filter(|it| it.reset == Some(Reset::DropKeys))
-            .count();
+        if let Some(loading) = self.loading.take() {
+            return self.load_next(loading).await.map(|()| 0);
+        }
+        let batch = self.gather();
+        let resets = batch.dropped().count();
+        match self.staging.is_some() || self.is_complete && batch.resets {
+            true => Box::pin(self.stage(batch)).await?,
+            false => self.execute(batch).await?,
+        }
+        Ok(resets)
+    }
+
+    /// Adds a batch to the copy that will replace the complete one (S14).
+    async fn stage(&mut self, batch: Gathered<'_>) -> Result<(), ApplyError> {
+        let node = &self.leaders.node;
+        let mut staging = match self.staging.take() {
+            Some(staging) => staging,
+            None => {
+                let header = Header {
+                    pairing: node.region.state().as_deref().and_then(pairing),
+                    claim: self.token,
+                    start: self.applied.clone(),
+                    until_ms: self.applied_until_ms,
+                };
+                Staging::begin(node, header).await?
+            }
+        };
+        let completes = batch.completes;
+        staging.push(node, batch).await?;
+        if completes {
+            self.loading = Some(staging.finish(node).await?);
+            tracing::info!(
+                "the new copy from the primary region is whole, and replaces the old one"
+            );
+        } else {
+            self.staging = Some(staging);
+        }
+        Ok(())
+    }
+
+    /// Makes an interrupted load the next work. A file that is of no use is deleted.
+    pub(super) async fn resume(
+        &mut self,
+        opened: (Header, Reader),
+        turn: OwnedSemaphorePermit,
+    ) -> Result<(), ApplyError> {
+        self.applied_until_ms = opened.0.until_ms;
+        match Loading::resume(opened, &self.applied, turn).await {
+            Ok(Some(loading)) => self.loading = Some(loading),
+            Ok(None) | Err(StagingError::Damaged) => {
+                tracing::warn!("the file of the new copy is damaged or outdated, so it is deleted");
+                staging::file(&self.leaders.node).remove().await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    async fn load_next(&mut self, mut loading: Loading) -> Result<(), ApplyError> {
+        let record = loading.reader.next_record().await?.unwrap_or_default();
+        let mut batch: Gathered<'_> = staging::decode(&record)?;
+        loading.ahead.skip(&mut batch);
+        let completes = batch.completes;
+        self.execute(batch).await.map_err(|error| match error {
+            ApplyError::Failed(line) if line.starts_with("OOM") => ApplyError::Overfull(line),
+            other => other,
+        })?;
+        match completes {
+            true => staging::file(&self.leaders.node).remove().await,
+            false => self.loading = Some(loading),
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, mut batch: Gathered<'_>) -> Result<(), ApplyError> {
+        if batch.completes {
+            // It has no data that its heartbeat would have to wait for.
+            self.applied_until_ms = self.applied_until_ms.max(batch.heartbeat_ms);
+        }
         self.is_complete &= !batch.resets;
         if batch.resets && !batch.merged.is_empty() {
             self.invalidate(&batch).await?;
@@ -203,7 +224,7 @@ impl Applier {
             for (id, effects) in partitions {
                 requests.push(
                     self.leaders
-                        .request(&Message::Merge(self.token, Blob(effects.into())), &[id]),
+                        .request(&Message::Merge(self.token, effects), &[id]),
                 );
             }
             self.leaders.send_in(database, requests).await?;
@@ -215,10 +236,10 @@ impl Applier {
         self.is_complete |= completes;
         self.heartbeat_ms = self.heartbeat_ms.max(heartbeat_ms);
         self.applied_until_ms = self.applied_until_ms.max(heartbeat_ms);
-        Ok(resets)
+        Ok(())
     }
 
-    fn gather(&mut self) -> Gathered {
+    fn gather(&mut self) -> Gathered<'static> {
         let (mut batch, is_cold) = (
             Gathered::default(),
             self.leaders.node.engine.store().may_have_stubs(),
@@ -240,23 +261,29 @@ impl Applier {
                 }
             }
         }
-        if batch.completes || batch.parts.is_empty() {
+        if batch.parts.is_empty() && self.staging.is_none() {
             // It has no data that its heartbeat would have to wait for.
             self.applied_until_ms = self.applied_until_ms.max(batch.heartbeat_ms);
             if self.applied_until_ms - self.stored_until_ms >= STORED_EVERY_MS {
                 batch.parts.entry(FIRST).or_default();
             }
         }
+        for (id, part) in &mut batch.parts {
+            (part.history, part.position) =
+                (self.applied.history(), position_in(&self.applied, *id));
+            part.completes = batch.completes;
+        }
         batch
     }
 
     /// Drops the positions of partitions whose eventually consistent databases are about to be flushed by other records.
-    async fn invalidate(&mut self, batch: &Gathered) -> Result<(), ApplyError> {
+    async fn invalidate(&mut self, batch: &Gathered<'_>) -> Result<(), ApplyError> {
         let mut parts = Vec::new();
         for (id, part) in &batch.parts {
             parts.push(self.number(
                 *id,
                 Part {
+                    history: part.history,
                     reset: part.reset,
                     ..Part::default()
                 },
@@ -265,11 +292,9 @@ impl Applier {
         self.leaders.apply(self.round(false), parts, false).await
     }
 
-    async fn commit(&mut self, batch: Gathered) -> Result<(), ApplyError> {
+    async fn commit(&mut self, batch: Gathered<'_>) -> Result<(), ApplyError> {
         let mut parts = Vec::new();
-        for (id, mut part) in batch.parts {
-            part.position = position_in(&self.applied, id);
-            part.completes = batch.completes;
+        for (id, part) in batch.parts {
             parts.push(self.number(id, part));
         }
         let is_one = !batch.is_wide && self.leaders.is_one();
@@ -293,13 +318,12 @@ impl Applier {
     }
 
     /// Makes a part the next one of a partition.
-    fn number(&mut self, partition: PartitionId, part: Part<'static>) -> Part<'static> {
+    fn number<'a>(&mut self, partition: PartitionId, part: Part<'a>) -> Part<'a> {
         let sequence = self.sequences[partition.index()];
         self.sequences[partition.index()] += 1;
         Part {
             partition,
             sequence,
-            history: self.applied.history(),
             ..part
         }
     }

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use super::ApplyError;
 use super::message::Reset;
 use crate::changes::{Cursor, Item, Progress};
+use crate::staged_copy::PACKED_FRACTION;
 use crate::store::effect::{Effect, Effects, encode_database};
 use crate::store::intents::Intent;
 use crate::store::intents::status::Status;
@@ -62,6 +63,8 @@ pub(super) struct Piece {
     pub is_wide: bool,
     /// Whether it depends on values, which may be cold.
     pub edits: bool,
+    /// The least memory of the keys that it creates, if it is a chunk of a snapshot.
+    pub least_bytes: u64,
 }
 
 /// Pieces that take effect together.
@@ -85,6 +88,19 @@ impl Change {
     pub fn is_linked(&self) -> bool {
         self.pieces.len() > 1 || self.pieces.iter().any(|it| !it.intents.is_empty())
     }
+}
+
+fn least_bytes(database: DatabaseId, effects: &[u8]) -> u64 {
+    let strings = Effects::new(database, effects)
+        .of(Half::Ordered)
+        .map_while(Result::ok)
+        .map(|it| match it.1 {
+            Effect::Put { key, value, .. } => (key.len() + value.len()) as u64,
+            _ => 0,
+        });
+    strings
+        .sum::<u64>()
+        .max(effects.len() as u64 / PACKED_FRACTION)
 }
 
 /// The properties of the standby that changes depend on.
@@ -156,6 +172,7 @@ impl Target<'_> {
                     Effect::Clear.encode(piece.merged.entry(database).or_default());
                 }
             }
+            Item::Snapshot { .. } => piece.least_bytes = least_bytes(database, effects),
             _ => {}
         }
         pieces.push(piece);

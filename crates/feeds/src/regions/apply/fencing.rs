@@ -50,6 +50,8 @@ pub(crate) struct Progress {
     pub cursor: Option<Cursor>,
     /// It has all that the primary had committed at this time, in Unix milliseconds.
     pub applied_until_ms: u64,
+    /// The same for its last complete copy. A copy that only some partitions have completed does not count.
+    pub complete_until_ms: u64,
 }
 
 impl Progress {
@@ -65,10 +67,16 @@ impl Progress {
             }
         }
         let marks = || views.iter().map(|it| &it.mark);
+        let applied_until_ms = marks().map(|it| it.until_ms).max().unwrap_or(0);
+        let loading = marks().filter(|it| it.access == Access::Loading);
         Progress {
             is_complete: marks().all(|it| it.access == Access::Sealed && !needs_copy(&it.position)),
             cursor,
-            applied_until_ms: marks().map(|it| it.until_ms).max().unwrap_or(0),
+            applied_until_ms,
+            complete_until_ms: loading
+                .map(|it| it.until_ms)
+                .max()
+                .unwrap_or(applied_until_ms),
         }
     }
 }

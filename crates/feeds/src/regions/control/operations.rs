@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::message::{Question, Shape};
 use super::metadata::{Fingerprint, adopt};
@@ -24,6 +24,9 @@ use crate::regions::apply;
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
 /// Time after which a promotion takes a silent primary for lost.
 const PROBED_WITHIN: Duration = Duration::from_secs(2);
+/// Time that an operation waits for a whole copy to be loaded, and the interval at which it looks.
+const LOADED_WITHIN: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Makes this side the standby of the primary at an address. The credentials are used only this once.
 pub async fn follow(
@@ -151,6 +154,8 @@ pub async fn promote(node: &Arc<Node>) -> Result<(), ControlError> {
             change(node, Step::Abort { epoch, aborts }).await?;
             return Err(Refusal::PrimaryIsAlive.into());
         }
+        // A new copy may have become whole meanwhile.
+        check_complete(node).await?;
     }
     change(node, Step::Promote).await?;
     finish_promotion(node).await
@@ -216,11 +221,19 @@ async fn linked(node: &Node) -> Result<Arc<Region>, ControlError> {
     }
 }
 
-/// Refuses early, so that a copy under way is not interrupted in vain.
+/// Refuses early, so that a copy under way is not interrupted in vain. Waits for one that only has to be loaded.
 async fn check_complete(node: &Arc<Node>) -> Result<(), ControlError> {
-    match apply::progress(node).await?.is_complete {
-        true => Ok(()),
-        false => Err(Refusal::Incomplete.into()),
+    let deadline = Instant::now() + LOADED_WITHIN;
+    let mut is_staged = true;
+    loop {
+        match apply::progress(node).await? {
+            progress if progress.is_complete => return Ok(()),
+            // A load that has just ended deletes its file, so the progress is read once more.
+            _ if !is_staged => return Err(Refusal::Incomplete.into()),
+            _ if Instant::now() >= deadline => return Err(Refusal::Loading.into()),
+            progress => is_staged = apply::is_staged(node, &progress).await,
+        }
+        sleep(LOOK_EVERY).await;
     }
 }
 

@@ -21,7 +21,7 @@ use crate::node::region::Region;
 use crate::redis_replication::inbound::trouble::Trouble;
 
 /// Returns the link and the generation of a side.
-fn pairing(region: &Region) -> Option<(u64, u64)> {
+pub(super) fn pairing(region: &Region) -> Option<(u64, u64)> {
     Some((region.link.as_ref()?.id, region.generation))
 }
 

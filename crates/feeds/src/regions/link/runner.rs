@@ -7,20 +7,22 @@ use std::time::Duration;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::receiver::{Transport, follow};
 use super::wire::{Ack, COMMAND, Frame, Hello};
 use super::{LinkError, news, pairing};
+use crate::aside::aside;
 use crate::changes::Cursor;
 use crate::executor::forward::time_limit::tolerance;
 use crate::node::Node;
 use crate::node::region::{Region, Role};
 use crate::redis_replication::inbound::connection::{Connection, Patience};
 use crate::redis_replication::inbound::trouble::shown;
-use crate::regions::apply::Applier;
+use crate::regions::apply::{self, Applier, ApplyError};
 use crate::regions::rewind::{self, SaveError};
 use crate::replication::ordered::Leader;
+use crate::staged_copy::StagingError;
 
 /// Interval at which a node looks whether it is the runner.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -29,9 +31,17 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Bounds of the pause between two links, which doubles while they fail.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Least time after which a transfer or a load that had no room is repeated, although this node has no more. Another may.
+const TRANSFERRED_AGAIN_AFTER: Duration = Duration::from_secs(600);
+const LOADED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Follows the primary whenever that is this node's job.
 pub async fn run(node: Arc<Node>) {
+    let (never, _) = tokio::join!(follow_roles(&node), apply::tidy(&node));
+    match never {}
+}
+
+async fn follow_roles(node: &Arc<Node>) -> Infallible {
     let mut states = node.region.watch();
     loop {
         let region = node.region.state().unwrap_or_default();
@@ -44,7 +54,7 @@ pub async fn run(node: Arc<Node>) {
         tokio::select! {
             biased;
             _ = async { states.wait_for(is_other).await.is_ok() } => {}
-            () = run_while_leading(&node, region.epoch), if region.role == Role::Standby => {}
+            () = run_while_leading(node, region.epoch), if region.role == Role::Standby => {}
         }
         node.region_link.set_running(false);
     }
@@ -88,7 +98,16 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
         } else {
             PAUSE_MAX.min(pause * 2)
         };
-        if has_advanced || before.error.is_none() {
+        let too_little = match &error {
+            LinkError::Apply(ApplyError::Staging(StagingError::Disk | StagingError::Memory)) => {
+                Some((Room::of(node).await, TRANSFERRED_AGAIN_AFTER))
+            }
+            LinkError::Apply(ApplyError::Overfull(_)) => {
+                Some((Room::of(node).await, LOADED_AGAIN_AFTER))
+            }
+            _ => None,
+        };
+        if has_advanced || before.error.is_none() || too_little.is_some() {
             tracing::warn!(%error, "the link to the primary region is down; reconnecting");
         }
         node.region_link
@@ -97,7 +116,40 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
             // Each attempt may fill the disk again.
             pause = pause.max(4 * began.elapsed());
         }
+        if let Some((room, least)) = too_little {
+            let longest = least.max(4 * began.elapsed());
+            let _unchanged = timeout(longest, room.wait_for_more(node)).await;
+        }
         sleep(pause).await;
+    }
+}
+
+/// The room that a node has for a new copy.
+struct Room {
+    disk_bytes: u64,
+    memory_bytes: u64,
+}
+
+impl Room {
+    async fn of(node: &Node) -> Room {
+        let engine = node.engine.clone();
+        let eviction = node.eviction(&node.config.load());
+        Room {
+            memory_bytes: eviction.map_or(u64::MAX, |it| it.limit_bytes),
+            disk_bytes: aside(move || engine.log().headroom().unwrap_or(0)).await,
+        }
+    }
+
+    /// Waits until there is more memory, or a quarter more disk space. That varies a little all the time.
+    async fn wait_for_more(&self, node: &Node) {
+        let disk_bytes = self.disk_bytes.saturating_add(self.disk_bytes / 4);
+        loop {
+            sleep(PAUSE_MAX).await;
+            let now = Room::of(node).await;
+            if now.disk_bytes > disk_bytes || now.memory_bytes > self.memory_bytes {
+                return;
+            }
+        }
     }
 }
 
@@ -108,11 +160,14 @@ async fn link(
     turn: usize,
     unused: &mut Option<Applier>,
 ) -> Result<Infallible, LinkError> {
-    let applier = match unused.take() {
+    let mut applier = match unused.take() {
         Some(applier) => applier,
         // This precedes connecting, so that a batch is completed even if the primary is gone.
         None => claim(node, epoch).await?,
     };
+    if !applier.is_complete && Box::pin(apply::resume_load(node, &mut applier)).await? {
+        applier = claim(node, epoch).await?;
+    }
     match connect(node, turn, applier.cursor()).await {
         Ok(mut connection) => {
             node.region_link.set_running(true);
