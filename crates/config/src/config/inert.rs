@@ -321,6 +321,11 @@ pub(super) static NEWER: &[Parameter] = inert! {
     "watchdog-period" = "0", natural(), Live;
 };
 
+/// Settings of earlier versions of Coterie, which their files may still have.
+pub(super) static REMOVED: &[Parameter] = inert! {
+    "region-auto-resync" = "", Kind::Obsolete, AtStart;
+};
+
 /// Makes a table from rows of `"name" = values, when it can change, other names… => "what to do instead";`.
 macro_rules! elsewhere {
     ($($name:literal = $words:expr, $change:expr $(, $alias:literal)* => $instead:literal;)+) => {

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::error::{ConfigError, Place, ValueError};
-use super::inert::{self, ELSEWHERE, INERT, NEWER};
+use super::inert::{self, ELSEWHERE, INERT, NEWER, REMOVED};
 use super::kind::Kind;
 use super::source::Source;
 use super::table::{CLUSTER_ENABLED, Config, PARAMETERS, TESTS};
@@ -152,7 +152,12 @@ impl NamedParameter {
 
 /// Returns all parameters, in the order of the table.
 pub(super) fn all() -> impl Iterator<Item = &'static Parameter> {
-    PARAMETERS.iter().chain(INERT).chain(NEWER).chain(ELSEWHERE)
+    PARAMETERS
+        .iter()
+        .chain(INERT)
+        .chain(NEWER)
+        .chain(REMOVED)
+        .chain(ELSEWHERE)
 }
 
 /// Returns all parameters under all their names, aliases included.

@@ -447,9 +447,6 @@ parameters! {
         /// Milliseconds that a standby region may lag before its primary refuses writes; 0 is no limit. This bounds
         /// the loss in a promotion, but an outage of the standby then stops writes too. Use 2000 or more.
         region_max_lag_ms: u32 = "0", natural(), ClusterWide;
-        /// Let a complete standby drop its data for a new copy if it can't continue. With no at its primary, the link stops
-        /// instead, and the standby can still be promoted.
-        region_auto_resync: bool = "yes", Kind::Bool, ClusterWide;
     }
     "Memory" {
         /// Memory of keys, indexes and a fixed reserve, in bytes, at which maxmemory-policy applies; 0 is no limit. In

@@ -114,6 +114,8 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         layout::FEW_SETS,
         layout::HIDDEN_SHARDS,
         conflicts::NAME,
+        // An earlier version may have agreed on it.
+        b"region-auto-resync",
     ];
     for (name, value) in
         news.filter(|(name, _)| !is_value(name) && !applied_elsewhere.contains(name))

@@ -44,11 +44,6 @@ pub enum LinkError {
          standby, or delete the file RESTORED in its directory to overwrite the standby"
     )]
     Restored,
-    #[error(
-        "the standby would have to drop its data for a new copy. Promote it, or set region-auto-resync yes at the primary \
-         until the copy has begun"
-    )]
-    NeedsResync,
     #[error("its clock has jumped")]
     Clock,
     #[error(transparent)]

@@ -143,7 +143,6 @@ impl Sender {
 
     async fn run(&self, hello: Hello) -> Result<(), LinkError> {
         let mut may_be_ahead = restored::may_be_ahead(&self.node, &hello).await;
-        let mut is_complete = restored::is_complete(&hello);
         let mut opening = Box::pin(self.subscribe(hello));
         let mut feed = loop {
             match timeout(KEEP_ALIVE, &mut opening).await {
@@ -158,13 +157,8 @@ impl Sender {
             if may_be_ahead && restored::drops_keys(&batch) {
                 return Err(LinkError::Restored);
             }
-            let keeps_copy = is_complete && !self.node.config.load().region_auto_resync;
-            if keeps_copy && restored::drops_keys(&batch) {
-                return Err(LinkError::NeedsResync);
-            }
             // A heartbeat shows that all partitions have continued from the standby's positions.
             may_be_ahead &= batch.heartbeat_ms.is_none();
-            is_complete |= batch.heartbeat_ms.is_some();
             let heartbeat_at = batch.heartbeat_ms.and(feed.heartbeat_at());
             batch.heartbeat_ms = heartbeat_at.map(|at| self.clock.at(at));
             self.send_batch(batch).await?;
