@@ -393,6 +393,44 @@ fn outrun_a_standby(primary: &Server, followers: i64) {
 }
 
 #[test]
+fn a_standby_without_room_for_a_new_copy_keeps_the_old_one_until_there_is() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = || Options::new(Program::Subject).flag("log-segment-size", "1mb");
+    let (primary, standby) = (
+        Server::start(options()),
+        on_small_disk(options(), temporary.path()),
+    );
+    let (mut writer, mut reader) = (primary.connect(), standby.connect());
+    writer.expect_ok("SET old 1");
+    reader.expect_ok(&format!(
+        "COTERIE.REGION FOLLOW 127.0.0.1 {}",
+        primary.port()
+    ));
+    assert_eq!(writer.run("COTERIE.WAITREGION 0").text(), "1");
+    writer.expect_ok("CONFIG SET change-log-size 0");
+    wait_until("the link is down", || {
+        reader
+            .run("INFO replication")
+            .text()
+            .contains("region_link_status:down")
+    });
+    writer.run("DEL old");
+    for number in 0..120 {
+        writer.expect_ok(&format!("SET {number} {}", "x".repeat(100_000)));
+    }
+    writer.expect_ok("SAVE");
+    writer.expect_ok("CONFIG SET change-log-size 1mb");
+    wait_until("a refusal", || {
+        reader.run("INFO replication").text().contains("no room")
+    });
+    assert_eq!(reader.run("GET old").text(), "1");
+
+    make_room(&standby);
+    assert_eq!(writer.run("COTERIE.WAITREGION 0").text(), "1");
+    assert_eq!(reader.run("DBSIZE").text(), "120");
+}
+
+#[test]
 fn deletes_go_on_when_another_program_fills_the_disk() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let options = Options::new(Program::Subject)
