@@ -2,4 +2,5 @@
 
 mod clones;
 mod direct_io;
+mod failed_sync;
 mod full_disk;

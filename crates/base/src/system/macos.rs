@@ -2,6 +2,7 @@
 
 use std::ffi::CStr;
 use std::mem::MaybeUninit;
+use std::path::PathBuf;
 
 use rustix::net::SendFlags;
 
@@ -28,6 +29,12 @@ pub fn boot_id() -> Option<String> {
     };
     let id = CStr::from_bytes_until_nul(&text).ok()?.to_str().ok()?;
     (code == 0 && !id.is_empty()).then(|| id.to_owned())
+}
+
+/// Returns a directory whose files last until a reboot, whatever happens to other file systems. It is on the system's volume,
+/// which can't be detached.
+pub fn shared_memory() -> PathBuf {
+    std::env::temp_dir()
 }
 
 /// Returns the physical memory of the process.

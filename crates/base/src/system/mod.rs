@@ -30,7 +30,7 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 use self::linux as os;
 #[cfg(target_os = "macos")]
 use self::macos as os;
-pub use self::os::{EVENT_API, boot_id, resident_memory};
+pub use self::os::{EVENT_API, boot_id, resident_memory, shared_memory};
 use self::processor::Times;
 use self::transfer::{Each, Transfer};
 use self::uncached::{OpenFile, PendingRead};
@@ -135,6 +135,17 @@ pub trait Calls {
     /// The write-ahead log then stores nothing through a map, which is also why a sync needs no `msync` on macOS.
     fn is_copy_on_write(&self, _original: &Path, _copy: &Path) -> bool {
         true
+    }
+
+    /// Returns a number other than 0 that, within one boot, stays the same exactly as long as the file system of a path keeps its
+    /// page cache: it changes with a new mount of the device, but not with a bind mount or a mount namespace.
+    fn mount_id(&self, _path: &Path) -> Option<u64> {
+        None
+    }
+
+    /// Syncs the whole file system of a path. Fails if any write to it has failed since the last such call.
+    fn sync_file_system(&self, _path: &Path) -> io::Result<()> {
+        Err(Unsupported.into())
     }
 
     /// Whether direct I/O and [`Calls::exchange`] are worth trying in a directory.

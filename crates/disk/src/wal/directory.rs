@@ -8,6 +8,7 @@
 //! | `BOOT`                      | id of the machine's boot in which the log was last opened   |
 //! | `REACHED`                   | how far the log went, and if it is clean (`reached.rs`)     |
 //! | `LOSS`                      | why records may be missing (`loss.rs`)                      |
+//! | `SYNC-FAILED`               | empty: the last run had a failed sync (`last_run.rs`)       |
 //! | `segment-<20 digits>.log`   | the segments                                                |
 //! | `free-<20 digits>.log`      | old segments to recycle                                     |
 //! | `hot-<20 digits>.tmp`       | copy of a hot segment, or its former file (`hot.rs`)        |
@@ -155,15 +156,6 @@ pub(crate) fn remove(files: &dyn Files, directory: &Path, name: &str) -> Result<
 pub(crate) fn read_boot(directory: &Path) -> Option<String> {
     let text = read_text(&directory.join(BOOT_NAME)).ok()??;
     Some(text.trim().to_owned()).filter(|text| !text.is_empty())
-}
-
-/// Whether the machine was rebooted since the log was last opened. If either boot is unknown, it counts as not
-/// rebooted: then damage is never mistaken for the harmless effect of a power loss.
-pub(crate) fn rebooted(directory: &Path, boot: Option<&str>) -> bool {
-    let before = read_boot(directory);
-    before
-        .zip(boot)
-        .is_some_and(|(before, boot)| before != boot)
 }
 
 pub(crate) fn write_boot(files: &dyn Files, directory: &Path, boot: &str) -> Result<(), OpenError> {

@@ -13,6 +13,7 @@ use super::cache::Cache;
 use super::direct::LastBlock;
 use super::files::is_out_of_space;
 use super::folios::Folios;
+use super::last_run::note_failed_sync;
 use super::options::Durability;
 use super::reserve::Reserve;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment};
@@ -112,6 +113,10 @@ impl Flusher {
         let mut tail = self.shared.tail.lock();
         tail.stop_mapping(&self.shared.marks);
         self.set_clean(&mut tail, true);
+        drop(tail);
+        if self.shared.reached.is_clean() {
+            self.shared.reached.close();
+        }
     }
 
     /// Changes whether the log is marked as clean, once all stored records are synced. Only this thread stores further ones,
@@ -271,8 +276,12 @@ impl Flusher {
                 self.note_unsynced(Some(file.clone()));
             }
         }
-        if batch.sync {
-            self.sync(&batch)?;
+        if batch.sync
+            && let Err(error) = self.sync(&batch)
+        {
+            let shared = &self.shared;
+            note_failed_sync(&*shared.files, &shared.directory, shared.witness.as_ref());
+            return Err(error);
         }
         // A sync mark alone reaches no further than the note of its sync.
         if batch.taken.target > self.shared.marks.durable() {

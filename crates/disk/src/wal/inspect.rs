@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use super::directory::{self, DirectoryLock};
 use super::error::OpenError;
 use super::files::SystemFiles;
+use super::last_run::LastRun;
 use super::offset::LogOffset;
-use super::reached;
 use super::record;
 use super::recovery::{Lease, Request, SegmentReader, TornTail};
 use super::segment::SegmentHeader;
@@ -38,19 +38,19 @@ pub struct Inspection {
 /// If the directory holds no log or can't be read. Damaged records are reported in [`Inspection::end`] instead.
 pub fn inspect(directory: &Path, start: LogOffset) -> Result<Inspection, OpenError> {
     let in_use = DirectoryLock::is_held(directory)?;
-    // This is read before the segments, since a log in use grows.
-    let reached = reached::read(directory, rebooted(directory))?;
-    let listing = directory::list(&SystemFiles, directory)?;
     let log_id = match super::Format::read(directory)?.map(|it| it.log_id) {
         Some(id) => id,
         None => {
-            let id = id_of_segments(&listing.segments);
+            let id = id_of_segments(&directory::list(&SystemFiles, directory)?.segments);
             id.ok_or_else(|| OpenError::NotALog {
                 path: directory.to_owned(),
                 reason: "there is neither a FORMAT file nor a segment".to_owned(),
             })?
         }
     };
+    // This is read before the segments, since a log in use grows.
+    let last_run = LastRun::here(directory, log_id)?;
+    let listing = directory::list(&SystemFiles, directory)?;
     let first = start.segment().max(1);
     let older = listing
         .segments
@@ -63,8 +63,8 @@ pub fn inspect(directory: &Path, start: LogOffset) -> Result<Inspection, OpenErr
         log_id,
         seed: record::seed(log_id),
         start,
-        rebooted: rebooted(directory),
-        reached,
+        has_lost_cache: last_run.has_lost_cache(),
+        reached: last_run.reached(),
         lease: Lease::new(()),
     };
     let (segments, end) = request.analyse(&listing.segments);
@@ -94,9 +94,4 @@ pub(crate) fn id_of_segments(segments: &[(u32, PathBuf)]) -> Option<u128> {
             .ok()
             .map(|header| header.log_id)
     })
-}
-
-/// Whether the machine was rebooted since the log was last opened.
-pub(crate) fn rebooted(directory: &Path) -> bool {
-    directory::rebooted(directory, crate::system::boot_id().as_deref())
 }

@@ -10,12 +10,12 @@ use super::shared::Shared;
 
 const LOSS_NAME: &str = "LOSS";
 
-/// Why a log may lack records that were acknowledged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why a log may lack records that were acknowledged. The later reason is the worse one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Loss {
-    /// The machine was rebooted while acknowledged records may have been unsynced. Everything that was synced is there.
+    /// The page cache may have been lost, as in a reboot, while acknowledged records were unsynced. Everything that was synced is there.
     Reboot,
-    /// A repair has given up records or a checkpoint, synced or not.
+    /// A repair has given up records or a checkpoint, synced or not, or the directory has gone back to an earlier state.
     Repair,
 }
 
@@ -50,6 +50,21 @@ impl Log {
         self.shared().loss
     }
 
+    /// Returns whether [`Log::loss`] also covers a return to an older snapshot of the disk. After a reboot or on another machine,
+    /// only other nodes can know of that.
+    pub fn is_witnessed(&self) -> bool {
+        self.shared().is_witnessed
+    }
+
+    /// Has the next start take the log for repaired, because it has turned out to lack synced records. Does I/O.
+    pub fn note_rollback(&self) -> Result<(), OpenError> {
+        let shared = self.shared();
+        // The note of an earlier loss must not be removed in place of this one.
+        let mut settled_at = shared.loss_settled_at.lock();
+        *settled_at = None;
+        Loss::Repair.write(&*shared.files, &shared.directory)
+    }
+
     /// Has the note of a loss removed as soon as the records that the caller has appended about it are durable. Does not
     /// wait for that, since the disk may be full. Does I/O.
     pub fn settle_loss(&self) {
@@ -62,10 +77,8 @@ impl Log {
 impl Shared {
     /// Removes the note of a loss if the log is durable up to where it was settled.
     pub(crate) fn drop_settled_loss(&self) {
-        let settled = self
-            .loss_settled_at
-            .lock()
-            .take_if(|at| *at <= self.marks.durable());
+        let mut settled_at = self.loss_settled_at.lock();
+        let settled = settled_at.take_if(|at| *at <= self.marks.durable());
         if settled.is_some()
             && let Err(error) = remove(&*self.files, &self.directory, LOSS_NAME)
         {

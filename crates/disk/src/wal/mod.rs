@@ -25,6 +25,7 @@ mod format;
 mod hot;
 mod huge_page;
 mod inspect;
+mod last_run;
 mod log;
 mod loss;
 mod mapped;
@@ -58,6 +59,7 @@ mod tail_reader;
 mod tests;
 mod waiting;
 mod wakeups;
+mod witness;
 
 pub use directory::{DirectoryLock, is_unused, replace as replace_file};
 pub use error::{NoRoom, OpenError};

@@ -10,11 +10,12 @@ use super::directory::{self, DirectoryLock, Listing};
 use super::error::OpenError;
 use super::files::{File, Files, fill_with_zeros};
 use super::format::{Format, note_untimed};
+use super::last_run::{LastRun, SYNCING, forget_failed_sync, note_failed_sync};
 use super::log::Log;
 use super::loss::Loss;
 use super::offset::LogOffset;
 use super::options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};
-use super::reached::{self, Reached};
+use super::reached::Reached;
 use super::record;
 use super::recovery::{End, Lease, Recovery, Request};
 use super::segment::{
@@ -23,6 +24,7 @@ use super::segment::{
 use super::shared::Parts;
 use super::space::fit_segments;
 use super::tail::{Limits, Tail};
+use super::witness::Witness;
 
 /// Upper limit of the room reserved for records that other threads append at the same time.
 const MARGIN_BYTES: u32 = 1 << 20;
@@ -52,6 +54,9 @@ impl Log {
         let log_id = format.log_id;
         let listing = directory::list(&*files, &directory)?;
         remove_temporary(&*files, &directory, &listing)?;
+        let memory = options.shared_memory.as_deref();
+        let witness = memory.map(|memory| Witness::of(memory, &directory, log_id));
+        let last_run = LastRun::of(&directory, options.boot.as_deref(), witness.as_ref())?;
         let seed = record::seed(log_id);
         let lease = Lease::new(());
         let readers = Arc::downgrade(&lease);
@@ -66,18 +71,25 @@ impl Log {
                 durability: options.durability,
                 is_hot: false,
             },
-            rebooted: directory::rebooted(&directory, options.boot.as_deref()),
+            last_run: &last_run,
             lease,
             seed,
         }
-        .run(&listing, start)?;
-        // The note comes first, since the next steps overwrite what it follows from.
-        let loss = note_loss(&options)?;
+        .run(&listing, start)
+        .inspect_err(|error| {
+            if matches!(error, OpenError::Io { action, .. } if *action == SYNCING) {
+                note_failed_sync(&*files, &directory, witness.as_ref());
+            }
+        })?;
         let (end, is_clean) = (
             recovery.recovery.end,
             options.durability == Durability::Always,
         );
-        let reached = Arc::new(Reached::open(&*files, &directory, end, is_clean)?);
+        let found = last_run.loss(&directory, end);
+        // The note comes first, since the next steps overwrite what it follows from.
+        let loss = note_loss(&options, found)?;
+        let reached = Reached::open(&*files, &directory, end, is_clean, witness.as_ref())?;
+        let reached = Arc::new(reached);
         note_untimed(&*files, &directory, end)?;
         take_over(&options, &mut format)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
@@ -123,6 +135,8 @@ impl Log {
             checked_from: start,
             tail,
             reached,
+            witness,
+            is_witnessed: last_run.is_witnessed(),
             loss,
             durability: options.durability,
             catalog,
@@ -150,16 +164,16 @@ fn remove_temporary(
 }
 
 /// Returns why records may be missing, and makes sure that later starts know it too.
-fn note_loss(options: &Options) -> Result<Option<Loss>, OpenError> {
-    let directory = &options.directory;
+fn note_loss(options: &Options, found: Option<(Loss, &str)>) -> Result<Option<Loss>, OpenError> {
+    let (files, directory) = (&*options.files, &options.directory);
     let mut loss = Loss::read(directory)?;
-    if loss.is_none()
-        && directory::rebooted(directory, options.boot.as_deref())
-        && !reached::is_clean(directory)?
+    if let Some((found, reason)) = found
+        && loss < Some(found)
     {
-        loss.insert(Loss::Reboot)
-            .write(&*options.files, directory)?;
+        tracing::warn!("the write-ahead log may lack its last acknowledged writes: {reason}");
+        loss.insert(found).write(files, directory)?;
     }
+    forget_failed_sync(files, directory)?;
     Ok(loss)
 }
 
@@ -236,7 +250,7 @@ struct Opening<'a> {
     directory: &'a Path,
     segment_bytes: u32,
     workshop: Workshop<'a>,
-    rebooted: bool,
+    last_run: &'a LastRun,
     lease: Lease,
     seed: u32,
 }
@@ -250,7 +264,8 @@ struct Opened {
 
 impl Opening<'_> {
     fn run(self, listing: &Listing, start: LogOffset) -> Result<Opened, OpenError> {
-        let reached = reached::read(self.directory, self.rebooted)?;
+        self.last_run.sync(self.files, listing)?;
+        let reached = self.last_run.reached();
         let is_new = listing.segments.is_empty() && start.max(reached) == LogOffset::ZERO;
         let (readers, end) = if is_new {
             let offset = LogOffset::new(1, SEGMENT_HEADER_BYTES);
@@ -269,7 +284,7 @@ impl Opening<'_> {
                 log_id: self.workshop.log_id,
                 seed: self.seed,
                 start,
-                rebooted: self.rebooted,
+                has_lost_cache: self.last_run.has_lost_cache(),
                 reached,
                 lease: self.lease.clone(),
             };
@@ -280,9 +295,8 @@ impl Opening<'_> {
         for (number, path) in &listing.segments {
             if end.unused.iter().all(|(unused, _)| unused != number) {
                 let file = self.files.open_for_reading(path);
-                // Data that the previous run left in the page cache counts as durable from here on.
-                let size = file.and_then(|file| file.sync().and_then(|()| file.size()));
-                let size = size.map_err(OpenError::io("syncing", path))?;
+                let size = file.and_then(|file| file.size());
+                let size = size.map_err(OpenError::io("reading the size of", path))?;
                 segments.insert(*number, u32::try_from(size).unwrap_or(u32::MAX));
             }
         }

@@ -87,6 +87,9 @@ pub struct Options {
     /// Id of the machine's current boot, to tell whether it was rebooted since the log was last opened; by default read
     /// from the system.
     pub boot: Option<String>,
+    /// Directory in the machine's memory for the log's witness. Without one, which is the default, only a reboot or a failed
+    /// sync counts as a loss of unsynced records. That is not enough for a log whose records are acknowledged to clients.
+    pub shared_memory: Option<PathBuf>,
     /// File system that holds the log.
     pub files: Arc<dyn Files>,
 }
@@ -111,6 +114,7 @@ impl Options {
             }),
             log_id: None,
             boot: crate::system::boot_id(),
+            shared_memory: None,
             files: Arc::new(SystemFiles),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Every segment but the last written one ends with a seal, and numbers have no gaps. So the first place without a
 //! valid record is the end of the log, if no valid record follows it in any segment. If one does, the log is damaged in
-//! the middle, and nothing is touched (`OpenError::Corrupt`), with one exception: after a reboot, pages that were
+//! the middle, and nothing is touched (`OpenError::Corrupt`), with one exception: once the cache is lost, pages that were
 //! written but not yet synced may be there or not in any combination. Sync marks tell how far the log had been synced.
 //! If none of them covers the bad place, the records lost there were never durable; then the log is cut there, and
 //! [`TornTail::later_records`] is the number of valid records after it.
@@ -32,7 +32,7 @@ pub struct TornTail {
     pub offset: LogOffset,
     /// Number of bytes cut from that segment.
     pub bytes: u64,
-    /// Number of valid records after the torn place; not 0 only after a reboot (see the module).
+    /// Number of valid records after the torn place; not 0 only if the page cache was lost (see the module).
     pub later_records: u64,
     /// Description of the problem at `offset`.
     pub reason: String,
@@ -193,8 +193,8 @@ pub(crate) struct Request<'a> {
     pub(crate) seed: u32,
     /// Offset at which replay starts.
     pub(crate) start: LogOffset,
-    /// Whether the machine was rebooted since the log was last opened.
-    pub(crate) rebooted: bool,
+    /// Whether the page cache was lost since the log was last opened.
+    pub(crate) has_lost_cache: bool,
     /// Offset that the log is known to have reached.
     pub(crate) reached: LogOffset,
     pub(crate) lease: Lease,
@@ -422,7 +422,7 @@ impl Request<'_> {
             scan::find_later(self.seed, source.number, &source.map, from, &mut later);
         }
         if let Some(first) = later.first
-            && (!self.rebooted || later.synced > offset)
+            && (!self.has_lost_cache || later.synced > offset)
         {
             return Err(OpenError::Corrupt {
                 segment: source.path.clone(),

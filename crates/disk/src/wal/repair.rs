@@ -13,10 +13,11 @@ use super::directory::{self, DirectoryLock};
 use super::error::OpenError;
 use super::files::{Files, SystemFiles, fill_with_zeros, write_all_at};
 use super::format::Format;
-use super::inspect::{id_of_segments, rebooted};
+use super::inspect::id_of_segments;
+use super::last_run::LastRun;
 use super::loss::Loss;
 use super::offset::LogOffset;
-use super::reached::{self, REACHED_NAME};
+use super::reached::REACHED_NAME;
 use super::record::{self, Draft};
 use super::recovery::{Lease, Request};
 use super::scan::scan;
@@ -103,14 +104,15 @@ pub fn repair(directory: &Path) -> Result<Vec<RepairStep>, RepairError> {
     let mut steps = Vec::new();
     let log_id = identify(directory, &mut steps)?;
     let start = sound_checkpoint(directory, &mut steps)?;
+    let last_run = LastRun::here(directory, log_id)?;
     let request = Request {
         files: &SystemFiles,
         directory,
         log_id,
         seed: record::seed(log_id),
         start,
-        rebooted: rebooted(directory),
-        reached: reached::read(directory, rebooted(directory))?,
+        has_lost_cache: last_run.has_lost_cache(),
+        reached: last_run.reached(),
         lease: Lease::new(()),
     };
     let listing = directory::list(&SystemFiles, directory)?;

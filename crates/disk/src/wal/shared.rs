@@ -24,6 +24,7 @@ use super::space::KeptFree;
 use super::status::SyncStatistics;
 use super::tail::Tail;
 use super::waiting::Heralds;
+use super::witness::Witness;
 use crate::lock::{Condvar, Mutex, place};
 use crate::seams::watch;
 
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     /// See [`Log::settle_loss`].
     pub(crate) loss_settled_at: Mutex<Option<LogOffset>>,
     pub(crate) reached: Arc<Reached>,
+    pub(crate) witness: Option<Witness>,
+    pub(crate) is_witnessed: bool,
     pub(crate) marks: Marks,
     pub(crate) tail: Mutex<Tail>,
     /// Wakes the flusher when there is something to write or sync.
@@ -96,6 +99,8 @@ pub(crate) struct Parts {
     pub(crate) checked_from: LogOffset,
     pub(crate) tail: Tail,
     pub(crate) reached: Arc<Reached>,
+    pub(crate) witness: Option<Witness>,
+    pub(crate) is_witnessed: bool,
     pub(crate) loss: Option<Loss>,
     pub(crate) durability: Durability,
     pub(crate) catalog: Catalog,
@@ -128,6 +133,8 @@ impl Shared {
             loss: parts.loss,
             loss_settled_at: Mutex::default(),
             reached: parts.reached,
+            witness: parts.witness,
+            is_witnessed: parts.is_witnessed,
             marks,
             tail: Mutex::new(tail),
             flush: Condvar::default(),

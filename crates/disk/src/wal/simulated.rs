@@ -7,7 +7,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::flusher::{Batch, Flusher, Step};
+use super::last_run::note_failed_sync;
 use super::preparer::{Preparer, next_job};
+use super::reached::{Note, REACHED_NAME};
 use super::segment::{SEGMENT_HEADER_BYTES, segment_name};
 use super::shared::Shared;
 use super::{Log, LogOffset};
@@ -56,6 +58,12 @@ impl Disk {
         }
     }
 
+    /// Has the next sync fail, as far as the next start can tell. The caller ends the process.
+    pub fn fail(&self) {
+        let shared = &self.shared;
+        note_failed_sync(&*shared.files, &shared.directory, shared.witness.as_ref());
+    }
+
     /// Ends the work as a clean shutdown does, after the last sync.
     pub fn close(&self) {
         self.flusher.close();
@@ -79,6 +87,15 @@ pub struct Unsynced {
 }
 
 impl Unsynced {
+    /// Loses it like [`Unsynced::lose`], and the note of how far it went too. Nothing in the directory shows the loss then.
+    pub fn lose_without_trace(self) {
+        let mut note = Note::read(&self.directory).expect("a readable file");
+        note.stored = note.stored.min(note.synced);
+        let written = fs::write(self.directory.join(REACHED_NAME), note.encode());
+        written.expect("a file that takes writes");
+        self.lose();
+    }
+
     /// Loses all of it, or all behind some byte, which may be in the middle of a record. The log is closed by now.
     pub fn lose(self) {
         let written = self.to.position().saturating_sub(self.from.position());

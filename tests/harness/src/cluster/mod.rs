@@ -21,6 +21,7 @@ use coterie_torture::network::{Host, Network, Remote};
 mod observe;
 mod setup;
 mod sickness;
+mod snapshots;
 
 pub use setup::{Detection, Link, Setup};
 
@@ -182,11 +183,6 @@ impl Cluster {
             fs::remove_dir_all(&dir).expect("the data directory");
             fs::rename(copy, dir).expect("the copy");
         }
-    }
-
-    /// Keeps a node from noticing that its directory is a copy, as after a snapshot of its whole disk.
-    pub fn hide_copy(&self, index: usize) {
-        fs::remove_file(self.dir(index).join("ORIGINAL")).expect("the mark");
     }
 
     /// Starts a node that [`prepare_copy`](Self::prepare_copy) added.
@@ -443,6 +439,7 @@ impl Cluster {
     pub fn reboot(&self, index: usize) {
         assert!(!self.is_running(index), "a reboot ends the process");
         fs::write(self.dir(index).join("BOOT"), "an earlier boot\n").expect("the boot's id");
+        self.lose_shared_memory(index);
     }
 
     /// Starts a stopped node again, with its data, and waits until it answers.

@@ -9,7 +9,7 @@ use rustix::process::Resource;
 use super::Cluster;
 use crate::programs::limit;
 
-/// Delays system calls of a node's thread until it is dropped.
+/// Delays or fails system calls of a node's thread until it is dropped.
 pub struct SlowCalls(Child);
 
 impl Drop for SlowCalls {
@@ -59,12 +59,16 @@ impl Cluster {
     }
 
     /// Has system calls of the thread with a name take this much longer. Commas separate the `calls`.
-    pub fn delay_calls(
-        &self,
-        (index, name): (usize, &str),
-        calls: &str,
-        delay: Duration,
-    ) -> SlowCalls {
+    pub fn delay_calls(&self, thread: (usize, &str), calls: &str, delay: Duration) -> SlowCalls {
+        self.inject(thread, calls, &format!("delay_enter={}", delay.as_micros()))
+    }
+
+    /// Has the syncs of a node's log fail.
+    pub fn fail_syncs(&self, index: usize) -> SlowCalls {
+        self.inject((index, "wal-flush"), "fdatasync,msync", "error=EIO")
+    }
+
+    fn inject(&self, (index, name): (usize, &str), calls: &str, fault: &str) -> SlowCalls {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));
         let read = |thread: &fs::DirEntry, name| {
             fs::read_to_string(thread.path().join(name)).unwrap_or_default()
@@ -74,10 +78,7 @@ impl Cluster {
         let traced = traced.expect("a thread has that name");
         let strace = Command::new("strace")
             .args(["-qq", "--output=/dev/null", &format!("--trace={calls}")])
-            .arg(format!(
-                "--inject={calls}:delay_enter={}",
-                delay.as_micros()
-            ))
+            .arg(format!("--inject={calls}:{fault}"))
             .arg("-p")
             .arg(traced.file_name())
             .spawn();

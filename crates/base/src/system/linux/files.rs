@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, StatxFlags, ioctl_ficlone, statfs, statx};
+use rustix::fs::{AtFlags, StatxFlags, ioctl_ficlone, major, minor, statfs, statx};
 use rustix::io::Errno;
 
 /// Types of file systems, as `statfs` tells them. That of ext4 is also that of ext2 and ext3.
@@ -37,6 +38,21 @@ fn can_clone(original: &Path, copy: &Path) -> bool {
     let _ = std::fs::remove_file(copy);
     let refused = |error: io::Error| error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error());
     !cloned.is_err_and(refused)
+}
+
+/// Returns the inode number of the directory that a mounted file system has in sysfs. The kernel counts those up.
+pub(super) fn mount_id(path: &Path) -> Option<u64> {
+    // Others can go back to a snapshot while they are mounted, or keep their data elsewhere.
+    let driver = match kind_of(path)? {
+        EXT4 => "/sys/fs/ext4",
+        XFS => "/sys/fs/xfs",
+        _ => return None,
+    };
+    let number = path.metadata().ok()?.dev();
+    let link = format!("/sys/dev/block/{}:{}", major(number), minor(number));
+    let device = std::fs::read_link(link).ok()?;
+    let mounted = Path::new(driver).join(device.file_name()?);
+    Some(mounted.metadata().ok()?.ino())
 }
 
 pub(super) fn has_direct_io(directory: &Path) -> bool {

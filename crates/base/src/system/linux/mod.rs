@@ -32,6 +32,11 @@ use super::uncached::{OpenFile, PendingRead};
 pub const EVENT_API: &str = "epoll";
 pub(super) const NO_SIGPIPE: SendFlags = SendFlags::NOSIGNAL;
 
+/// Returns a directory whose files last until a reboot, whatever happens to other file systems.
+pub fn shared_memory() -> PathBuf {
+    "/dev/shm".into()
+}
+
 pub(super) struct Linux;
 
 // Errors of advice are ignored.
@@ -83,6 +88,14 @@ impl Calls for Linux {
 
     fn is_copy_on_write(&self, original: &Path, copy: &Path) -> bool {
         files::is_copy_on_write(original, copy)
+    }
+
+    fn mount_id(&self, path: &Path) -> Option<u64> {
+        files::mount_id(path)
+    }
+
+    fn sync_file_system(&self, path: &Path) -> io::Result<()> {
+        Ok(fs::syncfs(File::open(path)?)?)
     }
 
     fn has_direct_io(&self, directory: &Path) -> bool {

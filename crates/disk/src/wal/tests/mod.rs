@@ -10,6 +10,7 @@ mod direct;
 mod failures;
 mod faults;
 mod hot;
+mod last_run;
 mod schedules;
 mod space;
 mod tailing;
