@@ -459,3 +459,49 @@ fn deletes_go_on_when_another_program_fills_the_disk() {
     make_room(&server);
     wait_until("writes resume", || client.run("SET a b").is_ok());
 }
+
+/// The leader has room, so it logs writes that no follower can.
+#[test]
+fn full_followers_are_not_ready_and_old_keys_stay_readable() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = || {
+        let options = member_options("single").flag("log-segment-size", "1mb");
+        // The pending write and its read wait for both.
+        (options.flag("write-timeout-ms", "2000")).flag("failure-timeout-ms", "2000")
+    };
+    let first = Server::start(options());
+    let others = join_two(&first, options, |it| on_small_disk(it, temporary.path()));
+    let mut client = first.connect();
+    (0..300).for_each(|key| client.expect_ok(&format!("SET old:{key} {key}")));
+    assert_eq!(client.run("WAIT 2 20000").integer(), Some(2));
+    for other in &others {
+        let ballast = format!(
+            "/proc/{}/root{}/ballast",
+            other.pid(),
+            other.dir().display()
+        );
+        fs::write(ballast, vec![0; 48 << 20]).expect_err("the disk is smaller");
+    }
+    let value = "x".repeat(20_000);
+    let is_pending = |key: &String| client.call(&["SET", key, &value]).is_error("NOQUORUM");
+    let pending = (0..1000).map(|key| format!("new:{key}")).find(is_pending);
+    let pending = pending.expect("the disks are full");
+    for server in others.iter().chain([&first]) {
+        let mut reader = server.connect();
+        for key in 0..300 {
+            assert_eq!(
+                reader.run(&format!("GET old:{key}")).text(),
+                key.to_string()
+            );
+        }
+    }
+    assert!(client.call(&["GET", &pending]).is_error("NOQUORUM"));
+    for other in &others {
+        wait_until("it is not ready", || {
+            let info = other.connect().run("CLUSTER INFO").text();
+            info.contains("The write-ahead log is not writable")
+        });
+        make_room(other);
+    }
+    wait_until("writes resume", || client.run("SET a b").is_ok());
+}

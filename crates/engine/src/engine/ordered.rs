@@ -281,6 +281,14 @@ impl Engine {
         self.store.departed().note_discarded(guard.id());
     }
 
+    /// Notes the keys of the changes from just before [they were tracked](Engine::track_written_keys). Locks each partition.
+    pub fn recall_written_keys(&self) {
+        let partitions = self.store.layout().count().into();
+        for id in self.store.ids() {
+            self.store.lock(id).recall_written_keys(partitions);
+        }
+    }
+
     /// Notes a change that this node has logged as a partition's leader, and keeps its effects for replicas that lack it.
     /// Without them, the gap makes the next change drop those before.
     #[inline]

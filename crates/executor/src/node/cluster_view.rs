@@ -359,8 +359,12 @@ impl Node {
 /// A log counts as full when it has no room for a write of this size.
 const SMALL_WRITE_BYTES: usize = 1024;
 
-/// Returns why a log accepts no writes; `None` if it accepts them.
+/// Returns why a log is not writable; `None` if it is. Once it has failed to grow, the rest of its last segment does not count,
+/// since that may take only smaller writes than the application's.
 pub fn log_failure(log: &Log) -> Option<String> {
+    if log.has_failed_to_grow() {
+        return log.status().room_failure;
+    }
     match log.room(SMALL_WRITE_BYTES) {
         Err(NoRoom::Failed(reason)) => Some(reason),
         _ => None,

@@ -296,8 +296,7 @@ impl Replication {
         self.transport
             .set_round_trip_ms(config.cluster_round_trip_ms);
         self.ordered.configured();
-        self.engine
-            .track_written_keys(self.transport.is_stretched());
+        self.engine.track_written_keys(self.may_commit_late());
     }
 
     /// Has the log sync as often as all databases together need it.

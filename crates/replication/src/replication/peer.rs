@@ -71,6 +71,8 @@ pub struct Peer {
     pub(super) read_index: ReadRequests,
     pub(super) grace: Grace,
     health: Mutex<Health>,
+    /// Whether its disk is full, as it has reported last.
+    pub(super) is_full: AtomicBool,
     /// When it last reported its health, which it does with each request for a lease, in nanoseconds.
     reported_ns: AtomicU64,
     /// The fields of its latest [`TopologyReport`].
@@ -109,6 +111,7 @@ impl Peer {
             read_index: ReadRequests::default(),
             grace: Grace::default(),
             health: Mutex::default(),
+            is_full: AtomicBool::new(false),
             reported_ns: AtomicU64::new(0),
             epoch: AtomicU64::new(0),
             is_stale: AtomicBool::new(false),

@@ -111,6 +111,11 @@ impl Past {
         self.effects.len() + self.changes.len() * CHANGE_BYTES
     }
 
+    /// Returns the position before the first change.
+    pub fn start(&self) -> Position {
+        self.from
+    }
+
     /// Returns what came between two positions; nothing if that is not known.
     pub fn between(&self, from: Position, to: Position) -> Vec<PastChange> {
         let start = match self

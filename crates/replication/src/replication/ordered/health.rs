@@ -8,6 +8,7 @@ use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::aside::try_aside;
 use crate::lock::Mutex;
 use crate::order::NodeSet;
 use crate::replication::Replication;
@@ -116,11 +117,33 @@ impl Replication {
         } else {
             Fitness::Fit
         };
+        let is_full = lacks_space || self.engine.log().has_room_failure();
+        own.is_full.store(is_full, Ordering::Relaxed);
+        self.review_tracking();
         if own.health().fitness != health.fitness {
             self.ordered.look();
         }
         own.set_health(health);
         health
+    }
+
+    /// Returns whether a commit may take so long that reads of other keys must not wait for it.
+    pub(in crate::replication) fn may_commit_late(&self) -> bool {
+        let is_full =
+            |peer: &Arc<Peer>| peer.is_full.load(Ordering::Relaxed) && peer.is_connected();
+        self.transport.is_stretched() || self.peers.all().iter().any(is_full)
+    }
+
+    /// Has leaders track their written keys while that holds. A replica reports a full disk a segment before it stops logging.
+    pub(super) fn review_tracking(&self) {
+        let (was_on, is_on) = (self.engine.tracks_written_keys(), self.may_commit_late());
+        if was_on != is_on {
+            self.engine.track_written_keys(is_on);
+        }
+        if is_on && !was_on {
+            let engine = self.engine.clone();
+            drop(try_aside(move || engine.recall_written_keys()));
+        }
     }
 
     /// Returns whether the log has no room, and won't have any in a moment.

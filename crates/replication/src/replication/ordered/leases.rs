@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::internal::Capability;
@@ -165,7 +166,8 @@ impl Replication {
             extension,
         };
         let message = Renewal::Asked(wanted, health).encode();
-        postcard::serialize_with_flavor(&(report, is_heartbeat, extension), message)
+        let is_full = self.peers.own().is_full.load(Relaxed);
+        postcard::serialize_with_flavor(&(report, is_heartbeat, extension, is_full), message)
             .expect("a vector takes everything")
     }
 
@@ -240,7 +242,12 @@ impl Replication {
                 self.note_reports(&peer, health, report);
                 let (is_heartbeat, rest) =
                     postcard::take_from_bytes::<bool>(rest).unwrap_or_default();
-                wanted.extension = postcard::from_bytes(rest).unwrap_or(0);
+                let (extension, rest) = postcard::take_from_bytes::<u64>(rest).unwrap_or_default();
+                wanted.extension = extension;
+                let is_full: bool = postcard::from_bytes(rest).unwrap_or(false);
+                if peer.is_full.swap(is_full, Relaxed) != is_full {
+                    self.review_tracking();
+                }
                 if is_heartbeat {
                     let next = Instant::now() + IDLE_PERIOD;
                     self.accept_claims(&peer, member.actor, &wanted.partitions, next);

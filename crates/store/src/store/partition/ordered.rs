@@ -37,6 +37,20 @@ pub(super) struct Ordered {
 }
 
 impl Ordered {
+    /// Returns the last writes, with the kept changes up to a position if they lack those.
+    fn last_writes_until(&mut self, position: Position, partitions: usize) -> &mut LastWrites {
+        let new = || Box::new(LastWrites::new(partitions));
+        let writes = self.last_writes.get_or_insert_with(new);
+        if writes.position() != position {
+            let mut before = self.past.start();
+            for change in self.past.between(before, position) {
+                writes.note(before, change.end, &change.effects);
+                before.end = change.end;
+            }
+        }
+        writes
+    }
+
     /// Returns what a part needs that is only read.
     pub fn read_only(&self) -> Ordered {
         Ordered {
@@ -122,11 +136,15 @@ impl Partition {
     pub fn note_written_keys(&mut self, before: Position, effects: &[u8], partitions: usize) {
         if let Some(ordered) = &mut self.ordered {
             let end = ordered.copy.position().end;
-            let new = || Box::new(LastWrites::new(partitions));
-            ordered
-                .last_writes
-                .get_or_insert_with(new)
-                .note(before, end, effects);
+            (ordered.last_writes_until(before, partitions)).note(before, end, effects);
+        }
+    }
+
+    /// Notes the keys of the latest changes, which were made before keys were noted.
+    pub fn recall_written_keys(&mut self, partitions: usize) {
+        if let Some(ordered) = self.ordered.as_mut().filter(|it| it.copy.leads()) {
+            let position = ordered.copy.position();
+            ordered.last_writes_until(position, partitions);
         }
     }
 
