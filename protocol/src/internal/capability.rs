@@ -102,6 +102,8 @@ capabilities! {
     ExpiryAtSwitch = 19,
     /// A cluster presents itself as one Redis in every layout, and shards only on command.
     OneRedis = 20,
+    /// Members remember how far each other's logs were synced.
+    LogEnds = 20,
 }
 
 impl Capability {

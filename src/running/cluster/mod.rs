@@ -11,6 +11,7 @@ mod handler;
 mod healing;
 mod introduction;
 mod layout;
+mod log_ends;
 mod metadata_lease;
 mod namesakes;
 mod overfull;

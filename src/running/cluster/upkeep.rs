@@ -12,8 +12,8 @@ use coterie_executor::node::messages;
 use coterie_replication::replication::{self, Replication, ordered};
 
 use super::{
-    ClusterNode, agreement, file_reports, filling, healing, introduction, layout, metadata_lease,
-    namesakes, ports, recorded_replies, removal, search, secrets, stretch,
+    ClusterNode, agreement, file_reports, filling, healing, introduction, layout, log_ends,
+    metadata_lease, namesakes, ports, recorded_replies, removal, search, secrets, stretch,
 };
 use crate::running::background;
 
@@ -57,6 +57,9 @@ impl Upkeep {
         self.keep("layout-log", layout::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);
+        self.keep("log-consult", log_ends::consult);
+        self.keep("log-report", log_ends::report);
+        self.keep("log-ends", log_ends::store);
         self.keep("silence", |it| replication::watch_silence(it.replication));
         self.keep("elections", |it| ordered::run_elections(it.replication));
         self.keep("leases", |it| ordered::renew_leases(it.replication));

@@ -165,7 +165,63 @@ fn a_whole_cluster_starts_from_copies_and_the_next_start_is_an_ordinary_one() {
     expect_service(&cluster, KEYS);
 }
 
-/// Without a reboot, the follower can't know that its disk is an old snapshot.
+#[test]
+fn a_node_whose_disk_has_gone_back_without_a_reboot_waits_for_the_writes_that_it_lacks() {
+    let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(|_| {});
+    cluster.hide_copy_on_disk(second);
+    cluster.restart(second);
+    cluster.restart(third);
+    doctor(&cluster, second, "that only they have");
+    cluster.restart(leader);
+    expect_service(&cluster, KEYS);
+}
+
+#[test]
+fn a_peer_tells_a_node_that_has_started_from_a_snapshot_on_another_machine() {
+    let (mut cluster, [leader, second, third]) = start("always");
+    cluster.set_detection(Detection::Moderate);
+    cluster.stop(second);
+    let put_back = cluster.snapshot_disk(second);
+    cluster.cont(second);
+    // The peers report as often as the file is written, so it soon has a report from each.
+    let mut client = cluster.client(leader);
+    for _ in 0..4 {
+        let read = || fs::read(cluster.dir(third).join("PEERS")).ok();
+        let before = read();
+        cluster.eventually(|| {
+            client.expect_ok("SET 0 0");
+            assert_eq!(client.run("WAIT 2 0").integer(), Some(2));
+            (read() != before)
+                .then_some(())
+                .ok_or("no report".to_owned())
+        });
+    }
+    cluster.kill(third);
+    fill(&mut client);
+    cluster.kill(leader);
+    cluster.kill(second);
+    put_back();
+    cluster.hide_copy_on_disk(second);
+    cluster.reboot(second);
+    cluster.restart(second);
+    cluster.restart(third);
+    doctor(&cluster, third, "that only they have");
+    cluster.wait_for_log(second, &["from an older snapshot"]);
+    cluster.restart(leader);
+    expect_service(&cluster, KEYS);
+}
+
+#[test]
+fn two_of_three_serve_after_all_were_killed() {
+    let (mut cluster, nodes @ [leader, second, third]) = start("os");
+    fill(&mut cluster.client(leader));
+    nodes.into_iter().for_each(|node| cluster.kill(node));
+    cluster.restart(second);
+    cluster.restart(third);
+    expect_service(&cluster, KEYS);
+}
+
+/// A follower that has gone back with its whole machine can't know that, and the third node has not heard from it since.
 #[test]
 fn a_returning_node_saves_the_writes_that_it_discards() {
     let (mut cluster, [leader, second, third]) = lose_writes_of_a_follower(|_| {});

@@ -1,5 +1,6 @@
-//! Keeps a primary that has started from a copied or repaired directory from making its standby drop newer data (S13).
+//! Keeps a primary that may have started from an older state of its directory from making its standby drop newer data (S13).
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -10,14 +11,41 @@ use crate::aside::aside;
 use crate::changes::{Batch, Item};
 use crate::node::Node;
 
-/// The file with the Unix time of the last such start, in milliseconds. Operators delete it to let the standby drop its data.
+/// Number of spans in the file, beyond which the oldest two are joined.
+const SPANS_MAX: usize = 16;
+
+/// The file with the spans of Unix time whose writes the directory may lack, one on each line: its end in milliseconds, and its
+/// start unless that is unknown. Operators delete it to let the standby drop its data.
 fn file(directory: &Path) -> PathBuf {
     directory.join("RESTORED")
 }
 
-/// Records that a node starts from a directory that may lack some of its earlier writes.
-pub fn note_restored(directory: &Path, now_ms: u64) -> io::Result<()> {
-    let text = format!("{now_ms}\n");
+fn read(directory: &Path) -> Vec<Range<u64>> {
+    let span = |line: &str| {
+        let (end, start) = line.split_once(' ').unwrap_or((line, "0"));
+        Some(start.parse().ok()?..end.parse().ok()?)
+    };
+    let text = fs::read_to_string(file(directory)).unwrap_or_default();
+    text.lines().filter_map(span).collect()
+}
+
+/// Records that a node starts from a directory that may lack the writes of a span of time.
+pub fn note_restored(directory: &Path, span_ms: Range<u64>) -> io::Result<()> {
+    if span_ms.is_empty() {
+        return Ok(());
+    }
+    let mut spans = read(directory);
+    spans.retain(|it| it.start < span_ms.start);
+    spans.push(span_ms);
+    if spans.len() > SPANS_MAX {
+        spans[1].start = spans[0].start;
+        spans.remove(0);
+    }
+    let line = |span: &Range<u64>| match span.start {
+        0 => format!("{}\n", span.end),
+        start => format!("{} {start}\n", span.end),
+    };
+    let text = String::from_iter(spans.iter().map(line));
     durable::replace(&file(directory), text.as_bytes(), Readers::Usual).map(drop)
 }
 
@@ -27,15 +55,16 @@ pub(super) fn is_complete(hello: &Hello) -> bool {
     hello.rewind.is_none() && copied.count() >= usize::from(hello.cursor.partitions())
 }
 
-/// Returns whether a standby has a complete copy from before such a start of this node.
+/// Returns whether a standby has a complete copy from such a span, or may have.
 pub(super) async fn may_be_ahead(node: &Node, hello: &Hello) -> bool {
     if !is_complete(hello) {
         return false;
     }
-    let path = file(&node.config.load().dir);
-    let text = aside(move || fs::read_to_string(path)).await;
-    let restored_ms = text.ok().and_then(|it| it.trim().parse::<u64>().ok());
-    restored_ms.is_some_and(|it| node.region.contact().applied_until_ms < it)
+    let directory = node.config.load().dir.clone();
+    let spans = aside(move || read(&directory)).await;
+    // It is zero until the standby has told it.
+    let copy_ms = node.region.contact().applied_until_ms;
+    spans.iter().any(|it| copy_ms == 0 || it.contains(&copy_ms))
 }
 
 /// Returns whether a batch has the standby drop the keys of a partition.

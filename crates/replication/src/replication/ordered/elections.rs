@@ -4,13 +4,13 @@
 //! whether they would promise, which changes nothing: so a node that has only lost its own link to a leader disturbs nobody.
 //! The replica with the best copy then collects promises, and begins the term.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_protocol::{Epoch, PartitionId};
+use coterie_protocol::{Epoch, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use super::apart::Apart;
 use super::group::FIRST;
 use super::leaderless::Leaderless;
 use crate::engine::Takeover;
-use crate::lock::Mutex;
+use crate::lock::{Mutex, MutexGuard};
 use crate::order::group::Ballot;
 use crate::order::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
 use crate::replication::Replication;
@@ -61,6 +61,7 @@ pub(super) struct Elections {
     /// The latest term by which a replica has deposed this node. That replica may be too slow to take part in the next election.
     deposed_by: Mutex<HashMap<PartitionId, Term>>,
     pub leaderless: Mutex<Leaderless>,
+    unconsulted: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Elections {
@@ -182,6 +183,12 @@ impl Peer {
 }
 
 impl Replication {
+    /// Returns the members that may know of records which this node has lost with a return to a snapshot. Until one has been asked,
+    /// this node neither votes for it nor asks for its vote (R11).
+    pub fn unconsulted(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.ordered.elections.unconsulted.lock()
+    }
+
     /// Returns the partitions that have no leader, as far as this node knows, and that it is the first to take over.
     fn vacant(&self) -> Vec<PartitionId> {
         let (routes, own) = (self.routes(), self.actor());
@@ -392,6 +399,7 @@ impl Replication {
         let asked = peers
             .iter()
             .skip(1)
+            .filter(|peer| !self.unconsulted().contains(&peer.id))
             .filter(|peer| peer.is_live() && partitions.iter().any(|id| holds(peer, id)));
         let (fit, others): (Vec<_>, Vec<_>) = asked.partition(|peer| {
             let mut held = partitions.iter().filter(|id| holds(peer, id));

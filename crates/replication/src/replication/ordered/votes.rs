@@ -53,6 +53,7 @@ impl Replication {
             false => self.engine.has_backlog(partition),
         };
         let peer = self.peer_of(to);
+        let peer = peer.filter(|peer| !self.unconsulted().contains(&peer.id));
         !is_held && peer.is_some_and(|peer| self.supports(partition, &peer)) && !is_led()
     }
 
