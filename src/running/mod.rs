@@ -424,8 +424,7 @@ fn open_engine(
         opened => opened,
     };
     let (engine, summary) = opened.map_err(unrecovered)?;
-    let is_restored = is_copy || engine.log().loss() == Some(wal::Loss::Repair);
-    match note_origin(config, is_restored) {
+    match note_origin(config, copies::lacks_writes_from(&engine, is_copy)) {
         Ok(()) => {}
         Err(error) if is_copy => return Err(error.into()),
         // A full disk must not keep a node from starting on its own data.
@@ -436,11 +435,11 @@ fn open_engine(
     Ok((engine, summary))
 }
 
-fn note_origin(config: &Config, is_restored: bool) -> std::io::Result<()> {
-    if is_restored {
+fn note_origin(config: &Config, lacks_from_ms: Option<u64>) -> std::io::Result<()> {
+    if let Some(from_ms) = lacks_from_ms {
         let clock = Steady::default();
         clock.offset_ms.store(config.debug_clock_offset_ms, Relaxed);
-        note_restored(&config.dir, Clock::Steady(clock.into()).now_ms())?;
+        note_restored(&config.dir, from_ms..Clock::Steady(clock.into()).now_ms())?;
     }
     copies::mark_original(&config.dir)
 }
@@ -501,7 +500,8 @@ fn warnings(Configured { config, users }: &Configured) -> Vec<String> {
 }
 
 fn engine_options(config: &Config) -> Result<EngineOptions, NodeError> {
-    let options = EngineOptions::of(config).ok_or(NodeError::Partitions)?;
+    let mut options = EngineOptions::of(config).ok_or(NodeError::Partitions)?;
+    options.log.shared_memory = Some(coterie_base::system::shared_memory());
     let seed = cluster::known_seed(config)?;
     Ok(EngineOptions { seed, ..options })
 }

@@ -77,6 +77,7 @@ impl Dispatch {
         changes::register(&self.endpoints, &self.node);
         regions::apply::register(&self.endpoints, &self.node);
         super::eviction::register(&self.endpoints, &self.node);
+        super::log_ends::register(&self.endpoints, cluster);
         super::overfull::register(&self.endpoints, &self.node);
         let _ = self.cluster.set(cluster.clone());
     }

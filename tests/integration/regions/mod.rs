@@ -7,6 +7,7 @@ mod monitoring;
 mod new_copy;
 mod restarts;
 mod roles;
+mod snapshots;
 
 use coterie_harness::{Cluster, Connection, Identity, Link, Reply, Setup};
 
