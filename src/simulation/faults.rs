@@ -18,6 +18,9 @@ pub enum Fault {
     IdlePowerLoss,
     /// A clean shutdown and a reboot.
     Reboot,
+    /// The volume loses what was not synced, without a reboot.
+    CacheLoss,
+    FailedSync,
     SlowDisk,
     Checkpoint,
     Cut,
@@ -44,7 +47,7 @@ pub struct Faults {
     next: Ms,
     /// Whether writes are synced. If not, they may be lost by right when two machines lose the same ones (R11).
     is_synced: bool,
-    /// The machine that lost power last.
+    /// The machine that lost unsynced writes last.
     fragile: Option<usize>,
     /// When all faults so far are over.
     pub over_at: Ms,
@@ -70,6 +73,12 @@ impl Faults {
             .extend([Fault::PowerLoss, Fault::IdlePowerLoss, Fault::Reboot]);
     }
 
+    /// Makes most faults losses of unsynced writes without a reboot.
+    pub fn prefer_volume_faults(&mut self) {
+        self.kinds.truncate(2);
+        self.kinds.extend([Fault::CacheLoss, Fault::FailedSync]);
+    }
+
     /// A replica has promised a term. The next fault may come at once, since the moments after that are the delicate
     /// ones.
     pub fn note_promise(&mut self, now: Ms) {
@@ -88,7 +97,7 @@ impl Faults {
 
         let (fault, count) = (one_of(&self.kinds), machines.len());
         let victim = match (fault, self.fragile) {
-            (Fault::PowerLoss, Some(fragile))
+            (Fault::PowerLoss | Fault::CacheLoss | Fault::FailedSync, Some(fragile))
                 if !self.is_synced && !machines[fragile].is_whole() =>
             {
                 fragile
@@ -121,6 +130,13 @@ impl Faults {
             Fault::SlowDisk => machine.slow_disk_until = until,
             Fault::Checkpoint => machine.make_checkpoint(),
             Fault::Reboot => machine.reboot(),
+            Fault::CacheLoss | Fault::FailedSync => {
+                match fault {
+                    Fault::CacheLoss => machine.lose_cache(),
+                    _ => machine.fail_sync(),
+                }
+                (self.fragile, machine.down_until) = (Some(victim), until);
+            }
             Fault::PowerLoss | Fault::IdlePowerLoss => {
                 match fault {
                     Fault::PowerLoss => self.fragile = Some(victim),

@@ -56,6 +56,8 @@ pub struct Machine {
     pub hash_seed: u64,
     view: ClusterView,
     directory: TempDir,
+    /// Its shared memory, which a reboot empties.
+    memory: TempDir,
     /// The files of its disk tier, if it has one.
     pub values: Option<Arc<MemoryStore>>,
     wall: Arc<AtomicU64>,
@@ -75,12 +77,16 @@ pub struct Machine {
     reboots: bool,
 }
 
+/// Returns a temporary directory in memory, where real syncs take no time.
+fn in_memory() -> TempDir {
+    let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    directory.expect("a temporary directory")
+}
+
 impl Machine {
     pub fn new(number: usize, mut config: Config, mut view: ClusterView) -> Machine {
         view.own = made_up::id(number + 1);
-        // Real syncs take no time in memory.
-        let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
-        let directory = directory.expect("a temporary directory");
+        let directory = in_memory();
         config.dir = directory.path().to_owned();
         Machine {
             process: None,
@@ -97,6 +103,7 @@ impl Machine {
             hash_seed: 0,
             view,
             directory,
+            memory: in_memory(),
             values: None,
             wall: Arc::default(),
             wall_ahead: random_range(0..200),
@@ -198,6 +205,7 @@ impl Machine {
         log.durability = log_durability(self.config.durability);
         log.log_id = Some(self.number as u128 + 1);
         log.boot = Some(self.booted.to_string());
+        log.shared_memory = Some(self.memory.path().to_owned());
         log.files = Arc::new(super::files::InPlace);
         let options = EngineOptions {
             directory: self.directory.path().to_owned(),
@@ -274,10 +282,28 @@ impl Machine {
 
     pub fn lose_power(&mut self, now: Ms) {
         self.kill();
-        self.booted = now;
+        (self.booted, self.memory) = (now, in_memory());
         self.values.iter().for_each(|it| it.lose_power());
         if let Some(unsynced) = self.unsynced.take() {
             unsynced.lose();
+        }
+    }
+
+    /// Loses the page cache while the machine keeps running, as when its volume is detached.
+    pub fn lose_cache(&mut self) {
+        self.kill();
+        self.values.iter().for_each(|it| it.lose_power());
+        if let Some(unsynced) = self.unsynced.take() {
+            unsynced.lose_without_trace();
+        }
+    }
+
+    /// Ends the process by a failed sync, whose pages never reach the disk.
+    pub fn fail_sync(&mut self) {
+        if let Some(process) = &self.process {
+            process.disk.fail();
+            self.kill();
+            self.unsynced.take().into_iter().for_each(Unsynced::lose);
         }
     }
 

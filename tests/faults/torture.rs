@@ -92,6 +92,11 @@ fn values_on_disk_survive() {
 }
 
 #[test]
+fn disks_lose_writes_without_a_reboot() {
+    survive("detach,failed-sync,snapshot", "--nodes 3");
+}
+
+#[test]
 fn links_fail() {
     survive(
         "isolate,isolate-one-way,link,link-one-way,flap,lossy",

@@ -16,7 +16,9 @@ fn group(durability: Durability) -> World {
 
 fn late_leader(seed: u64, flaw: Option<Flaw>) -> Verdict {
     let first = [Fault::IdlePowerLoss, Fault::Reboot][seed as usize % 2];
-    simulate(seed, flaw, move || group(Everysec).run_late_leader(first))
+    simulate(seed, flaw, move || {
+        group(Everysec).run_late_leader(first, Fault::PowerLoss)
+    })
 }
 
 #[test]
@@ -36,6 +38,28 @@ fn random_reboots_lose_nothing() {
 fn replicas_that_may_lack_writes_wait_for_the_third() {
     sweep(late_leader, seeds(2));
     is_found_by(late_leader, Flaw::ShortMajorityElects, 0, &["lost"]);
+}
+
+#[test]
+fn a_loss_without_a_reboot_counts_like_one_with_it() {
+    let late_leader = |seed, flaw| {
+        let loss = [Fault::CacheLoss, Fault::FailedSync][seed as usize % 2];
+        simulate(seed, flaw, move || {
+            group(Everysec).run_late_leader(Fault::Stop, loss)
+        })
+    };
+    sweep(late_leader, seeds(4));
+    is_found_by(late_leader, Flaw::HidesLostTail, 0, &["lost"]);
+}
+
+#[test]
+fn random_faults_of_volumes_lose_nothing() {
+    let run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            World::new(DEFAULT_TIMEOUT).run_volume_faults()
+        })
+    };
+    sweep(run, seeds(quick_or_full(4, SEEDS / 4)));
 }
 
 #[test]
@@ -69,10 +93,13 @@ fn two_of_three_serve_if_nothing_can_be_missing() {
             (Everysec, Fault::PowerLoss, false),
             (Everysec, Fault::Reboot, true),
             (Always, Fault::PowerLoss, true),
-        ][seed as usize % 3];
+            (Everysec, Fault::Kill, true),
+            (Everysec, Fault::CacheLoss, false),
+            (Always, Fault::FailedSync, true),
+        ][seed as usize % 6];
         simulate(seed, flaw, move || {
             group(durability).run_two_of_three(fault, hits_leader)
         })
     };
-    sweep(run, seeds(3));
+    sweep(run, seeds(6));
 }

@@ -20,13 +20,19 @@ impl World {
         self.run()
     }
 
-    /// One follower suffers a fault, and the other loses later writes with its power. The leader, which has them, returns long
+    /// A run with random faults, most of which take unsynced writes from a running machine.
+    pub fn run_volume_faults(mut self) -> Result<Vec<Call>, String> {
+        self.faults.prefer_volume_faults();
+        self.run()
+    }
+
+    /// One follower suffers a fault, and the other loses later writes by another. The leader, which has them, returns long
     /// after both.
-    pub fn run_late_leader(mut self, first: Fault) -> Result<Vec<Call>, String> {
+    pub fn run_late_leader(mut self, first: Fault, loss: Fault) -> Result<Vec<Call>, String> {
         let [leader, second, third] = self.roles()?;
         self.strike(first, third, 500);
         (0..400).try_for_each(|_| self.work(4))?;
-        self.strike(Fault::PowerLoss, second, 100);
+        self.strike(loss, second, 100);
         self.strike(Fault::Kill, leader, 8000);
         self.pass(8000)?;
         self.finish()

@@ -138,6 +138,12 @@ pub enum Fault {
     Reboots,
     /// One machine reboots, a second loses power later, and a third node returns long after both
     PowerAfterReboot,
+    /// The same, but the second only has its volume detached, and keeps running
+    Detach,
+    /// The same, but a sync of the second node fails
+    FailedSync,
+    /// The same, but the second disk goes back to a snapshot
+    Snapshot,
     /// A majority of the machines lose power at once
     PowerMajority,
     /// All machines lose power at once
@@ -227,7 +233,12 @@ impl Options {
         self.watch |= self.standby;
         let lacks = |fault: &Fault| match fault {
             Fault::Upgrade if self.older.is_none() => Some("--older"),
-            Fault::LoseDisk | Fault::LongOutage | Fault::PowerAfterReboot
+            Fault::LoseDisk
+            | Fault::LongOutage
+            | Fault::PowerAfterReboot
+            | Fault::Detach
+            | Fault::FailedSync
+            | Fault::Snapshot
                 if self.older.is_some() =>
             {
                 Some("a run without --older")

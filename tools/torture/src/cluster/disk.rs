@@ -131,10 +131,28 @@ impl Disk {
     }
 
     /// Drops the page cache, and mounts what has reached the image.
-    pub fn reboot(&self) -> Result {
+    pub fn remount(&self) -> Result {
         output(command("umount").arg(&self.mount))?;
         self.attach()?;
-        self.free()?;
+        self.free()
+    }
+
+    /// Copies the image, with all that is in the page cache. The node must be stopped.
+    pub fn take_snapshot(&self) -> Result {
+        self.sync()?;
+        let snapshot = self.image.with_extension("snapshot");
+        output(command("cp").arg(&self.image).arg(snapshot)).map(drop)
+    }
+
+    pub fn restore_snapshot(&self) -> Result {
+        let snapshot = self.image.with_extension("snapshot");
+        fs::rename(&snapshot, &self.image).during(snapshot.display())?;
+        self.remount()
+    }
+
+    /// Mounts the image again as after a reboot.
+    pub fn reboot(&self) -> Result {
+        self.remount()?;
         // The kernel's boot id can't change, so the one that the node has noted does.
         for noted in entries(&self.data(), "BOOT") {
             fs::write(&noted, "before the power loss\n").during(noted.display())?;
@@ -159,5 +177,6 @@ impl Drop for Disk {
         let _ = output(command("umount").arg(&self.mount));
         let _ = fs::remove_dir(&self.mount);
         let _ = fs::remove_file(&self.image);
+        let _ = fs::remove_file(self.image.with_extension("snapshot"));
     }
 }

@@ -115,21 +115,29 @@ impl Node {
         Ok(())
     }
 
-    /// Delays the syncs of both logs. Other threads are not traced, which would slow them down.
+    /// Delays the syncs of both logs.
     pub fn delay_syncs(&mut self, milliseconds: u64) -> Result {
+        let delay = format!("delay_enter={}", milliseconds * 1000);
+        self.inject_in_syncs(&["wal-", "topology-log"], &delay)
+    }
+
+    /// Has the syncs of the write-ahead log fail, which ends the server.
+    pub fn fail_syncs(&mut self) -> Result {
+        self.inject_in_syncs(&["wal-flush"], "error=EIO")
+    }
+
+    /// Threads with other names are not traced, which would slow them down.
+    fn inject_in_syncs(&mut self, threads: &[&str], fault: &str) -> Result {
         self.tracer = None;
         let Some(pid) = self.pid() else {
             return Ok(());
         };
         let mut strace = command("strace");
         strace.args(["-qq", "--output=/dev/null", "--trace=fsync,fdatasync,msync"]);
-        strace.arg(format!(
-            "--inject=fsync,fdatasync,msync:delay_enter={}",
-            milliseconds * 1000
-        ));
+        strace.arg(format!("--inject=fsync,fdatasync,msync:{fault}"));
         for thread in entries(Path::new(&format!("/proc/{}/task", pid.as_raw_pid())), "") {
             let name = fs::read_to_string(thread.join("comm")).unwrap_or_default();
-            if name.starts_with("wal-") || name.starts_with("topology-log") {
+            if threads.iter().any(|it| name.starts_with(it)) {
                 strace.arg("-p").args(thread.file_name());
             }
         }

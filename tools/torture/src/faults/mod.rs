@@ -144,7 +144,9 @@ impl<'a, 'r> Round<'a, 'r> {
             Upgrade => self.upgrade()?,
             Power => self.cut_power_of_one()?,
             Reboots => self.reboot_in_turn()?,
-            PowerAfterReboot => self.cut_power_after_reboot()?,
+            PowerAfterReboot | Detach | FailedSync | Snapshot => {
+                self.lose_writes_after_reboot(fault)?
+            }
             PowerMajority => self.black_out(self.cluster.nodes.len() - 1)?,
             PowerAll => self.black_out(usize::MAX)?,
             DamageLog | DamageCheckpoint | DamageTopology => self.damage_one(fault)?,

@@ -1,4 +1,4 @@
-//! Machines that lose power or reboot.
+//! Machines that lose power or reboot, and disks that lose writes in other ways.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -8,7 +8,7 @@ use super::Round;
 use crate::error::Result;
 use crate::history::{Micros, Outage};
 use crate::network::Path;
-use crate::options::Durability;
+use crate::options::{Durability, Fault};
 use crate::system::{now, pause};
 
 impl Round<'_, '_> {
@@ -69,18 +69,49 @@ impl Round<'_, '_> {
     }
 
     /// No write is lost on two machines, so none may be missing, although only the last node has all.
-    pub(super) fn cut_power_after_reboot(&mut self) -> Result {
+    pub(super) fn lose_writes_after_reboot(&mut self, fault: Fault) -> Result {
         let nodes = self.victims(usize::MAX);
+        if fault == Fault::Snapshot {
+            self.cluster.stop(&[nodes[1]])?;
+            self.cluster.node(nodes[1]).disk.take_snapshot()?;
+            self.revive(nodes[1])?;
+            self.cluster.wait_until_well()?;
+        }
         self.take_down(nodes[0])?;
         pause(1500)?;
         self.cluster.sync()?;
         self.rush()?;
-        self.cut_power(&[nodes[1]])?;
+        match fault {
+            Fault::Detach => self.detach_volume(nodes[1])?,
+            Fault::FailedSync => self.fail_sync(nodes[1])?,
+            Fault::Snapshot => self.cluster.kill(&[nodes[1]])?,
+            _ => self.cut_power(&[nodes[1]]).map(drop)?,
+        }
         self.cluster.kill(&[nodes[2]])?;
+        if fault == Fault::Snapshot {
+            self.cluster.node(nodes[1]).disk.restore_snapshot()?;
+        }
         self.heal_links();
         nodes[..2].iter().try_for_each(|node| self.revive(*node))?;
         // Longer than any timeout of an election.
         pause(8000)
+    }
+
+    fn detach_volume(&mut self, node: usize) -> Result {
+        self.cluster.check_processes()?;
+        let node = self.cluster.node(node);
+        node.signal(Signal::KILL)?;
+        node.disk.cut_power()?;
+        node.kill()?;
+        node.disk.remount()
+    }
+
+    /// Has the syncs of a node fail for longer than `everysec` waits between them.
+    fn fail_sync(&mut self, node: usize) -> Result {
+        self.cluster.check_processes()?;
+        self.cluster.node(node).fail_syncs()?;
+        pause(1500)?;
+        self.cluster.node(node).kill()
     }
 
     /// Cuts the power of up to this many machines, and waits until their nodes answer again.
