@@ -56,7 +56,7 @@ fn a_loss_without_a_reboot_counts_like_one_with_it() {
 fn random_faults_of_volumes_lose_nothing() {
     let run = |seed, flaw| {
         simulate(seed, flaw, || {
-            World::new(DEFAULT_TIMEOUT).run_volume_faults()
+            World::new(SHORTEST_TIMEOUT).run_volume_faults()
         })
     };
     sweep(run, seeds(quick_or_full(4, SEEDS / 4)));
