@@ -233,7 +233,12 @@ impl Retry for Execution<'_, '_> {
         }
         self.commit(node).await;
         let phase = delay.phase();
+        let paused_at = matches!(delay, Delay::Pause(_)).then(tokio::time::Instant::now);
         delay.over(node).await;
+        // A retry that a pause has held still needs its time for the commit.
+        if let Some((deadline, paused_at)) = self.session.origin.deadline.as_mut().zip(paused_at) {
+            *deadline += paused_at.elapsed();
+        }
         self.session.outstanding.timer.lap(node, phase);
         ControlFlow::Continue(())
     }

@@ -71,7 +71,7 @@ pub(super) async fn unless_late<T>(
     }
 }
 
-/// Tells while there are long commands, key locks or back pressure, and for the time limit of their replies.
+/// Tells while there are long commands, key locks, back pressure or a pause, and for the time limit of their replies.
 /// A disk that hangs is not waited for.
 async fn tell(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semaphore>) {
     let mut until = Instant::now();
@@ -79,6 +79,7 @@ async fn tell(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semapho
         // Without room, the message that releases a lock may be held up too, and has to time out.
         if node.long_commands.is_any()
             || node.engine.tiering().must_wait()
+            || node.pause.holds(true, node.now_ms()).is_some()
             || node.distributed.may_hold_locks() && room.available_permits() > 0
         {
             until = Instant::now() + time_limit(&node, 0);

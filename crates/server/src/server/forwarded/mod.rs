@@ -294,6 +294,11 @@ impl Dispatcher<'_> {
         let node = self.node;
         node.statistics.forwarded_here.fetch_add(1, Relaxed);
         self.comparing.wait_for(node, &forwarded.request).await;
+        if let Some(pause) = forwarded.pause_of_blocking(node) {
+            let from = forwarded.to.0.clone();
+            let answer = forwarded.send_back_after(node.clone(), pause);
+            return Box::pin(self.late.spawn(from, answer)).await;
+        }
         if !self.lanes.are_free() && self.lanes.are_taken(&forwarded.claim(node)) {
             return Box::pin(self.execute_late(forwarded, None)).await;
         }

@@ -16,7 +16,7 @@ use super::lanes::{Claim, Turn};
 use crate::aside::aside;
 use crate::executor::attempt::{Outcome, attempt};
 use crate::executor::batch::Batch;
-use crate::executor::blocking::Places;
+use crate::executor::blocking::{Answer, Places};
 use crate::executor::delay::Delay;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::offload::{Haste, attempt_offloaded, needs};
@@ -39,6 +39,9 @@ const TOO_LATE: CommandError =
     CommandError::line("TRYAGAIN The forwarded request arrived too late to be executed");
 /// Time from which a script or a transaction is late.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(5);
+
+/// Longest time that a pause holds a blocking command here. Its node then routes it anew, since the leader may have changed.
+const PAUSE_CHECK: Duration = Duration::from_secs(1);
 
 /// A request, and what has become of it so far.
 pub(super) struct Forwarded {
@@ -96,16 +99,33 @@ impl Forwarded {
     }
 
     pub fn refuse(&self, refusal: &CommandError) {
+        self.send_back(&error(self.session.origin.resp, &refusal.to_line()));
+    }
+
+    /// Answers it without executing it.
+    fn send_back(&self, answer: &[u8]) {
         // Its node forgets the place, and others may wait for the end of its turn.
         (self.place.iter()).for_each(|(places, id)| places.leave(*id));
-        let reply = error(self.session.origin.resp, &refusal.to_line());
-        self.to.0.reply(self.to.1, &reply);
+        self.to.0.reply(self.to.1, answer);
+    }
+
+    /// Returns the pause that holds it, if it is a blocking command.
+    pub fn pause_of_blocking(&self, node: &Node) -> Option<Delay> {
+        self.place.as_ref()?;
+        let writes = self.spec()?.flags.may_write();
+        node.pause.holds(writes, node.now_ms()).map(Delay::Pause)
+    }
+
+    /// Has its node send a blocking command again after a pause, so that nothing is popped for a client that has left.
+    pub async fn send_back_after(self, node: Arc<Node>, pause: Delay) {
+        let _ = timeout(PAUSE_CHECK, pause.over(&node)).await;
+        self.send_back(&Answer::Gone.encode());
     }
 
     /// Executes it on this thread.
     ///
     /// # Errors
-    /// It takes long, or has to wait for a long command, a long record or the disk tier. Nothing was done.
+    /// It takes long, or has to wait for a long command, a long record, the disk tier or a pause. Nothing was done.
     pub async fn execute_short(&mut self, node: &Arc<Node>) -> Result<Executed, Delay> {
         if self.place.is_some() {
             return match self.long_command(node) {
@@ -313,6 +333,7 @@ impl Retry for Short<'_> {
 
     async fn attempt(&mut self, node: &Arc<Node>, _: &Thread) -> Result<Self::Done, Delay> {
         match executed(self.0.attempt_here(node)) {
+            Err(pause @ Delay::Pause(_)) => Ok(Err(pause)),
             Err(delay) if delay.is_for_long_command() || delay.is_for_tier(node) => Ok(Err(delay)),
             other => other.map(Ok),
         }

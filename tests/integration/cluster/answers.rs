@@ -1,0 +1,65 @@
+//! While a majority lives, a client of a surviving node gets its answer.
+
+use std::time::Duration;
+
+use coterie_harness::{
+    Cluster, Connection, Detection, Link, Reply, Setup, encode_command, split_line, wait_until,
+};
+
+/// Returns three nodes, with the leader's index first.
+fn three_nodes() -> (Cluster, [usize; 3]) {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "single"));
+    let leader = cluster.only_leader();
+    (cluster, [0, 1, 2].map(|it| (leader + it) % 3))
+}
+
+/// Connects a client that sends some lines, and has yet to read their replies.
+fn sending(cluster: &Cluster, node: usize, lines: &str) -> Connection {
+    let encode = |line| encode_command(&split_line(line).expect("a command line"));
+    let mut client = cluster.client(node);
+    let bytes = Vec::from_iter(lines.split(" | ").flat_map(encode));
+    client.send(&bytes).expect("it is taken");
+    client
+}
+
+/// Reads the replies to some lines, and returns the last.
+fn last_reply(client: &mut Connection, lines: &str) -> Reply {
+    let mut replies = Vec::from_iter(lines.split(" | ").map(|_| client.read()));
+    replies.pop().expect("there is a line")
+}
+
+#[test]
+fn forwarded_requests_wait_for_the_end_of_a_pause() {
+    let (cluster, [leader, follower, _]) = three_nodes();
+    cluster.set_detection(Detection::Moderate);
+    let large = format!("APPEND large {}", "x".repeat(600_000));
+    let requests = [
+        "INCR n",
+        "INCR n | INCR n",
+        "MULTI | INCR n | EXEC",
+        "MULTI | PING | INCR n | EXEC",
+        "EVAL \"return redis.call('INCR', KEYS[1])\" 1 n",
+        "BLPOP jobs 0",
+        &large,
+    ];
+    let mut admin = cluster.client(leader);
+    admin.run("RPUSH jobs first second");
+    admin.expect_ok("CLIENT PAUSE 600000 WRITE");
+    let mut clients = requests.map(|it| sending(&cluster, follower, it));
+    let leaving = sending(&cluster, follower, "BLPOP jobs 0");
+    // This is longer than their time limit, including that of a retry.
+    assert_eq!(clients[0].read_within(Duration::from_secs(4)), None);
+    let mut reader = cluster.client(follower);
+    assert_eq!(reader.run("XREAD BLOCK 1 STREAMS x $"), Reply::Null);
+    let before = reader.info("blocked_clients");
+    drop(leaving);
+    wait_until("it has left", || reader.info("blocked_clients") < before);
+    admin.expect_ok("CLIENT UNPAUSE");
+    for (client, lines) in clients.iter_mut().zip(requests) {
+        let reply = last_reply(client, lines);
+        assert!(!reply.is_error(""), "{lines:.40}: {reply}");
+    }
+    assert_eq!(reader.run("GET n").text(), "6");
+    assert_eq!(reader.run("STRLEN large"), Reply::Integer(600_000));
+    assert_eq!(reader.run("LLEN jobs"), Reply::Integer(1));
+}
