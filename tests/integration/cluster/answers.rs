@@ -63,3 +63,48 @@ fn forwarded_requests_wait_for_the_end_of_a_pause() {
     assert_eq!(reader.run("STRLEN large"), Reply::Integer(600_000));
     assert_eq!(reader.run("LLEN jobs"), Reply::Integer(1));
 }
+
+/// A blocking command on the key `@`, and the write that serves it.
+#[rustfmt::skip]
+const BLOCKING: &[(&str, &str)] = &[
+    ("BLPOP @ 0", "RPUSH @ job"),
+    ("BRPOP other @ 0", "LPUSH @ job"),
+    ("BLMPOP 0 1 @ LEFT", "RPUSH @ job"),
+    ("BLMOVE @ done LEFT RIGHT 0", "RPUSH @ job"),
+    ("BRPOPLPUSH @ done 0", "RPUSH @ job"),
+    ("BZPOPMIN @ 0", "ZADD @ 1 job"),
+    ("BZPOPMAX @ 0", "ZADD @ 1 job"),
+    ("BZMPOP 0 1 @ MIN", "ZADD @ 1 job"),
+    ("XREAD BLOCK 0 STREAMS @ $", "XADD @ * name job"),
+    ("XREADGROUP GROUP g c BLOCK 0 STREAMS stream >", "XADD stream * name job"),
+];
+
+#[test]
+fn blocked_clients_outlast_a_long_election() {
+    let (mut cluster, [leader, follower, other]) = three_nodes();
+    let mut writer = cluster.client(follower);
+    writer.expect_ok("XGROUP CREATE stream g $ MKSTREAM");
+    let lines = |index: usize| {
+        let (blocks, serves) = BLOCKING[index];
+        [blocks, serves].map(|it| it.replace('@', &format!("key:{index}")))
+    };
+    let all = 0..BLOCKING.len();
+    let blocked = |index| sending(&cluster, follower, &lines(index)[0]);
+    let mut clients = Vec::from_iter(all.clone().map(blocked));
+    wait_until("all wait", || {
+        cluster.client(leader).info("clients_in_queues") == BLOCKING.len() as u64
+    });
+    let mut limited = sending(&cluster, follower, "BLPOP nothing 4");
+    wait_until("it waits too", || {
+        cluster.client(leader).info("clients_in_queues") > BLOCKING.len() as u64
+    });
+    stall_election(&mut cluster, nodes);
+    assert_eq!(limited.read(), Reply::Null);
+    cluster.restart(leader);
+    wait_until("a leader", || writer.run("SET elected 1").is_ok());
+    for index in all {
+        assert!(!writer.run(&lines(index)[1]).is_error(""));
+        let reply = clients[index].read().to_string();
+        assert!(reply.contains("job"), "{}: {reply}", lines(index)[0]);
+    }
+}

@@ -9,16 +9,16 @@ use tokio::time::sleep;
 
 use super::park::{Parked, ended};
 use super::places::{AWAIT_MAX, Answer, UNTIL_TURN, Verb, as_parked};
+use super::writes;
 use crate::executor::admission::permissions;
 use crate::executor::forward::eventual::{RETRY_AFTER, TRIES_MAX};
-use crate::executor::forward::linearizable::told_last;
+use crate::executor::forward::linearizable::{told_last, unanswered};
 use crate::executor::forward::time_limit::{answer_within, request_bytes, time_limit, tolerance};
-use crate::executor::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
+use crate::executor::reply::{Refusal, Reply, Status, error};
 use crate::executor::routing::leader::partition_of;
 use crate::executor::routing::router::Way;
 use crate::executor::session::{Origin, Session};
-use crate::executor::spec::Flags;
-use crate::executor::{forward, table};
+use crate::executor::{CommandError, forward};
 use crate::node::Node;
 use crate::node::blocked::{Interest, Waiting};
 use crate::replication::{Operation, Peer};
@@ -29,11 +29,11 @@ use crate::transport::CallError;
 /// Time beyond [`AWAIT_MAX`] after which a node that has not answered is considered lost.
 const ANSWER_MARGIN: Duration = Duration::from_secs(2);
 
-/// Pause before checking whether a node is connected again.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+/// Pause before checking whether a node is connected again, or a partition has a leader.
+pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Maximum number of times that a request is sent on while its partition gets another leader.
-const LEADER_TRIES_MAX: u8 = 250;
+pub(super) const LEADER_TRIES_MAX: u8 = 250;
 
 /// Registration of a client, at its own node, while it waits at another one.
 pub struct Absence(Waiting);
@@ -201,7 +201,8 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
     if !place.peer.is_connected() {
         // Nothing was sent. Soon another node executes the request, or this one is back.
         if parked.is_tired(TRIES_MAX) {
-            return Tried::Over(error(origin.resp, READ_FAILED));
+            let refusal = Reply::new(error(origin.resp, &CommandError::NotLed.to_line()));
+            return Tried::Over(told_last(origin, parked.operation().as_ref(), refusal).bytes);
         }
         sleep(RECONNECT_PAUSE).await;
         return Tried::Lost;
@@ -209,27 +210,26 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
     let operation = parked.operation();
     let request = parked.request();
     let limit = time_limit(node, request_bytes(request.request()));
+    let writes = writes(request.request());
+    let is_repeatable = operation.is_some() || !writes;
     let called = place.call(Verb::Try, operation.as_ref());
     let answer = tokio::select! {
         biased;
         answer = answer_within(limit, place.peer, called) => answer.and_then(Result::ok),
-        () = place.peer.lost(), if operation.is_some() => None,
+        () = place.peer.lost(), if is_repeatable => None,
     };
-    let is_unknown = |reply: &Bytes| operation.is_some() && Status::of(reply) == Status::Unknown;
+    let is_unknown = |reply: &Bytes| is_repeatable && Status::of(reply) == Status::Unknown;
     let Some(reply) = answer.filter(|reply| !is_unknown(reply)) else {
         place.id = 0;
-        let spec = table::find(request.request()).map(|command| command.spec);
-        let writes = spec.is_ok_and(|spec| spec.flags.intersects(Flags::WRITE));
         // It may have been executed. The next leader knows it by its identity.
         if let Some(operation) = &operation {
             operation.give_up();
         }
-        if (operation.is_some() || !writes) && !parked.is_tired(LEADER_TRIES_MAX) {
+        if is_repeatable && !parked.is_tired(LEADER_TRIES_MAX) {
             sleep(RETRY_AFTER).await;
             return Tried::Lost;
         }
-        let line = if writes { WRITE_UNKNOWN } else { READ_FAILED };
-        return Tried::Over(error(origin.resp, line));
+        return Tried::Over(unanswered(origin, writes));
     };
     if let Some(Answer::Parked(id, timeout)) = Answer::read(&reply) {
         place.id = id;

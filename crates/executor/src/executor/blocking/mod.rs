@@ -22,10 +22,13 @@ use coterie_base::working_memory::PoolExhausted;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::time::Instant;
 
+use super::routing::leader::reaches_majorities;
 use super::session::Origin;
-use super::{Call, CommandError, CommandResult};
+use super::spec::Flags;
+use super::{Call, CommandError, CommandResult, table};
 use crate::engine::loads::Missing;
-use crate::executor::reply::encoded;
+use crate::executor::reply::{Refusal, Status, encoded};
+use crate::node::Node;
 use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
 use crate::store::{Entry, Kind};
@@ -196,6 +199,21 @@ impl<'c> Call<'c, '_> {
     pub fn wait(&mut self, wait: Wait) -> CommandResult {
         Err(CommandError::Blocked(Box::new(wait)))
     }
+}
+
+/// Returns whether a blocking command may change something.
+fn writes(request: Request<'_>) -> bool {
+    table::find(request).is_ok_and(|it| it.spec.flags.intersects(Flags::WRITE))
+}
+
+/// Returns whether a client that has been waiting goes on despite this reply: nothing was done, and a leader can be expected.
+pub(super) fn outlasts(node: &Node, request: Request<'_>, reply: &[u8]) -> bool {
+    let is_passing = match Status::of(reply) {
+        Status::Refused(Refusal::WrongNode | Refusal::NoLeader) => true,
+        Status::Unknown => !writes(request),
+        _ => false,
+    };
+    is_passing && reaches_majorities(node, request)
 }
 
 /// Returns the encoded reply after waiting without result.

@@ -1,19 +1,21 @@
 //! Lets a client wait, wherever its keys are, until it is served, times out or is unblocked.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coterie_protocol::{Epoch, OwnedRequest, Request};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::attempt::{Attempt, Resumed};
-use super::elsewhere::{Absence, wait_there};
+use super::elsewhere::{Absence, LEADER_TRIES_MAX, RECONNECT_PAUSE, wait_there};
 use super::queued::{Queued, way_of};
-use super::{Answer, Patience, nothing, serve};
+use super::{Answer, Patience, nothing, outlasts, serve};
+use crate::executor::forward::eventual::RETRY_AFTER;
 use crate::executor::forward::linearizable::{new_operation, told_last};
-use crate::executor::reply::{Reply, error};
+use crate::executor::reply::{Reply, Status, error};
+use crate::executor::routing::leader::reaches_majorities;
 use crate::executor::routing::router::Way;
 use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, Deferred, commit, distributed};
@@ -49,6 +51,7 @@ pub fn park_here(node: Arc<Node>, waiting: Waiting, timeout: Option<Duration>) -
                 origin, request, ..
             } = queued.waiting.interest();
             let client = Parked::new(queued.node.clone(), origin.clone(), request.clone(), since);
+            client.ends_at.get_or_init(|| queued.deadline);
             let ended = client.wait_here(queued, wake).await;
             client.finish(ended).await
         });
@@ -86,6 +89,8 @@ pub struct Parked {
     /// Its request, as it was spelled out when the client began to wait: `$` is the last entry of then.
     request: Mutex<OwnedRequest>,
     since: Instant,
+    /// The end of its timeout, once it has found no data.
+    ends_at: OnceLock<Option<Instant>>,
     /// Number of times that it was told to try again.
     tries: AtomicU8,
     /// By which nodes know the request while one of them may execute it.
@@ -99,6 +104,7 @@ impl Parked {
             origin,
             request: Mutex::new(request),
             since,
+            ends_at: OnceLock::new(),
             tries: AtomicU8::new(0),
             operation: Mutex::default(),
         }
@@ -111,15 +117,33 @@ impl Parked {
             // A resent request that finds no data is only recorded, and waits under its next id.
             if let Some(reply) =
                 ended.filter(|it| !matches!(Answer::read(it), Some(Answer::Parked(..))))
+                && let Some(reply) = Box::pin(self.unless_outlasted(reply)).await
             {
                 return reply;
             }
             let placed = Box::pin(self.again()).await;
             ended = match placed {
                 Ok(placed) => Box::pin(self.wait_at(placed)).await,
-                Err(reply) => Some(reply),
+                Err(reply) => reply,
             };
         }
+    }
+
+    /// Returns the client's reply. `None` after a pause if it only lacks a leader, and still waits.
+    async fn unless_outlasted(&self, reply: Vec<u8>) -> Option<Vec<u8>> {
+        let deadline = match self.ends_at.get() {
+            Some(deadline)
+                if reply.starts_with(b"-")
+                    && outlasts(&self.node, self.request().request(), &reply) =>
+            {
+                *deadline
+            }
+            _ => return Some(reply),
+        };
+        self.rest();
+        let absence = Absence::of(&self.node, self.origin.clone(), self.request());
+        let end = timeout(RECONNECT_PAUSE, ended(&absence, deadline)).await;
+        Some(self.tell(end.ok()?).await)
     }
 
     async fn wait_at(&self, placed: Placed) -> Option<Vec<u8>> {
@@ -165,9 +189,9 @@ impl Parked {
         drop(ended);
     }
 
-    /// Returns the end of a timeout that began with the request.
+    /// Notes that it waits, and returns the end of a timeout that began with the request.
     pub fn deadline(&self, timeout: Option<Duration>) -> Option<Instant> {
-        deadline(self.since, timeout)
+        *self.ends_at.get_or_init(|| deadline(self.since, timeout))
     }
 
     /// Counts a retry. Returns whether there were too many before.
@@ -252,37 +276,61 @@ impl Parked {
         }
     }
 
-    /// Executes the request like a new one. Returns the place where it waits now, or its reply.
-    async fn again(&self) -> Result<Placed, Vec<u8>> {
+    /// Executes the request like a new one. Returns the place where it waits now, or its reply if it has one yet.
+    async fn again(&self) -> Result<Placed, Option<Vec<u8>>> {
         let mut session = Session::of(self.origin.clone());
         // A node that was lost may have executed it.
         let operation = self.operation.lock().as_deref().cloned();
         session.request.operation.clone_from(&operation);
         let mut out = Vec::new();
-        let attempt = self
-            .attempt(&mut session, Patience::Allowed, &mut out)
-            .await;
-        if !matches!(attempt, Attempt::Elsewhere(..)) {
+        let is_in_doubt = operation.as_ref().is_some_and(Operation::is_given_up);
+        let deadline = self.ends_at.get().copied().flatten();
+        let attempt = tokio::select! {
+            biased;
+            // An election may outlast its timeout.
+            () = until(deadline), if !is_in_doubt => Attempt::Nothing,
+            attempt = self.attempt(&mut session, Patience::Allowed, &mut out) => attempt,
+        };
+        if !matches!(attempt, Attempt::Elsewhere(..) | Attempt::Done) {
             self.end_operation();
         }
         match attempt {
             Attempt::Done => {
                 let outstanding = std::mem::take(&mut session.outstanding);
                 let reply = self.tell(End::Served(out, outstanding.into())).await;
-                Err(told_last(&self.origin, operation.as_ref(), Reply::new(reply)).bytes)
+                Err(self.unless_in_doubt(operation, Reply::new(reply)).await)
             }
             Attempt::Parked(waiting, timeout) => Ok(Placed::Here(waiting, timeout)),
             Attempt::Elsewhere(peer, epoch) => Ok(Placed::Elsewhere(peer, epoch)),
-            Attempt::Distributed => Err(distributed::resume(
-                &self.node,
-                &self.origin,
-                self.request().request(),
-                operation,
-                self.since,
-            )
-            .await),
-            Attempt::Nothing => Err(nothing(self.origin.resp)),
+            Attempt::Distributed => Err(Some(
+                distributed::resume(
+                    &self.node,
+                    &self.origin,
+                    self.request().request(),
+                    operation,
+                    self.since,
+                )
+                .await,
+            )),
+            Attempt::Nothing => Err(Some(nothing(self.origin.resp))),
         }
+    }
+
+    /// Returns the reply to a request with this id. `None` after a pause if the next leader has yet to tell whether an earlier
+    /// copy was executed.
+    async fn unless_in_doubt(&self, operation: Option<Operation>, reply: Reply) -> Option<Vec<u8>> {
+        if let Some(operation) = &operation
+            && !reply.is_final()
+            && (operation.is_given_up() || reply.status == Status::Unknown)
+            && reaches_majorities(&self.node, self.request().request())
+            && !self.is_tired(LEADER_TRIES_MAX)
+        {
+            operation.give_up();
+            sleep(RETRY_AFTER).await;
+            return None;
+        }
+        self.end_operation();
+        Some(told_last(&self.origin, operation.as_ref(), reply).bytes)
     }
 
     async fn attempt(

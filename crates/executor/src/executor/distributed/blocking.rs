@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::courier::Courier;
 use super::message::{AWAIT, Blocked, MALFORMED};
 use super::transaction::Transaction;
-use crate::executor::blocking::{Absence, UNBLOCKED, ended, nothing, until};
+use crate::executor::blocking::{Absence, UNBLOCKED, ended, nothing, outlasts, until};
 use crate::executor::delay::Delay;
 use crate::executor::reply::{error, error_line};
 use crate::executor::session::Origin;
@@ -66,6 +66,9 @@ pub(super) async fn execute(mut transaction: Transaction, since: Instant) -> Vec
         let output = transaction.clone().execute().await;
         match output.blocked {
             Some(still) => blocked = still,
+            None if outlasts(&node, transaction.request.request.request(), &output.reply) => {
+                Delay::Moving.over(&node).await
+            }
             None => return output.reply,
         }
     }

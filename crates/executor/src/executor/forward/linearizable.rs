@@ -88,7 +88,7 @@ pub(super) async fn await_answer(
 }
 
 /// Returns the reply to a request that its leader has not answered.
-pub(super) fn unanswered(origin: &Origin, writes: bool) -> Vec<u8> {
+pub(crate) fn unanswered(origin: &Origin, writes: bool) -> Vec<u8> {
     error(
         origin.resp,
         if writes { WRITE_UNKNOWN } else { READ_FAILED },

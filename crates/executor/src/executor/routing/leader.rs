@@ -1,6 +1,6 @@
 //! Routes a command to the leader of its partition, and finds the quorum that must acknowledge it.
 
-use coterie_protocol::{OwnedRequest, PartitionId};
+use coterie_protocol::{OwnedRequest, PartitionId, Request};
 
 use super::follower::{Freshness, accepts_stale, is_plain_read};
 use super::router::{Levels, NO_KEY, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way, uses_any_key};
@@ -115,6 +115,22 @@ pub(crate) fn may_succeed(node: &Node, origin: &Origin, request: &OwnedRequest) 
         route.sets().have_majority(in_reach)
             && are_available(&deciding(route, Some(level)), replication)
     })
+}
+
+/// Returns whether this node reaches a majority of the replicas of each key of a request, so that leaders can be expected.
+pub(crate) fn reaches_majorities(node: &Node, request: Request<'_>) -> bool {
+    let (Some(replication), Ok(command)) = (node.replication(), table::find(request)) else {
+        return false;
+    };
+    let (routes, in_reach) = (
+        replication.routes(),
+        replication.peers.in_reach(NodeSet::MAX),
+    );
+    let has_majority = |key| {
+        let route = routes.route(node.engine.store().partition_of(key));
+        route.sets().have_majority(in_reach)
+    };
+    !node.is_removed() && command.spec.keys.of(request).all(has_majority)
 }
 
 /// Returns the partition of the first key of a request.

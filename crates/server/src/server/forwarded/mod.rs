@@ -31,6 +31,7 @@ use crate::executor::blocking::{Answer, Places, Verb};
 use crate::executor::delay::Delay;
 use crate::executor::forward::scatter;
 use crate::executor::reply::{WRITE_UNKNOWN, error};
+use crate::executor::routing::router::MOVING;
 use crate::executor::session::{Consistency, Origin, Session};
 use crate::executor::spec::Flags;
 use crate::executor::turns::Wakeup;
@@ -40,7 +41,7 @@ use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::tracking::Writer;
 use crate::replication::wire::{self, ExecuteHead};
-use crate::transport::{CallId, Inbound, Service};
+use crate::transport::{CallError, CallId, Inbound, Service};
 use batch::ForwardedBatch;
 use incoming::{Incoming, Received};
 use lanes::Lanes;
@@ -412,9 +413,12 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
         return from.reply(call, &Answer::Gone.encode());
     };
     strand::spawn(async move {
-        let answer = peer.unless_lost(answer).await.and_then(Result::ok);
-        let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
-        let answer = answer.unwrap_or_else(unknown);
+        let answer = match peer.unless_lost(answer).await {
+            Some(Ok(answer)) => answer,
+            // It has not left this node, so its origin need not doubt.
+            Some(Err(CallError::Send(_))) => error(RespVersion::Resp2, &MOVING.to_line()).into(),
+            Some(Err(_)) | None => error(RespVersion::Resp2, WRITE_UNKNOWN).into(),
+        };
         from.reply_when_writable(call, &answer).await;
     });
 }
