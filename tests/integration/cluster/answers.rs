@@ -108,3 +108,33 @@ fn blocked_clients_outlast_a_long_election() {
         assert!(reply.contains("job"), "{}: {reply}", lines(index)[0]);
     }
 }
+
+#[test]
+fn a_script_that_starts_over_publishes_each_message_once() {
+    // Together, they exceed the buffer of a link.
+    const MESSAGES: usize = 200;
+    let setup = Setup::new(2, Link::Loopback).flag("client-output-buffer-limit", "pubsub 0 0 0");
+    let cluster = Cluster::start(setup.sharded());
+    for (node, kind, undeclared) in [
+        (0, "", "{a}b"),
+        (1, "S", "{a}b"),
+        (0, "S", "b"),
+        (1, "", "b"),
+    ] {
+        let mut listeners = [0, 1].map(|it| cluster.client(it));
+        for listener in &mut listeners {
+            listener.run(&format!("{kind}SUBSCRIBE news"));
+        }
+        let script = format!(
+            "for n = 1, {MESSAGES} do redis.call('{kind}PUBLISH', 'news', n .. string.rep(' ', 100000)) end \
+             redis.call('INCR', '{undeclared}') return redis.call('{kind}PUBLISH', 'news', 0)"
+        );
+        let reply = cluster.client(node).call(&["EVAL", &script, "1", "a"]);
+        assert!(!reply.is_error(""), "{reply}");
+        for listener in &mut listeners {
+            for number in (1..=MESSAGES).chain([0]) {
+                assert_eq!(listener.read().items()[2].text().trim(), number.to_string());
+            }
+        }
+    }
+}

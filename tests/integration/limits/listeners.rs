@@ -42,6 +42,18 @@ fn a_thousand_listeners_get_every_message_in_order() {
     wait_until("nobody listens any more", || c.info("pubsub_channels") == 0);
 }
 
+#[test]
+fn a_script_that_is_rolled_back_publishes_nothing() {
+    let server = Server::subject();
+    let (mut listener, mut c) = (server.connect(), server.connect());
+    c.expect_ok("CONFIG SET max-working-memory 16mb");
+    listener.run("SUBSCRIBE news");
+    let script = "while true do redis.call('PUBLISH', 'news', string.rep('x', 100000)) end";
+    assert!(c.call(&["EVAL", script, "0"]).is_error("OOM"));
+    c.run("PUBLISH news end");
+    assert!(listener.read() == message("news", "end"));
+}
+
 /// A script that needs more keys than it declared is restarted; its messages must not be sent twice.
 #[test]
 fn each_message_of_a_script_comes_once() {

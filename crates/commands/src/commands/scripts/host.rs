@@ -129,7 +129,7 @@ impl Host for UnitHost<'_, '_> {
             }
         };
         let spec = command.spec;
-        if !self.unit.extend(spec, request) || self.unit.is_stuck() {
+        if !self.unit.extend(spec, request) {
             self.given_up = Some(CommandError::NotLocked);
             return refuse("ERR Script attempted to access a non local key in a cluster node");
         }

@@ -72,7 +72,7 @@ impl Transaction<'_> {
         self.claim.copied_bytes = kept + bytes;
     }
 
-    /// Reserves working memory for the changes so far, their undo records and `more` bytes, until the transaction ends.
+    /// Reserves working memory for the changes and messages so far, the undo records and `more` bytes, until the transaction ends.
     ///
     /// Changes of up to `requested` bytes only repeat a request that the pool has admitted. They may overdraw it, or the
     /// requests that fill it would wait for each other.
@@ -84,7 +84,8 @@ impl Transaction<'_> {
         requested: impl FnOnce() -> usize,
     ) -> Result<(), PoolExhausted> {
         let undo = self.undo.as_deref().map_or(0, size_of_val);
-        match (self.payload.len() + undo + self.claim.copied_bytes).saturating_add(more) {
+        let held = self.payload.len() + undo + self.claim.copied_bytes + self.published_bytes;
+        match held.saturating_add(more) {
             ..=SMALL_BYTES => Ok(()),
             bytes => self.reserve_large_changes(bytes, requested()),
         }

@@ -99,7 +99,6 @@ pub struct Transaction<'a> {
     expiries: Vec<crate::store::ExpiryDetail>,
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
-    has_sent_messages: bool,
     loading: OnceLock<Box<loading::Loading>>,
     linking: links::Linking,
     /// The values to which the recorded reply of the current request may refer.
@@ -188,7 +187,6 @@ impl<'a> Transaction<'a> {
             notices: Vec::new(),
             expiries: Vec::new(),
             published_bytes: 0,
-            has_sent_messages: false,
             loading: OnceLock::new(),
             linking: links::Linking::Refused,
             sources: None,

@@ -8,9 +8,6 @@ use crate::engine::{Basis, Report};
 use crate::store::events::{EventClasses, Subkeys};
 use crate::store::{Entry, ValueType};
 
-/// Memory of the messages that a transaction holds back besides the last, in bytes. A script may publish without end.
-const KEPT_BYTES_MAX: usize = 8 << 20;
-
 impl Transaction<'_> {
     /// Returns whether any notices are wanted.
     #[inline]
@@ -120,7 +117,6 @@ impl Transaction<'_> {
     }
 
     /// Records a message, which is published once the changes are committed, and not at all if they are rolled back.
-    /// Too many messages are not held back but published early, unless the transaction may have to start over.
     pub fn publish(&mut self, shard: bool, channel: &[u8], message: &[u8]) {
         let notice = Notice::Published {
             shard,
@@ -129,34 +125,11 @@ impl Transaction<'_> {
         };
         self.published_bytes += notice.memory();
         self.notices.push(notice);
-        if self.has_many_notices() && !self.may_lock_more() {
-            self.has_sent_messages = true;
-            self.tell_now();
-        }
     }
 
-    /// Returns whether it has published too much to hold back, which a rollback can't undo.
-    #[doc(hidden)]
-    pub fn has_sent_messages(&self) -> bool {
-        self.has_sent_messages
-    }
-
-    fn has_many_notices(&self) -> bool {
-        self.published_bytes > KEPT_BYTES_MAX + self.notices.last().map_or(0, Notice::memory)
-    }
-
-    /// Returns whether a script may turn out to need more partitions, which makes it start over.
-    fn may_lock_more(&self) -> bool {
-        !self.is_confined() && !self.covers_everything()
-    }
-
-    /// Returns whether there are too many notices to hold back, so that the transaction has to start over with all
-    /// partitions locked to deliver them. That is so only right after a message was published: other notices are held
-    /// until the end in any case.
-    pub fn is_stuck(&self) -> bool {
-        matches!(self.notices.last(), Some(Notice::Published { .. }))
-            && self.may_lock_more()
-            && self.has_many_notices()
+    /// Returns whether it holds back any messages.
+    pub fn has_messages(&self) -> bool {
+        self.published_bytes > 0
     }
 
     /// Reports the notices so far, while the partitions are still locked. Invalidations of expired keys must be sent
@@ -214,27 +187,5 @@ impl Transaction<'_> {
         if self.is_there(database, key) {
             self.notify(database, EventClasses::NEW, "new", key);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::Scope;
-    use crate::engine::recovery_tests::{moment, open};
-
-    #[test]
-    fn only_a_published_message_makes_a_transaction_stuck() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let engine = open(directory.path());
-        engine.set_wanted(Wanted::new(EventClasses::empty(), true));
-        let mut payload = Vec::new();
-        let mut transaction = engine.begin(Scope::Key(b"key"), moment(1000), &mut payload);
-        transaction.publish(false, b"news", &vec![0; KEPT_BYTES_MAX]);
-        assert!(!transaction.is_stuck());
-        transaction.note_change(b"key");
-        assert!(transaction.has_many_notices() && !transaction.is_stuck());
-        transaction.publish(false, b"news", b"text");
-        assert!(transaction.is_stuck());
     }
 }

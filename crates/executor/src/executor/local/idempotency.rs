@@ -115,10 +115,11 @@ impl Once {
 
     /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
     /// is recorded without changes, too: if the first one comes later, it might find something to change. So is
-    /// one that has a successor in its batch.
+    /// one that publishes, or has a successor in its batch.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
         crate::seams::plant!(ForgetsOperation, return);
         if transaction.has_changes()
+            || transaction.has_messages()
             || !self.given_up.is_empty()
             || self.operation.in_batch.is_some_and(|it| it.has_successor)
         {

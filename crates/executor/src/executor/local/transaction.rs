@@ -334,11 +334,6 @@ impl<'u> Unit<'u> {
         self.missed_key.is_none()
     }
 
-    /// Returns whether the unit must be restarted with everything locked, whatever command comes next.
-    pub fn is_stuck(&self) -> bool {
-        self.transaction.is_stuck()
-    }
-
     /// Returns whether the unit may take its time on this thread.
     pub fn haste(&self) -> &Haste {
         &self.haste
@@ -354,7 +349,7 @@ impl<'u> Unit<'u> {
     /// Returns the error with which a lack of working memory rolls it back: for another attempt, if that is safe.
     #[doc(hidden)]
     pub fn abort_for_memory(&mut self, refusal: CommandError) -> CommandError {
-        if !self.is_repeatable || self.remote.is_some() || self.transaction.has_sent_messages() {
+        if !self.is_repeatable || self.remote.is_some() {
             return CommandError::Stopped(refusal.to_line().into_owned());
         }
         let counted = &mut self.session.outstanding.loads.request.counted;

@@ -34,6 +34,8 @@ const BACKLOG_WAIT: Duration = Duration::from_secs(1);
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 /// Bytes that are delivered before other tasks get their turn.
 const TURN_BYTES: usize = 64 << 10;
+/// Size of the parts in which the messages of one transaction are delivered. All at once, they could overflow a link.
+const PART_BYTES: usize = 1 << 20;
 
 /// Messages that wait for commits, and what is needed to make up for those that a failed node did not send.
 #[derive(Default)]
@@ -86,10 +88,6 @@ impl Messages {
     #[inline]
     pub fn is_backlogged(&self) -> bool {
         self.bytes.load(SeqCst) > BACKLOG_BYTES
-    }
-
-    pub(crate) fn allocated_bytes(&self) -> usize {
-        self.bytes.load(SeqCst)
     }
 
     /// Lets the queue catch up.
@@ -176,8 +174,35 @@ pub async fn deliver(node: Arc<Node>) {
             );
             node.tell(&Report::new(0, vec![Notice::Cleared]));
         }
-        node.tell(&report);
+        match bytes > PART_BYTES {
+            true => Box::pin(tell_in_parts(&node, report)).await,
+            false => node.tell(&report),
+        }
     }
+}
+
+/// Delivers a large report, and lets the links send between its parts.
+async fn tell_in_parts(node: &Node, mut report: Report) {
+    let mut expiries = std::mem::take(&mut report.expiries).into_iter();
+    let mut bytes = 0;
+    for notice in std::mem::take(&mut report.notices) {
+        match &notice {
+            Notice::Expired { .. } => report.expiries.extend(expiries.next()),
+            Notice::Published {
+                channel, message, ..
+            } => bytes += size_of::<Notice>() + channel.len() + message.len(),
+            _ => {}
+        }
+        report.notices.push(notice);
+        if bytes > PART_BYTES {
+            node.tell(&report);
+            report.notices.clear();
+            report.expiries.clear();
+            bytes = 0;
+            node.room_in_links().await;
+        }
+    }
+    node.tell(&report);
 }
 
 impl Node {
@@ -209,7 +234,8 @@ impl Node {
     }
 
     fn submit(&self, report: Report, gate: Gate) {
-        match self.messages.is_empty() && gate.is_open(self) {
+        let fits_links = || self.others().is_none() || report.memory() <= PART_BYTES;
+        match self.messages.is_empty() && gate.is_open(self) && fits_links() {
             true => self.tell(&report),
             false => self.messages.push(report, gate),
         }

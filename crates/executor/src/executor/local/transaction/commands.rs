@@ -20,7 +20,6 @@ use crate::executor::session::{Session, track_read};
 use crate::executor::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::executor::statistics::{Pending, finish, finish_in_script, show_script};
 use crate::executor::table::{self, Command};
-use crate::executor::working_memory::reserve;
 use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_limit};
 use crate::node::Node;
 use crate::node::statistics::Tally;
@@ -30,7 +29,7 @@ use crate::wal::NoRoom;
 
 /// Number of arguments up to which a write may build its effects before they are reserved.
 const UNRESERVED_ARGUMENTS: usize = 1024;
-/// Limits of the commands without keys in a unit that may start over. Together, they keep its messages from being published early.
+/// Limits of the commands without keys in a unit that runs in place, where it holds up other requests.
 const REPEATABLE_BYTES_MAX: usize = 4096;
 const REPEATABLE_COMMANDS_MAX: u32 = 1024;
 /// Number of commands after which a unit that runs in place looks at the clock.
@@ -267,9 +266,10 @@ impl Unit<'_> {
             };
             return self.handle_data(&data, limit, out).map(|()| None);
         }
-        if self.transaction.has_sent_messages() {
-            // Its messages may wait for its own end, so it can't wait for their queue.
-            drop(reserve(self.node, self.node.messages.allocated_bytes())?);
+        if self.transaction.has_messages() {
+            // A script may publish without end.
+            self.transaction
+                .reserve_changes(0, || self.requested_bytes)?;
         }
         self.is_repeatable &= spec.may_be_repeated();
         if self.moves_at.is_none() {
