@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use coterie_harness::{
-    Cluster, Connection, Detection, Link, Reply, Setup, encode_command, split_line, wait_until,
+    Cluster, Connection, DEADLINE, Detection, Link, Reply, Setup, encode_command, split_line,
+    wait_until,
 };
 
 /// Returns three nodes, with the leader's index first.
@@ -64,6 +65,24 @@ fn forwarded_requests_wait_for_the_end_of_a_pause() {
     assert_eq!(reader.run("LLEN jobs"), Reply::Integer(1));
 }
 
+/// Leaves a majority that elects nobody until the leader is back, since one of them has lost power and may lack writes.
+fn stall_election(cluster: &mut Cluster, [leader, follower, other]: [usize; 3]) {
+    cluster.stop(leader);
+    cluster.kill(other);
+    cluster.reboot(other);
+    cluster.restart(other);
+    cluster.eventually(|| match cluster.sees_down(follower, other) {
+        Some(false) => Ok(()),
+        _ => Err("it is not back".to_owned()),
+    });
+    cluster.kill(leader);
+    let mut client = cluster.client(follower);
+    wait_until("requests give up sooner", || {
+        client.run("CONFIG SET failure-timeout-ms 2000").is_ok()
+    });
+    assert!(client.run("GET k").is_error("CLUSTERDOWN"));
+}
+
 /// A blocking command on the key `@`, and the write that serves it.
 #[rustfmt::skip]
 const BLOCKING: &[(&str, &str)] = &[
@@ -81,7 +100,7 @@ const BLOCKING: &[(&str, &str)] = &[
 
 #[test]
 fn blocked_clients_outlast_a_long_election() {
-    let (mut cluster, [leader, follower, other]) = three_nodes();
+    let (mut cluster, nodes @ [leader, follower, _]) = three_nodes();
     let mut writer = cluster.client(follower);
     writer.expect_ok("XGROUP CREATE stream g $ MKSTREAM");
     let lines = |index: usize| {
@@ -137,4 +156,18 @@ fn a_script_that_starts_over_publishes_each_message_once() {
             }
         }
     }
+}
+
+#[test]
+fn a_pipeline_waits_for_a_leader_only_once() {
+    let (mut cluster, nodes @ [_, follower, _]) = three_nodes();
+    stall_election(&mut cluster, nodes);
+    // With a wait for each, the replies would take a quarter of an hour.
+    let pair = |n: usize| ["GET", "INCR"].map(|it| vec![it.to_owned(), n.to_string()]);
+    let mut client = cluster.client(follower);
+    let requests = Vec::from_iter((0..150).flat_map(pair));
+    let (replies, done) = std::sync::mpsc::channel();
+    std::thread::spawn(move || replies.send(client.pipeline(&requests)));
+    let replies = done.recv_timeout(DEADLINE).expect("the pipeline ends");
+    assert!(replies.iter().all(|it| it.is_error("CLUSTERDOWN")));
 }

@@ -13,6 +13,7 @@ use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 
 use crate::acl::Account;
+use crate::clock::now_ns;
 use crate::config::OutputBufferLimit;
 use crate::node::client_totals::{StateCounts, States};
 use crate::node::ports::PortKind;
@@ -21,6 +22,9 @@ use crate::node::tracking::{KeySet, Mode};
 
 pub use memory::{BufferSizes, Buffers, Charge};
 pub use registry::Registry;
+
+/// Time after a vain wait for a leader in which a client's next request fails without a wait of its own, in nanoseconds.
+const IMPATIENT_FOR_NS: u64 = 250_000_000;
 
 /// The part of a connection's state that other connections can see, and the means to end it.
 pub struct Client {
@@ -48,6 +52,8 @@ pub struct Client {
     pub(crate) has_published: AtomicBool,
     /// Whether a follower has passed its last query of an index on.
     pub(crate) has_queried_leader: AtomicBool,
+    /// Until when its requests don't wait for a leader, in nanoseconds.
+    impatient_until_ns: AtomicU64,
     /// Whether it has left RESP for the native protocol (`COTERIE.NATIVE`).
     pub is_native: AtomicBool,
     /// Messages to the client besides replies (pub/sub, invalidations).
@@ -179,6 +185,7 @@ impl Client {
             traffic: Traffic::default(),
             has_published: AtomicBool::new(false),
             has_queried_leader: AtomicBool::new(false),
+            impatient_until_ns: AtomicU64::new(0),
             is_native: AtomicBool::new(false),
             outbox: Outbox::default(),
             tracking: Mutex::new(None),
@@ -212,6 +219,17 @@ impl Client {
             killed: AtomicBool::new(false),
             wake: Notify::new(),
         }
+    }
+
+    /// Notes that a request has failed for lack of a leader. Otherwise, each one of a pipeline would wait anew.
+    pub(crate) fn lose_patience(&self) {
+        let until_ns = now_ns() + IMPATIENT_FOR_NS;
+        self.impatient_until_ns.store(until_ns, Ordering::Relaxed);
+    }
+
+    /// Returns whether its requests wait for a leader.
+    pub(crate) fn is_patient(&self) -> bool {
+        now_ns() >= self.impatient_until_ns.load(Ordering::Relaxed)
     }
 
     /// Returns whether it is connected through the Unix socket.

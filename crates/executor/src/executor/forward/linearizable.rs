@@ -13,7 +13,7 @@ use crate::executor::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN,
 use crate::executor::routing::leader::{may_succeed, partition_of};
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::Flags;
-use crate::executor::{distributed, execute_one, table};
+use crate::executor::{CommandError, distributed, execute_one, table};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
 use crate::replication::{Operation, Peer};
@@ -158,6 +158,15 @@ pub(crate) fn told_last(origin: &Origin, operation: Option<&Operation>, reply: R
     }
 }
 
+/// Returns the reply to a request whose retries have found no leader. A write with this id is in doubt only if it got no answer.
+fn give_up(origin: &Origin, operation: Option<&Operation>) -> Reply {
+    if !origin.forwarded {
+        origin.client.lose_patience();
+    }
+    let refusal = error(origin.resp, &CommandError::NotLed.to_line());
+    told_last(origin, operation, Reply::new(refusal))
+}
+
 /// Executes a request until it succeeds, or can't. The last reply is that of a write which may have been executed if any was.
 pub(crate) async fn execute_again(
     node: &Arc<Node>,
@@ -178,7 +187,7 @@ pub(crate) async fn execute_again(
             return Reply::new(error(origin.resp, WRITE_UNKNOWN));
         }
         if Instant::now() >= deadline {
-            return unknown.unwrap_or_else(|| Reply::new(error(origin.resp, READ_FAILED)));
+            return unknown.unwrap_or_else(|| give_up(origin, operation.as_ref()));
         }
         if !operation.as_mut().is_none_or(Operation::detach) {
             Delay::Leader.over(node).await;
@@ -206,6 +215,11 @@ pub(crate) async fn execute_again(
         let is_refused = reply.status.lacks_quorum() && !may_succeed(node, origin, request);
         if is_refused || origin.forwarded {
             return unknown.unwrap_or(reply);
+        }
+        let is_in_doubt =
+            unknown.is_some() || operation.as_ref().is_some_and(Operation::is_given_up);
+        if !is_in_doubt && !origin.client.is_patient() {
+            return give_up(origin, operation.as_ref());
         }
         partition_of(node, request)
             .map_or(Delay::Leader, Delay::Election)

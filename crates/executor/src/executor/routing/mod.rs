@@ -181,6 +181,7 @@ fn route_in_cluster(
         session,
     };
     let way = match router.route(spec, request) {
+        Err(error) if !session.origin.client.is_patient() => return Err(refuse(session, error)),
         Err(error)
             if matches!(error, CommandError::NotLed)
                 && may_wait(replication, routes, session, spec, request)
@@ -198,6 +199,7 @@ fn route_in_cluster(
             session.request.waits += 1;
             return Ok(Routed::Later(Delay::Moving));
         }
+        Err(error) if session.request.waits >= WAITS_MAX => return Err(refuse(session, error)),
         routed => routed?,
     };
     let (partition, writes, executor) = match &way {
@@ -238,6 +240,18 @@ fn route_in_cluster(
         Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
         way => Routed::Elsewhere(way, order),
     })
+}
+
+/// Returns the error of a request that waits no longer. If it lacks replicas, the client's next ones don't wait either.
+#[cold]
+fn refuse(session: &Session, error: CommandError) -> CommandError {
+    let origin = &session.origin;
+    // All requests of another node have the same client here.
+    if !origin.forwarded && Status::of(&reply::error(origin.resp, &error.to_line())).lacks_quorum()
+    {
+        origin.client.lose_patience();
+    }
+    error
 }
 
 /// Returns whether a command without keys may change what outstanding requests depend on, such as the selected database or
