@@ -302,3 +302,36 @@ fn temporary_keys_are_noticed_though_they_are_not_logged() {
         )) > VALUE_BYTES as u64
     );
 }
+
+#[test]
+fn large_replies_survive_a_failover() {
+    let (mut cluster, leader, follower) = three_nodes();
+    let (mut id, mut client) = (issue(&cluster, follower), cluster.client(leader));
+    // Together, their replies exceed what a partition keeps of small ones.
+    let writes = [
+        ("RPUSH {k}list", "LPOP {k}list"),
+        ("SET {k}string", "GETDEL {k}string"),
+        ("SADD {k}set", "SPOP {k}set"),
+        ("ZADD {k}zset 1", "ZPOPMIN {k}zset 2"),
+        (
+            "SET {k}read",
+            "EVAL return{redis.call('GETDEL',KEYS[1])} 1 {k}read",
+        ),
+    ];
+    let value = "x".repeat(900_000);
+    for (fill, _) in writes {
+        run(&mut client, &format!("{fill} {value}"));
+    }
+    let sent = writes.map(|(_, take)| {
+        id.number += 1;
+        let reply = send(&cluster, follower, id, take);
+        assert!(reply.contains(&value), "{take}: {reply:.80}");
+        (id, take, reply)
+    });
+    fail_over(&mut cluster, leader, follower);
+    for (mut id, take, first) in sent {
+        id.is_resent = true;
+        let reply = send(&cluster, follower, id, take);
+        assert!(reply == first, "{take}: {reply:.80}");
+    }
+}

@@ -27,6 +27,11 @@ const EXCEPTIONS: &[Exception] = &[
         reason: "The reply must survive a failover, and can't refer to a value in another partition.",
     },
     Exception {
+        examples: &["list: LPOP @new $n (Follower*"],
+        counts: &[Logged],
+        reason: "The reply must survive a failover, and can't refer to over 1,024 elements.",
+    },
+    Exception {
         examples: &["array: ARRING @new *"],
         counts: &[Logged],
         reason: "Resizing a ring gives each element a new index, which takes linear time in Redis too.",

@@ -143,10 +143,21 @@ impl Call<'_, '_> {
         bytes
     }
 
-    /// Like [`Call::reserve`], for effects of at most this many bytes.
+    /// Like [`Call::reserve`], for a command that has written its reply, and whose effects are small.
+    #[inline]
+    pub fn reserve_for_reply(&mut self) -> CommandResult {
+        match self.transaction.reply_room(self.reply.len()) {
+            0 => Ok(()),
+            _ => self.reserve_bytes(record_bytes(self.request)),
+        }
+    }
+
+    /// Like [`Call::reserve`], for effects of at most this many bytes. The reply so far counts too, if it is recorded.
     #[inline]
     pub fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
         (self.transaction).reserve_changes(bytes, || record_bytes(self.request))?;
+        self.transaction.expect_reply_bytes(self.reply.len());
+        let bytes = bytes + self.transaction.reply_room(self.reply.len());
         let mut reserved = self.transaction.reserve(bytes);
         if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste)
             && bytes >= COSTLY_BYTES

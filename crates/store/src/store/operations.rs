@@ -8,15 +8,20 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use coterie_protocol::internal::request_id::CLIENT_ORIGIN;
 use coterie_protocol::{Actor, DatabaseId, Version};
 use smallvec::SmallVec;
 
 use crate::store::effect::{Effect, OperationId, OperationKind, encode_database};
 use crate::store::intents::Intents;
-use crate::store::replies::{Dictionary, LargeReplies, LargeReply};
+use crate::store::replies::{Dictionary, LargeReplies, LargeReply, REPLY_BYTES_MAX};
 
 /// Maximum memory for the operations of a partition, in bytes. Those of native clients, which stay for seconds, may fill it.
 const BYTES_MAX: usize = 4 << 20;
+/// How many times more room the large replies of nodes get. Those are kept only while their clients wait, and can move to disk.
+const NODE_ALLOWANCE: usize = 64;
+/// Size of the replies that are encoded together. A copy is sent and saved in one piece.
+const ENCODED_BYTES_MAX: usize = 64 << 20;
 /// Size of the largest reply that needs no allocation.
 const INLINE_REPLY_BYTES: usize = 16;
 /// Size of the largest reply that is not among the [`LargeReplies`].
@@ -48,15 +53,26 @@ struct Operation {
 enum Reply {
     Missing,
     Small(SmallVec<u8, INLINE_REPLY_BYTES>),
-    Large(Box<LargeReply>),
+    /// With the bytes that it counts for.
+    Large(Box<LargeReply>, u32),
 }
 
 impl Reply {
+    /// Adds a reply to the large ones. Whatever its size, it leaves room for others in its partition.
+    fn large(all: &Arc<LargeReplies>, id: OperationId, settled: u64, reply: Vec<u8>) -> Self {
+        let bytes = reply.len().min(REPLY_BYTES_MAX);
+        let counted = match id.origin.0 & CLIENT_ORIGIN {
+            0 => SMALL_REPLY_BYTES.max(bytes / NODE_ALLOWANCE),
+            _ => bytes,
+        };
+        Reply::Large(Box::new(all.add(id, settled, reply)), counted as u32)
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Reply::Missing => 0,
             Reply::Small(reply) => reply.len(),
-            Reply::Large(reply) => reply.length,
+            Reply::Large(_, counted) => *counted as usize,
         }
     }
 
@@ -64,7 +80,7 @@ impl Reply {
         match self {
             Reply::Missing => None,
             Reply::Small(reply) => Some(reply[..].into()),
-            Reply::Large(reply) => Some(reply.get()?[..].into()),
+            Reply::Large(reply, _) => Some(reply.get()?[..].into()),
         }
     }
 }
@@ -189,7 +205,7 @@ impl Operations {
                 Some(reply) if reply.len() <= SMALL_REPLY_BYTES => {
                     Reply::Small(SmallVec::from(&*reply))
                 }
-                Some(reply) => Reply::Large(Box::new(large.add(id, settled, reply.into_owned()))),
+                Some(reply) => Reply::large(large, id, settled, reply.into_owned()),
             },
         };
         self.bytes += operation.bytes();
@@ -246,12 +262,18 @@ impl Operations {
 
     /// Appends the operations from a version on.
     pub fn encode_since(&self, first: Version, out: &mut Vec<u8>) {
-        let mut last = DatabaseId::DEFAULT;
+        let (mut last, mut room) = (DatabaseId::DEFAULT, ENCODED_BYTES_MAX);
         for (origin, found) in self.all().filter(|(_, it)| it.version >= first) {
             if found.database != last {
                 encode_database(found.database, out);
                 last = found.database;
             }
+            let reply = match &found.reply {
+                Reply::Large(reply, _) if reply.length > room => None,
+                reply => reply.get(),
+            };
+            let reply = reply.unwrap_or_default();
+            room = room.saturating_sub(reply.len());
             let effect = Effect::Operation {
                 key: &found.key,
                 id: OperationId {
@@ -260,7 +282,7 @@ impl Operations {
                 },
                 settled: origin.floor,
                 kind: OperationKind::default(),
-                reply: &found.reply.get().unwrap_or_default(),
+                reply: &reply,
             };
             effect.encode(out);
         }
@@ -347,12 +369,18 @@ mod tests {
         let mut operations = Operations::default();
         let reply = vec![b'x'; 1000];
         for number in 0..40_000 {
-            note(&mut operations, id(1, number), 0, &reply, number + 1);
+            note(
+                &mut operations,
+                id(CLIENT_ORIGIN, number),
+                0,
+                &reply,
+                number + 1,
+            );
             assert!(operations.bytes <= BYTES_MAX);
         }
-        assert_eq!(operations.find(id(1, 0)), Known::Forgotten);
+        assert_eq!(operations.find(id(CLIENT_ORIGIN, 0)), Known::Forgotten);
         assert!(matches!(
-            operations.find(id(1, 39_999)),
+            operations.find(id(CLIENT_ORIGIN, 39_999)),
             Known::Done(Some(_))
         ));
         let kept: usize = operations.all().map(|(_, found)| found.bytes()).sum();
@@ -377,12 +405,28 @@ mod tests {
     fn large_replies_do_not_fence_an_earlier_request() {
         let (mut operations, reply) = (Operations::default(), vec![b'x'; 100_000]);
         for number in 1..=100 {
-            note(&mut operations, id(1, number), 0, &reply, number);
+            note(
+                &mut operations,
+                id(CLIENT_ORIGIN, number),
+                0,
+                &reply,
+                number,
+            );
             assert!(operations.bytes <= BYTES_MAX);
         }
-        assert_eq!(operations.find(id(1, 0)), Known::Unknown);
-        assert_eq!(operations.find(id(1, 1)), Known::Done(None));
-        assert!(matches!(operations.find(id(1, 100)), Known::Done(Some(_))));
+        assert_eq!(operations.find(id(CLIENT_ORIGIN, 0)), Known::Unknown);
+        assert_eq!(operations.find(id(CLIENT_ORIGIN, 1)), Known::Done(None));
+        assert!(matches!(
+            operations.find(id(CLIENT_ORIGIN, 100)),
+            Known::Done(Some(_))
+        ));
+    }
+
+    #[test]
+    fn the_large_replies_of_a_node_stay_until_it_has_them() {
+        let (mut operations, reply) = (Operations::default(), vec![b'x'; BYTES_MAX + 1]);
+        (1..=3).for_each(|number| note(&mut operations, id(1, number), 0, &reply, number));
+        assert!(operations.find(id(1, 1)) == Known::Done(Some(reply.into())));
     }
 
     proptest! {

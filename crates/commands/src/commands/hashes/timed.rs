@@ -250,5 +250,6 @@ fn get(call: &mut Call<'_, '_>, fields: &[&[u8]], expiry: Expiry) -> CommandResu
     let named = fields.iter().copied().filter(|it| {
         changes.contains_key(it) && (matches!(expiry, Expiry::At(_)) || seen.insert(*it))
     });
+    call.reserve_for_reply()?;
     change_fields(call, &changes, named, length)
 }

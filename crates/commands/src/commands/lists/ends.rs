@@ -142,6 +142,7 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         return pop_many(call, key, end, count);
     }
     let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
+    call.reserve_for_reply()?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -159,6 +160,7 @@ pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
     let loader = call.loader();
     let list = list_of(call.transaction.peek(call.database, key))?;
     let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
+    call.reserve_for_reply()?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -217,6 +219,7 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
         check_reply(call.node, sizes.sum())?;
     }
     removal.add_range(list, indices)?;
+    call.reserve_for_reply()?;
     removal.make(call, key, request_name(end))
 }
 

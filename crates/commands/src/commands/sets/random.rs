@@ -30,12 +30,6 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
         }
         None => (None, Vec::new()),
     };
-    let key = call.request.arg(1);
-    let effects: Vec<Effect<'_>> = chosen.iter().map(|member| removed(key, member)).collect();
-    change(call, &effects)?;
-    if !effects.is_empty() {
-        call.notify_taken(EventClasses::SET, "spop", key);
-    }
     match (count, chosen.first()) {
         (None, Some(member)) => call.reply.bulk(member),
         (None, None) => call.reply.null(),
@@ -43,6 +37,12 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
             call.reply.set(chosen.len());
             chosen.iter().for_each(|member| call.reply.bulk(member));
         }
+    }
+    let key = call.request.arg(1);
+    let effects: Vec<Effect<'_>> = chosen.iter().map(|member| removed(key, member)).collect();
+    change(call, &effects)?;
+    if !effects.is_empty() {
+        call.notify_taken(EventClasses::SET, "spop", key);
     }
     Ok(())
 }

@@ -26,14 +26,14 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     let Some(key) = first_sorted_set(call, 1..last)? else {
         return call.wait(Wait::new(Kind::SortedSet, timeout, 1..last));
     };
-    let members = pop(call, key, end, 1)?;
-    call.reply.array(1 + 2 * members.len());
-    call.reply.bulk(key);
-    for (member, score) in members {
-        call.reply.bulk(&member);
-        call.reply.double_in(call.node.doubles(), score);
-    }
-    Ok(())
+    pop(call, key, (end, 1), |reply, doubles, members| {
+        reply.array(1 + 2 * members.len());
+        reply.bulk(key);
+        for (member, score) in members {
+            reply.bulk(member);
+            reply.double_in(doubles, *score);
+        }
+    })
 }
 
 /// `BZMPOP`: like `ZMPOP`, but waits if none of the keys exists.

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use coterie_protocol::Request;
-use coterie_protocol::text::parse_i64;
+use coterie_protocol::text::{DoubleFormat, parse_i64};
+use coterie_protocol::{ReplyWriter, Request};
 use smallvec::SmallVec;
 
 use super::{Form, Scored, borrowed, change, removed};
@@ -53,15 +53,10 @@ fn pop_some(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         _ => return Err(CommandError::Syntax),
     };
     let key = call.request.arg(1);
-    let members = pop(call, key, end, count)?;
-    let form = Form::new(true, call.reply.version());
-    form.write(
-        call.reply,
-        call.node.doubles(),
-        members.len(),
-        borrowed(&members),
-    );
-    Ok(())
+    pop(call, key, (end, count), |reply, doubles, members| {
+        let form = Form::new(true, reply.version());
+        form.write(reply, doubles, members.len(), borrowed(members));
+    })
 }
 
 /// Removes one member, and writes it with its score as a flat array.
@@ -89,13 +84,13 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     Ok(())
 }
 
-/// Removes and returns up to `count` members from an end of the sorted set at a key, starting with the outermost.
+/// Removes up to `count` members from an end of the sorted set at a key. `write` makes the reply of them, the outermost first.
 pub fn pop(
     call: &mut Call<'_, '_>,
     key: &[u8],
-    end: End,
-    count: usize,
-) -> Result<Vec<Scored>, CommandError> {
+    (end, count): (End, usize),
+    write: impl FnOnce(&mut ReplyWriter<'_>, DoubleFormat, &[Scored]),
+) -> CommandResult {
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
     let _memory = set.map_or(Ok(None), |set| {
         call.haste.allow_part(set, set.len().min(count))?;
@@ -108,6 +103,7 @@ pub fn pop(
             End::Max => set.members().rev().take(count).map(owned).collect(),
         }
     });
+    write(call.reply, call.node.doubles(), &members);
     let effects: Vec<Effect<'_>> = members
         .iter()
         .map(|(member, _)| removed(key, member))
@@ -116,7 +112,7 @@ pub fn pop(
     if !effects.is_empty() {
         call.notify_taken(EventClasses::SORTED_SET, end.event(), key);
     }
-    Ok(members)
+    Ok(())
 }
 
 /// Returns the first of these keys that exists. It is an error if that key does not hold a sorted set.
@@ -193,15 +189,16 @@ impl Many {
         let Some(key) = first_sorted_set(call, self.keys.clone())? else {
             return Ok(false);
         };
-        let members = pop(call, key, self.end, self.count)?;
-        call.reply.array(2);
-        call.reply.bulk(key);
-        Form::Pairs.write(
-            call.reply,
-            call.node.doubles(),
-            members.len(),
-            borrowed(&members),
-        );
+        pop(
+            call,
+            key,
+            (self.end, self.count),
+            |reply, doubles, members| {
+                reply.array(2);
+                reply.bulk(key);
+                Form::Pairs.write(reply, doubles, members.len(), borrowed(members));
+            },
+        )?;
         Ok(true)
     }
 }

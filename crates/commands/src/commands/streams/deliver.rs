@@ -223,6 +223,9 @@ impl Delivery<'_> {
             idle.len() + rest.give_new(group, stream, now_ms, reply, &mut change)
         };
         reply.end_array(mark, count);
+        if let bytes @ 1.. = call.transaction.reply_room(reply.len()) {
+            call.reserve_bytes(bytes)?;
+        }
         attempt.finish(call, key, change, received)?;
         Ok(true)
     }

@@ -253,6 +253,9 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
         }
     };
     let is_past = time.is_some_and(|at| at <= call.transaction.now_ms());
+    if options.get {
+        call.reserve_for_reply()?;
+    }
     if sets && is_past && !call.node.acts_as_redis_7_0() {
         discard(call, exists);
     } else if sets {
@@ -343,6 +346,7 @@ pub fn getset(call: &mut Call<'_, '_>) -> CommandResult {
         }
         None => call.reply.null(),
     }
+    call.reserve_for_reply()?;
     store(call, call.request.arg(2), None);
     Ok(())
 }
@@ -357,6 +361,7 @@ pub fn getdel(call: &mut Call<'_, '_>) -> CommandResult {
     };
     check_reply(call.node, entry.value().len())?;
     call.reply.bulk(entry.value());
+    call.reserve_for_reply()?;
     call.transaction
         .apply(call.database, &Effect::Delete { key });
     call.notify(EventClasses::GENERIC, "del", key);
@@ -386,6 +391,7 @@ pub fn getex(call: &mut Call<'_, '_>) -> CommandResult {
     check_reply(call.node, entry.value().len())?;
     call.reply.bulk(entry.value());
     if let Some(effect) = effect {
+        call.reserve_for_reply()?;
         call.transaction.apply(call.database, &effect);
         let name = match effect {
             Effect::Delete { .. } => "del",

@@ -196,6 +196,7 @@ fn attempt<'k>(
             out.truncate(start);
         }
     }
+    unit.check_reply(&out[began..])?;
     Ok(unit.commit(&out[began..]))
 }
 

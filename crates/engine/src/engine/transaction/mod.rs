@@ -103,6 +103,8 @@ pub struct Transaction<'a> {
     linking: links::Linking,
     /// The values to which the recorded reply of the current request may refer.
     sources: Option<Box<reply::Sources>>,
+    /// Whether the current request has an id, with which its reply is recorded.
+    records_reply: bool,
     /// It is dropped after the guards, which add the memory to the store's account.
     claim: claim::Claim<'a>,
 }
@@ -190,6 +192,7 @@ impl<'a> Transaction<'a> {
             loading: OnceLock::new(),
             linking: links::Linking::Refused,
             sources: None,
+            records_reply: false,
             claim: claim::Claim::new(&engine.claimed_bytes),
         }
     }

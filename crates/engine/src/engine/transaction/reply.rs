@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::store::effect::Effect;
-use coterie_store::store::replies::{REPLY_BYTES_MAX, Selection, Source, long_strings};
+use coterie_store::store::replies::{
+    REBUILT_BYTES_MAX, REPLY_BYTES_MAX, Selection, Source, long_strings,
+};
 
 use super::Transaction;
 use super::record::Undo;
@@ -31,6 +33,8 @@ pub(super) struct Sources {
     /// The number of sources in the record, and the size of their strings.
     count: u64,
     bytes: usize,
+    /// The size that the reply is known to have at least.
+    reply_bytes: usize,
 }
 
 impl Sources {
@@ -43,6 +47,29 @@ impl Sources {
 
 #[doc(hidden)]
 impl Transaction<'_> {
+    /// Begins a request whose reply is recorded.
+    #[inline]
+    pub fn begin_reply(&mut self) {
+        self.records_reply = true;
+    }
+
+    /// Returns the room in the log that a reply of this size needs, beyond the margin that each record has.
+    #[inline]
+    pub fn reply_room(&self, bytes: usize) -> usize {
+        match self.records_reply && bytes > REPLY_BYTES_MAX {
+            true => bytes,
+            false => 0,
+        }
+    }
+
+    /// Notes that the reply has this many bytes so far, so that sources of that size are worth their cost.
+    #[inline]
+    pub fn expect_reply_bytes(&mut self, bytes: usize) {
+        if let Some(sources) = &mut self.sources {
+            sources.reply_bytes = sources.reply_bytes.max(bytes);
+        }
+    }
+
     /// Announces a command that may return part of a key's value, in a request that is recorded under the key `anchor`.
     pub fn expect_in_reply(
         &mut self,
@@ -124,7 +151,8 @@ impl Transaction<'_> {
             },
         )?;
         let sources = self.sources.as_mut()?;
-        if used < SAVING_MIN.max(bytes / USED_SHARE) || sources.bytes + bytes > REPLY_BYTES_MAX {
+        let limit = (sources.reply_bytes).clamp(REPLY_BYTES_MAX, REBUILT_BYTES_MAX);
+        if used < SAVING_MIN.max(bytes / USED_SHARE) || sources.bytes + bytes > limit {
             return None;
         }
         let selections = &Source::encode(selections);
@@ -144,7 +172,10 @@ impl Transaction<'_> {
 
     /// Returns a shorter form of a reply, if there is one. The next effect must record it under the key `anchor`.
     pub fn encode_reply(&mut self, anchor: &[u8], reply: &[u8]) -> Option<Vec<u8>> {
-        let reads = std::mem::take(&mut self.sources.as_mut()?.reads);
+        self.expect_reply_bytes(reply.len());
+        let sources = self.sources.as_mut();
+        let reads =
+            std::mem::take(&mut sources.filter(|_| reply.len() <= REBUILT_BYTES_MAX)?.reads);
         let mut delta = self.delta(anchor, reply);
         if delta.as_deref().unwrap_or(reply).len() > SAVING_MIN.max(reply.len() / USED_SHARE) {
             self.add_remaining(&reads, reply);
@@ -178,6 +209,6 @@ impl Transaction<'_> {
     /// Ends a request, whose neighbours have sources of their own.
     #[inline]
     pub fn end_reply(&mut self) {
-        self.sources = None;
+        (self.sources, self.records_reply) = (None, false);
     }
 }

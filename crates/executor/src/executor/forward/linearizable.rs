@@ -108,7 +108,9 @@ pub(super) async fn retry_unless_final(
     {
         reply = Reply::new(distributed::execute(node, origin, request.request(), operation).await);
     } else if !reply.is_final() {
-        let limit = *deadline + REPLACED_WITHIN;
+        // The next leader may have to apply and send a large value first.
+        let overtime = node.replication().map(|it| it.peers.own().overtime());
+        let limit = *deadline + REPLACED_WITHIN + overtime.unwrap_or_default();
         let last = Box::pin(execute_again(node, origin, (request, operation), limit)).await;
         if !last.is_final() && writes && reply.status == Status::Unknown {
             return Reply::new(unanswered(origin, writes));

@@ -2,7 +2,6 @@
 
 use coterie_protocol::internal::request_id::NO_ID;
 use coterie_protocol::{DatabaseId, Request};
-use coterie_store::store::replies::REPLY_BYTES_MAX;
 use smallvec::SmallVec;
 
 use crate::engine::Transaction;
@@ -10,7 +9,8 @@ use crate::executor::reply::REPLY_LOST;
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
-use crate::executor::{CommandError, table};
+use crate::executor::{CommandError, CommandResult, table};
+use crate::node::Node;
 use crate::replication::Operation;
 use crate::store::Known;
 use crate::store::effect::{Effect, OperationId, OperationKind};
@@ -104,6 +104,7 @@ impl Once {
         database: DatabaseId,
         (spec, request): (&CommandSpec, Request<'_>),
     ) {
+        transaction.begin_reply();
         if may_return_values(spec, request)
             && !spec.flags.intersects(Flags::TWO_PHASE | Flags::INTERNAL)
         {
@@ -113,18 +114,40 @@ impl Once {
         }
     }
 
-    /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
-    /// is recorded without changes, too: if the first one comes later, it might find something to change. So is
-    /// one that publishes, or has a successor in its batch.
-    pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
-        crate::seams::plant!(ForgetsOperation, return);
-        if transaction.has_changes()
+    /// Returns whether the request needs a record. One that was sent before does without changes, too: if the first copy comes
+    /// later, it might find something to change. So does one that publishes, or has a successor in its batch.
+    fn is_recorded(&self, transaction: &Transaction<'_>) -> bool {
+        transaction.has_changes()
             || transaction.has_messages()
             || !self.given_up.is_empty()
             || self.operation.in_batch.is_some_and(|it| it.has_successor)
-        {
-            let is_kept = reply.len() <= REPLY_BYTES_MAX;
-            let reply = if is_kept { reply } else { &[] };
+    }
+
+    /// Checks that the log has room for the reply, which a retry will need.
+    ///
+    /// # Errors
+    /// It has none, or none yet. The request must be undone if that is possible.
+    #[inline]
+    pub fn reserve(
+        &self,
+        node: &Node,
+        transaction: &mut Transaction<'_>,
+        reply: &[u8],
+    ) -> CommandResult {
+        transaction.begin_reply();
+        if transaction.reply_room(reply.len()) == 0 || !self.is_recorded(transaction) {
+            return Ok(());
+        }
+        let bytes = transaction.changed_bytes() + reply.len();
+        node.announce(bytes);
+        let room = node.engine.log().room(bytes);
+        room.map_err(|error| CommandError::NoRoom(error, bytes))
+    }
+
+    /// Records with the changes of a transaction that the request has made them, and its reply unless that is empty.
+    pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
+        crate::seams::plant!(ForgetsOperation, return);
+        if self.is_recorded(transaction) {
             let delta = transaction.encode_reply(&self.key, reply);
             let recorded = (self.operation.id.number, delta.as_deref().unwrap_or(reply));
             self.note_one(transaction, database, recorded);

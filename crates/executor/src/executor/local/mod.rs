@@ -160,6 +160,7 @@ fn run_script(
                 handler(&mut unit, request, out)
                     .inspect_err(|_| missed_key = unit.missed_key.take())?;
                 unit.replies().charge(out, start);
+                unit.check_reply(&out[start..])?;
             }
             let later = unit.commit(&out[start..]);
             debug_assert!(later.is_empty());

@@ -108,7 +108,7 @@ impl Step<'_> {
                 written.enforce(cx.node, origin);
                 self.note_read(transaction);
                 if let Some(once) = once {
-                    once.note(transaction, database, &self.cx.out[start..]);
+                    self.record_reply(transaction, once, start)?;
                 }
                 let has_changed = transaction.changed_bytes() > changed_before;
                 self.cx.batch.tally.changes += u64::from(has_changed);
@@ -133,6 +133,27 @@ impl Step<'_> {
             self.await_record(end);
         }
         Err(failure)
+    }
+
+    /// Records the reply that begins at `start`. If the log has no room for it, the request is undone where that is possible.
+    #[inline]
+    fn record_reply(
+        &self,
+        transaction: &mut Transaction<'_>,
+        once: &Once,
+        start: usize,
+    ) -> CommandResult {
+        let mut reply = &self.cx.out[start..];
+        if let Err(no_room) = once.reserve(self.cx.node, transaction, reply) {
+            let is_undone = transaction.is_of_several() || !transaction.has_changes();
+            if is_undone && !self.data.spec.flags.contains(Flags::TWO_PHASE) {
+                return Err(no_room);
+            }
+            // Its handler has found room before the change, and others have taken that since.
+            reply = &[];
+        }
+        once.note(transaction, self.cx.session.origin.database, reply);
+        Ok(())
     }
 
     #[inline(always)]

@@ -394,6 +394,17 @@ impl<'u> Unit<'u> {
         (2 * changed + bytes).min(MAX_PAYLOAD.max(changed + bytes))
     }
 
+    /// Checks that its client can get this reply, also after a failover.
+    ///
+    /// # Errors
+    /// The unit must be dropped.
+    pub fn check_reply(&mut self, reply: &[u8]) -> CommandResult {
+        match &self.once {
+            Some(once) => once.reserve(self.node, &mut self.transaction, reply),
+            None => Ok(()),
+        }
+    }
+
     /// Commits the changes, and unlocks. `reply` is recorded with them if the request must be executed exactly once. Returns
     /// the deferred replies, and their positions in the output.
     pub fn commit(mut self, reply: &[u8]) -> Vec<(usize, Pending)> {

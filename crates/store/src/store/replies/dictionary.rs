@@ -7,7 +7,7 @@ use coterie_protocol::text::parse_i64;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{REPLY_BYTES_MAX, STRING_BYTES_MIN};
+use super::{REBUILT_BYTES_MAX, STRING_BYTES_MIN};
 
 /// The first byte of a [`Delta`]. No RESP type has it.
 const DELTA: u8 = 0;
@@ -32,7 +32,7 @@ pub struct Dictionary {
 impl Dictionary {
     pub fn add(&mut self, string: &[u8]) {
         let range = self.bytes.len()..self.bytes.len() + string.len();
-        if range.end <= REPLY_BYTES_MAX {
+        if range.end <= REBUILT_BYTES_MAX {
             self.bytes.extend_from_slice(string);
             self.strings.push(range);
         }
@@ -83,7 +83,7 @@ impl Dictionary {
         }
         parts.push(delta.rest);
         let bytes: usize = parts.iter().map(|it| it.len()).sum();
-        let reply = (bytes <= REPLY_BYTES_MAX).then(|| parts.concat())?;
+        let reply = (bytes <= REBUILT_BYTES_MAX).then(|| parts.concat())?;
         (xxh3_64(&reply) == delta.checksum).then_some(reply)
     }
 }

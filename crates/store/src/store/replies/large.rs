@@ -136,8 +136,8 @@ impl LargeReplies {
             },
         );
         table.set_bytes(table.bytes + bytes);
-        // A disk that is full or stalled must not end the process.
-        while table.bytes > table.pool_bytes().max(BATCH_BYTES)
+        // A disk that is full or stalled must not end the process. The new reply stays, however large it is.
+        while table.bytes > table.pool_bytes().max(BATCH_BYTES).max(bytes)
             && let Some(oldest) = table.resident.values().next()
         {
             table.remove(oldest.key);

@@ -13,7 +13,10 @@ pub use large::LargeReplies;
 pub(super) use large::LargeReply;
 pub use source::{Selection, Source};
 
-/// Maximum size of a reply that is recorded, and of its dictionary, in bytes. A larger one is lost with its executor.
+/// Size of a recorded reply that needs no room of its own in the log, and of the sources that are logged on a guess, in bytes.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024;
+/// Maximum size of a reply that refers to sources, and of its dictionary, in bytes. A larger one is logged in full, since
+/// followers rebuild replies on the thread of their links.
+pub const REBUILT_BYTES_MAX: usize = 4 << 20;
 /// Length of the shortest string that is worth a reference.
 const STRING_BYTES_MIN: usize = 32;
