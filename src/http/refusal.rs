@@ -41,7 +41,7 @@ pub enum Refusal {
     #[error("No reply arrived in time. A write may still have taken effect.")]
     Unanswered,
     #[error(
-        "The command was executed, but its reply exceeds 'max-reply-size' or the console's limit of 16 MiB."
+        "The reply exceeds 'max-reply-size' or the console's limit of 16 MiB. A write may still have taken effect."
     )]
     TooLarge,
     #[error("This request comes from another site's page.")]

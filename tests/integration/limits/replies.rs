@@ -5,7 +5,7 @@ use coterie_harness::{
     Cluster, Connection, DEADLINE, Link, Options, Program, Reply, Server, Setup, wait_until,
 };
 
-const TOO_LARGE: &str = "ERR The command was executed, but its reply exceeds";
+const TOO_LARGE: &str = "ERR The reply would exceed";
 const VALUE_BYTES: usize = 200_000;
 /// Number of values that make a reply of 400 MB.
 const MANY: usize = 2000;
@@ -48,16 +48,19 @@ fn assert_too_large(c: &mut Connection, line: &str) {
     );
 }
 
-/// Checks that a transaction is executed whole, and that its small replies arrive.
+/// Checks that a transaction gets the replies that fit if it only reads, and is otherwise rolled back.
 fn check_transaction(c: &mut Connection) {
-    let mut commands = vec![vec!["MULTI"]];
-    commands.extend(vec![vec!["GET", "k"]; MANY]);
-    commands.extend([vec!["INCR", "{k}n"], vec!["EXEC"]]);
-    let replies = c.pipeline(&commands).pop().unwrap().items();
+    let mut exec = |last| {
+        let mut commands = vec![vec!["MULTI"]];
+        commands.extend(vec![vec!["GET", "k"]; MANY]);
+        commands.extend([vec![last, "{k}n"], vec!["EXEC"]]);
+        c.pipeline(&commands).pop().unwrap()
+    };
+    assert!(exec("INCR").is_error(TOO_LARGE));
+    let replies = exec("EXISTS").items();
     assert_eq!(replies[4].bytes().map(<[u8]>::len), Some(VALUE_BYTES));
     assert!(replies[5..MANY].iter().all(|it| it.is_error(TOO_LARGE)));
-    assert_eq!(replies[MANY], Reply::Integer(1));
-    assert_eq!(c.run("DEL {k}n"), Reply::Integer(1));
+    assert_eq!(replies[MANY], Reply::Integer(0));
 }
 
 /// Checks that the server never holds as much as half of a huge reply.
@@ -95,7 +98,61 @@ fn a_reply_above_the_limit_becomes_an_error() {
     for line in ["KEYS *", "SCAN 0 COUNT 1000", "SSCAN s 0", "BLPOP list 0"] {
         assert_too_large(&mut c, line);
     }
-    assert_eq!(c.run("EXISTS list"), Reply::Integer(0));
+    assert_eq!(c.run("EXISTS list"), Reply::Integer(1));
+}
+
+/// Commands that store the large value `%` in the key `@`, and a write that would return it.
+#[rustfmt::skip]
+const TAKING: &[(&str, &str)] = &[
+    ("SET @ %", "GETDEL @"),
+    ("SET @ %", "GETSET @ new"),
+    ("SET @ %", "SET @ new GET"),
+    ("SET @ %", "GETEX @ PXAT 1"),
+    ("RPUSH @ %", "LPOP @"),
+    ("RPUSH @ a % b", "RPOP @ 2"),
+    ("RPUSH @ %", "BLPOP @ 0"),
+    ("RPUSH @ %", "BLMPOP 0 2 other @ LEFT"),
+    ("RPUSH @ %", "LMOVE @ other LEFT LEFT"),
+    ("RPUSH @ % a", "LMOVE @ @ LEFT RIGHT"),
+    ("SADD @ %", "SPOP @"),
+    ("SADD @ % a", "SPOP @ 2"),
+    ("ZADD @ 1 %", "ZPOPMIN @"),
+    ("ZADD @ 1 %", "ZPOPMAX @ 2"),
+    ("ZADD @ 1 %", "BZPOPMIN @ 0"),
+    ("ZADD @ 1 %", "ZMPOP 1 @ MIN"),
+    ("HSET @ f %", "HGETDEL @ FIELDS 1 f"),
+    ("HSET @ f %", "HGETEX @ PXAT 1 FIELDS 1 f"),
+    ("XADD @ 1 f % | XGROUP CREATE @ g 0", "XREADGROUP GROUP g c STREAMS @ >"),
+    ("XADD @ 1 f % | XGROUP CREATE @ g 0", "XCLAIM @ g c 0 1 FORCE"),
+    ("JSON.SET @ $ [\"%\"]", "JSON.ARRPOP @"),
+    ("SET @ %", "EVAL return(redis.call('GETDEL',KEYS[1])) 1 @"),
+    ("SET @ %", "EVAL redis.call('DEL',KEYS[1])return(string.rep('x',2e6)) 2 @ other"),
+    ("SET @ %", "MULTI | GET @ | DEL @ other | EXEC"),
+];
+
+#[test]
+fn a_write_whose_reply_is_too_large_has_no_effect() {
+    let setup = Setup::new(2, Link::Loopback).sharded();
+    let cluster = Cluster::start(setup.flag("max-reply-size", "1mb"));
+    let server = Server::start(Options::new(Program::Subject).flag("max-reply-size", "1mb"));
+    let value = "x".repeat(1_100_000);
+    for mut c in [server.connect(), cluster.client(0), cluster.client(1)] {
+        let mut run = |lines: &str| {
+            let words = |line: &str| Vec::from_iter(line.split(' ').map(String::from));
+            let lines = lines.replace('@', "key").replace('%', &value);
+            let requests = Vec::from_iter(lines.split(" | ").map(words));
+            c.pipeline(&requests).pop().unwrap()
+        };
+        for (fill, take) in TAKING {
+            assert!(!run(&format!("DEL @ | {fill}")).is_error(""), "{fill}");
+            // The transaction at the end is aborted if the key has changed.
+            assert!(run("WATCH @").is_ok());
+            let reply = run(take);
+            assert!(reply.is_error("ERR"), "{take}: {:.80}", reply.to_string());
+            let exists = run("MULTI | EXISTS @ | EXEC");
+            assert_eq!(exists.items(), [Reply::Integer(1)], "{take}");
+        }
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::offload::Haste;
 use super::reply::{encoded, error};
 use super::session::Session;
 use super::spec::{CommandSpec, Flags};
-use super::{CommandError, CommandResult};
+use super::{CommandError, CommandResult, reply_limit};
 use crate::engine::Transaction;
 use crate::engine::links::Links;
 use crate::node::Node;
@@ -147,14 +147,18 @@ impl Call<'_, '_> {
     #[inline]
     pub fn reserve_for_reply(&mut self) -> CommandResult {
         match self.transaction.reply_room(self.reply.len()) {
-            0 => Ok(()),
+            0 if !self.reply.has_overflowed() => Ok(()),
             _ => self.reserve_bytes(record_bytes(self.request)),
         }
     }
 
-    /// Like [`Call::reserve`], for effects of at most this many bytes. The reply so far counts too, if it is recorded.
+    /// Like [`Call::reserve`], for effects of at most this many bytes. The reply so far must be within its limit, and counts too if
+    /// it is recorded.
     #[inline]
     pub fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
+        if self.reply.has_overflowed() {
+            return Err(reply_limit::stop());
+        }
         (self.transaction).reserve_changes(bytes, || record_bytes(self.request))?;
         self.transaction.expect_reply_bytes(self.reply.len());
         let bytes = bytes + self.transaction.reply_room(self.reply.len());

@@ -121,6 +121,11 @@ impl<'r> Pipeline<'r> {
         }
     }
 
+    /// Returns whether another server has executed the requests already, so that no limit may refuse them.
+    fn is_committed(&self, session: &Session) -> bool {
+        session.origin.is_link || matches!(self.caller, Caller::Replay(..))
+    }
+
     /// Returns what is left for further replies, since all are in memory together.
     fn budget(&self, config: &Config, out: &[u8]) -> Budget {
         let limit = reply_limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
@@ -302,8 +307,7 @@ impl Execution<'_, '_> {
 
     /// Executes requests until one has to wait.
     fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
-        let is_committed =
-            self.session.origin.is_link || matches!(self.pipeline.caller, Caller::Replay(..));
+        let is_committed = self.pipeline.is_committed(self.session);
         let _overdraft = is_committed.then(Overdraft::allow);
         let (mut cursor, session, out) = self.split();
         let rest = cursor.pipeline.requests[cursor.ends.len()..].iter();
@@ -363,11 +367,18 @@ impl Execution<'_, '_> {
     async fn complete(&mut self, node: &Node, mut pending: Pending) {
         // Nobody could end the wait of a replayed command.
         if !(pending.waits_for_data() && matches!(self.pipeline.caller, Caller::Replay(..))) {
-            let phase = pending.phase();
+            let (phase, request) = (
+                pending.phase(),
+                self.pipeline.requests[self.next()].request(),
+            );
+            let only_reads =
+                table::find(request).is_ok_and(|it| it.spec.flags.contains(Flags::READONLY));
             pending.resume(self.session).await;
-            let reply = pending.wait(node).await;
+            let mut reply = pending.wait(node).await;
             self.session.outstanding.timer.lap_or_skip(node, phase);
-            let reply = self.budget(&node.config.load()).admit(reply);
+            if only_reads {
+                reply = self.budget(&node.config.load()).admit(reply);
+            }
             self.replies.bytes.extend_from_slice(&reply);
         }
         self.end_reply();
@@ -414,7 +425,10 @@ impl FrontEnd for Cursor<'_> {
             return Next::Stop;
         }
         let room = self.pipeline.budget(&cx.batch.config, cx.out).room();
-        cx.batch.reply_limit = cx.batch.reply_limit.min(room);
+        cx.batch.reply_limit = match self.pipeline.is_committed(cx.session) {
+            true => reply_limit::OF_REPLAYS,
+            false => cx.batch.reply_limit.min(room),
+        };
         let Err(error) = self.prepare(request, &mut cx) else {
             return Next::Execute;
         };

@@ -27,7 +27,7 @@ pub(crate) const READ_FAILED: &[u8] = b"NOQUORUM Not enough replicas answered in
 /// Whether a request has taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Status {
-    /// It has, even if its reply was too large to keep.
+    /// It has.
     Applied,
     /// It has ended with an error that another attempt would repeat.
     Failed,
@@ -55,7 +55,7 @@ pub enum Refusal {
 impl Status {
     /// Returns the status of an encoded reply.
     pub fn of(reply: &[u8]) -> Status {
-        let Some(line) = error_line(reply).filter(|_| reply != reply_limit::TOO_LARGE) else {
+        let Some(line) = error_line(reply) else {
             return Status::Applied;
         };
         match line.split(|byte| *byte == b' ').next().unwrap_or_default() {
@@ -119,7 +119,9 @@ impl<B: AsRef<[u8]>> Reply<B> {
 
     /// Returns whether no retry can give a better answer.
     pub fn is_final(&self) -> bool {
-        !self.status.needs_leader() || self.error() == Some(REPLY_LOST.as_bytes())
+        !self.status.needs_leader()
+            || self.error() == Some(REPLY_LOST.as_bytes())
+            || self.bytes.as_ref() == reply_limit::DROPPED
     }
 
     /// Returns the value or the error. A reply that the session has turned off counts as null.
@@ -306,6 +308,6 @@ mod tests {
             Status::Refused(Refusal::Overloaded)
         );
         assert_eq!(Status::of(b"-BUSYKEY Target key\r\n"), Status::Failed);
-        assert_eq!(Status::of(reply_limit::TOO_LARGE), Status::Applied);
+        assert_eq!(Status::of(reply_limit::TOO_LARGE), Status::Failed);
     }
 }

@@ -1,7 +1,7 @@
 //! Bounds the memory of replies while they are built.
 //!
-//! Handlers write through a [`ReplyWriter`] that discards what exceeds the limit. The command runs to its end all the
-//! same, so that no write is left half done, and its reply is then replaced by an error.
+//! Handlers write through a [`ReplyWriter`] that discards what exceeds the limit, and an error replaces the reply. A write
+//! then has no effect (I3): it stops before its change, or is rolled back.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,6 +10,8 @@ use std::sync::{Arc, LazyLock};
 use coterie_protocol::{ReplyWriter, RespVersion};
 use rustix::process::{Resource, getrlimit};
 
+use super::CommandError;
+use super::reply::error_line;
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -18,9 +20,14 @@ use crate::node::usable_memory;
 
 /// The encoded error that replaces a reply.
 pub const TOO_LARGE: &[u8] =
-    b"-ERR The command was executed, but its reply exceeds max-reply-size or client-output-buffer-limit\r\n";
+    b"-ERR The reply would exceed max-reply-size or client-output-buffer-limit. Nothing was changed.\r\n";
+/// The same for a write that has taken effect, as a last resort.
+pub(crate) const DROPPED: &[u8] =
+    b"-NOQUORUM The write has taken effect, but there is no memory for its reply.\r\n";
 /// Smallest limit, so that a wrong setting can still be inspected and corrected.
 pub(super) const LIMIT_MIN: u64 = 1 << 20;
+/// The limit for commands that another server has executed already, and that must take effect here too.
+pub(super) const OF_REPLAYS: usize = isize::MAX as usize;
 /// Largest default limit, unless strings may be larger than half of it.
 const DEFAULT_MAX: u64 = 1 << 30;
 
@@ -51,6 +58,17 @@ pub fn of_clients(config: &Config) -> usize {
         0 => of_server(config),
         hard => of_server(config).min(hard.max(LIMIT_MIN) as usize),
     }
+}
+
+/// Returns the error that stops a write whose reply does not fit, and rolls back its transaction or script.
+#[cold]
+pub fn stop() -> CommandError {
+    CommandError::Stopped(TOO_LARGE[1..TOO_LARGE.len() - 2].to_vec())
+}
+
+/// Returns whether an error is that of [`stop`].
+pub(crate) fn is_stop(error: &CommandError) -> bool {
+    matches!(error, CommandError::Stopped(line) if error_line(TOO_LARGE) == Some(line))
 }
 
 /// Returns the reply that `write` makes, or the error.
@@ -127,11 +145,21 @@ impl Budget {
         if self.left == 0 && out.len() - start > TINY_BYTES {
             replace(out, start);
         }
-        self.left = self.left.saturating_sub(out.len() - start);
-        self.is_exceeded |= out[start..] == *TOO_LARGE;
+        self.count(&out[start..]);
     }
 
-    /// The same for a reply in a buffer of its own.
+    /// Counts the reply to a write that is committed, and so must arrive.
+    pub fn count(&mut self, reply: &[u8]) {
+        self.left = self.left.saturating_sub(reply.len());
+        self.is_exceeded |= reply == TOO_LARGE;
+    }
+
+    /// Returns whether any reply was replaced.
+    pub fn is_exceeded(&self) -> bool {
+        self.is_exceeded
+    }
+
+    /// Like [`Budget::charge`], for a reply in a buffer of its own.
     pub fn admit(&mut self, mut reply: Vec<u8>) -> Vec<u8> {
         self.charge(&mut reply, 0);
         reply

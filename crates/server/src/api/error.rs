@@ -65,7 +65,7 @@ impl ErrorKind {
             b"IOERR" => ErrorKind::Internal,
             b"NOQUORUM" => ErrorKind::Unknown,
             b"OOM" | b"MISCONF" => ErrorKind::Full,
-            // The command was executed, so this must not look like a refusal.
+            // The request is right, and the server's limit too low for it.
             _ if error_line(reply_limit::TOO_LARGE) == Some(line) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,
         }

@@ -17,6 +17,7 @@ use super::{no_group, stream};
 use crate::commands::value::stream_of;
 use crate::executor::blocking::Patience;
 use crate::executor::cold::shelves::{Direction, Loader};
+use crate::executor::reply_limit;
 use crate::executor::working_memory::check_reply;
 use crate::executor::{Call, CommandError, CommandResult, Haste};
 use crate::store::Weighed;
@@ -223,6 +224,11 @@ impl Delivery<'_> {
             idle.len() + rest.give_new(group, stream, now_ms, reply, &mut change)
         };
         reply.end_array(mark, count);
+        if reply.has_overflowed() {
+            // This fails the reply of the call too, before the entries count as delivered.
+            call.reply.append(reply);
+            return Err(reply_limit::stop());
+        }
         if let bytes @ 1.. = call.transaction.reply_room(reply.len()) {
             call.reserve_bytes(bytes)?;
         }

@@ -326,9 +326,10 @@ impl Parts {
                 }
                 Part::Selected => _ = theirs.next(),
                 Part::There => {
-                    let start = out.len();
-                    out.extend_from_slice(theirs.next().unwrap_or_default());
-                    replies.charge(&mut out, start);
+                    // The leader has applied the limit before its commit.
+                    let reply = theirs.next().unwrap_or_default();
+                    replies.count(reply);
+                    out.extend_from_slice(reply);
                 }
             }
         }

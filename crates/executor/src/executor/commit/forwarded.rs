@@ -110,8 +110,11 @@ impl Collected {
 
     /// Counts a reply. Waiting would not free it, so it overdraws the pool. That of a read is dropped once replies
     /// exceed the pool, and that of an unthrottled write only if its pipeline would exhaust the node's memory.
-    fn admit(&mut self, node: &Node, origin: &Origin, reply: Vec<u8>, kind: Kind) -> Vec<u8> {
-        let reply = self.budget.admit(reply);
+    fn admit(&mut self, node: &Node, origin: &Origin, mut reply: Vec<u8>, kind: Kind) -> Vec<u8> {
+        match kind {
+            Kind::Read => self.budget.charge(&mut reply, 0),
+            Kind::Write | Kind::UnthrottledWrite => self.budget.count(&reply),
+        }
         let (pool, bytes) = (node.engine.working_memory(), self.bytes + reply.len());
         if bytes > SMALL_BYTES {
             if pool.used_by(Consumer::Reply) > pool.limit() {
@@ -130,7 +133,7 @@ impl Collected {
                     .room_for_replies(&node.config.load())
                     .is_some_and(|room| excess > room)
                 {
-                    return reply_limit::TOO_LARGE.to_vec();
+                    return reply_limit::DROPPED.to_vec();
                 }
                 memory.resize(bytes);
             } else {

@@ -503,15 +503,18 @@ pub(super) fn invoke(
         haste: call.haste,
         node,
     };
-    let handled = prepared
-        .and_then(|()| handler(&mut inner))
-        .map(|()| inner.reply.has_overflowed());
+    let handled = match prepared.and_then(|()| handler(&mut inner)) {
+        Err(error) if reply_limit::is_stop(&error) => Ok(true),
+        handled => handled.map(|()| inner.reply.has_overflowed()),
+    };
     if handled.is_err() {
         output.reply.clear();
     }
     match handled {
         Ok(false) => {}
         Ok(true) if let Some(refusal) = memory.take_refusal() => return Err(refusal.into()),
+        // A script could go on, and commit its changes.
+        Ok(true) if spec.flags.contains(Flags::WRITE) => return Err(reply_limit::stop()),
         Ok(true) => reply_limit::replace(&mut output.reply, 0),
         Err(
             error @ (CommandError::TakesLong | CommandError::NoRoom(..) | CommandError::Stopped(_)),

@@ -281,6 +281,10 @@ impl Transaction {
                 _ => ReplyWriter::new(&mut all.reply, self.origin.resp).ok(),
             }
         }
+        let has_changes = attempt.participants.values().any(|it| it.has_changes);
+        if replies.is_exceeded() && (has_changes || !messages.is_empty()) {
+            return Err(reply_limit::stop().into());
+        }
         Ok((all, messages))
     }
 }

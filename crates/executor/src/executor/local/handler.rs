@@ -15,6 +15,9 @@ use crate::node::Node;
 use crate::node::reply_memory::ReplyMemory;
 use crate::node::statistics::Tally;
 
+/// Size of a reply that is allowed for each argument of its request, whatever the limit.
+const ARGUMENT_REPLY_BYTES: usize = 64;
+
 /// The buffer for a reply, and the most bytes that the reply may have.
 pub(super) type Output<'o> = (&'o mut Vec<u8>, usize);
 
@@ -49,6 +52,9 @@ pub(super) fn call_data(
 ) -> Result<Written, CommandError> {
     let (spec, database, start) = (data.spec, origin.database, out.len());
     prepare_data(node, transaction, haste, database, (spec, data.request))?;
+    let changed_bytes = transaction.changed_bytes();
+    // A write such as `BITFIELD` replies for each argument, and does so after its change.
+    let limit = limit.max(data.request.len() * ARGUMENT_REPLY_BYTES);
     let mut call = Call {
         request: data.request,
         transaction,
@@ -58,28 +64,45 @@ pub(super) fn call_data(
         haste,
         node,
     };
-    (data.handler)(&mut call)?;
-    let has_overflowed = call.reply.has_overflowed();
-    if has_overflowed {
-        check_refusal(memory, transaction, spec)?;
+    let handled = (data.handler)(&mut call);
+    if call.reply.has_overflowed() && handled.as_ref().err().is_none_or(reply_limit::is_stop) {
+        let has_changed = transaction.changed_bytes() > changed_bytes;
+        return overflow(
+            (node, origin),
+            (transaction, has_changed),
+            spec,
+            memory,
+            (out, start),
+        );
     }
+    handled?;
     count_lookups(transaction, tally);
-    Ok(bound(has_overflowed, out, start))
+    Ok(Written::Whole)
 }
 
-/// Fails if the pool has refused a command's reply, unless the command would have an effect all the same (I3).
+/// Ends a command whose reply, from `start` on, exceeds its limit or was refused by the pool. It is undone if it has made
+/// changes (I3).
 #[cold]
-fn check_refusal(
-    memory: &mut ReplyMemory,
-    transaction: &Transaction<'_>,
+fn overflow(
+    (node, origin): (&Node, &Origin),
+    (transaction, has_changed): (&Transaction<'_>, bool),
     spec: &CommandSpec,
-) -> Result<(), CommandError> {
-    let is_undone = spec.flags.contains(Flags::READONLY)
-        || transaction.is_of_several()
-        || !transaction.has_changes();
-    match memory.take_refusal() {
-        Some(refusal) if is_undone && !spec.flags.contains(Flags::TWO_PHASE) => Err(refusal.into()),
-        _ => Ok(()),
+    memory: &mut ReplyMemory,
+    (out, start): (&mut Vec<u8>, usize),
+) -> Result<Written, CommandError> {
+    let (refusal, is_phase) = (memory.take_refusal(), spec.flags.contains(Flags::TWO_PHASE));
+    if has_changed && (is_phase || !transaction.is_of_several()) {
+        out.truncate(start);
+        out.extend_from_slice(reply_limit::DROPPED);
+        return Ok(Written::TooLarge);
+    }
+    match refusal {
+        Some(refusal) if !is_phase => Err(refusal.into()),
+        _ if has_changed => {
+            reply_limit::enforce(node, &origin.client);
+            Err(reply_limit::stop())
+        }
+        _ => Ok(bound(true, out, start)),
     }
 }
 

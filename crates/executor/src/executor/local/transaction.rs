@@ -20,7 +20,7 @@ use crate::executor::commit::conditions::await_record;
 use crate::executor::distributed::Remote;
 use crate::executor::offload::Haste;
 use crate::executor::offload::narrowing::{self, Named};
-use crate::executor::reply_limit::Budget;
+use crate::executor::reply_limit::{self, Budget};
 use crate::executor::routing::router::{Levels, may_execute, may_lock_any, not_led};
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
@@ -399,6 +399,11 @@ impl<'u> Unit<'u> {
     /// # Errors
     /// The unit must be dropped.
     pub fn check_reply(&mut self, reply: &[u8]) -> CommandResult {
+        let has_effect = self.transaction.has_changes() || self.transaction.has_messages();
+        if has_effect && self.replies.is_exceeded() {
+            self.replies.enforce(self.node, &self.session.origin.client);
+            return Err(reply_limit::stop());
+        }
         match &self.once {
             Some(once) => once.reserve(self.node, &mut self.transaction, reply),
             None => Ok(()),

@@ -259,7 +259,10 @@ pub async fn attempt_offloaded(
     let work = move |node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>| {
         let _overdraft = session.origin.is_link.then(Overdraft::allow);
         let outcome = Batch::with(node, |batch| {
-            batch.reply_limit = batch.reply_limit.min(reply_limit);
+            batch.reply_limit = match session.origin.is_link {
+                true => super::reply_limit::OF_REPLAYS,
+                false => batch.reply_limit.min(reply_limit),
+            };
             attempt(node, session, owned.request(), out, batch)
         });
         (outcome, owned)
