@@ -10,19 +10,22 @@ use tokio::time::Instant;
 use super::time_limit::{is_overdue, time_limit};
 use crate::executor::delay::Delay;
 use crate::executor::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
-use crate::executor::routing::leader::{may_succeed, partition_of};
+use crate::executor::routing::leader::{may_succeed, partition_of, reaches_majorities};
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::Flags;
 use crate::executor::{CommandError, distributed, execute_one, table};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
+use crate::order::Term;
+use crate::replication::ordered::Leader;
 use crate::replication::{Operation, Peer};
 use crate::store::Half;
 use crate::transport::CallError;
 
-/// Additional time for a request whose leader was lost: another one has to be found first. With the default time limit, its
-/// client has an answer within a second.
+/// Additional time for a request whose leader was lost: another one has to be found first.
 const REPLACED_WITHIN: Duration = Duration::from_millis(500);
+/// Time for which retries go on regardless of their deadline while a majority is in reach, and is changing its leader.
+const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// Interval at which a forwarded request checks whether its leader is still there.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -169,16 +172,35 @@ fn give_up(origin: &Origin, operation: Option<&Operation>) -> Reply {
     told_last(origin, operation, Reply::new(refusal))
 }
 
+/// Returns the term of a request's partition, unless this node knows no leader that it reaches by itself.
+fn term_in_reach(node: &Node, request: &OwnedRequest) -> Option<Term> {
+    let (replication, partition) = node.replication().zip(partition_of(node, request))?;
+    match replication.leader(partition) {
+        Leader::Own(term) => Some(term),
+        Leader::Peer(peer) if replication.is_leader(partition, &peer) => {
+            Some(replication.ordered.leaders.term(partition))
+        }
+        Leader::Peer(_) | Leader::Nobody => None,
+    }
+}
+
+/// Returns whether the replicas that this node reaches can be expected to elect a leader for a request.
+fn expects_leader(node: &Node, request: &OwnedRequest) -> bool {
+    let place = node.replication().zip(partition_of(node, request));
+    place.is_some_and(|(it, partition)| !it.is_stalled(partition))
+        && reaches_majorities(node, request.request())
+}
+
 /// Executes a request until it succeeds, or can't. The last reply is that of a write which may have been executed if any was.
 pub(crate) async fn execute_again(
     node: &Arc<Node>,
     origin: &Origin,
     (request, operation): (&OwnedRequest, Option<Operation>),
-    deadline: Instant,
+    mut deadline: Instant,
 ) -> Reply {
     // Each attempt must be known as the same one.
     let mut operation = operation;
-    let mut unknown = None;
+    let (mut unknown, mut elected_by) = (None, None);
     loop {
         if !is_merged(node, origin, request) {
             operation = operation.or_else(|| new_operation(node, origin, request));
@@ -200,6 +222,7 @@ pub(crate) async fn execute_again(
         session.origin.proxied = true;
         session.origin.tries = 1;
         session.request.operation.clone_from(&operation);
+        let term = term_in_reach(node, request);
         let reply = Box::pin(execute_one(node, &mut session, request)).await;
         if reply.status == Status::Applied {
             operation.iter().for_each(Operation::recorded);
@@ -222,6 +245,14 @@ pub(crate) async fn execute_again(
             unknown.is_some() || operation.as_ref().is_some_and(Operation::is_given_up);
         if !is_in_doubt && !origin.client.is_patient() {
             return give_up(origin, operation.as_ref());
+        }
+        // A leader that is there and does not commit in time has had its chance.
+        let is_slow = reply.status == Status::Unknown
+            && term.is_some()
+            && term == term_in_reach(node, request);
+        if !is_slow && expects_leader(node, request) {
+            let latest = *elected_by.get_or_insert_with(|| Instant::now() + ELECTED_WITHIN);
+            deadline = deadline.max(latest.min(Instant::now() + time_limit(node, 0)));
         }
         partition_of(node, request)
             .map_or(Delay::Leader, Delay::Election)
