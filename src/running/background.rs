@@ -42,6 +42,7 @@ pub async fn expire(node: Arc<Node>) {
         clock::next_tick(Duration::from_secs(1) / config.hz.max(1)).await;
         node.recover_messages();
         node.engine.age_birth_pins();
+        node.engine.waited_keys().note_expiries(node.now_ms());
         node.forget_expiries().await;
         if !node.active_expire.load(Relaxed) || node.messages.is_backlogged() {
             continue;

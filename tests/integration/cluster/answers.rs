@@ -171,3 +171,27 @@ fn a_pipeline_waits_for_a_leader_only_once() {
     let replies = done.recv_timeout(DEADLINE).expect("the pipeline ends");
     assert!(replies.iter().all(|it| it.is_error("CLUSTERDOWN")));
 }
+
+#[test]
+fn the_reader_of_a_group_learns_that_its_stream_has_expired() {
+    let (cluster, [leader, follower, _]) = three_nodes();
+    let mut writer = cluster.client(leader);
+    for node in [leader, follower] {
+        for expires_before in [false, true] {
+            writer.expect_ok("XGROUP CREATE stream g $ MKSTREAM");
+            if expires_before {
+                writer.run("PEXPIRE stream 300");
+            }
+            let mut reader = sending(
+                &cluster,
+                node,
+                "XREADGROUP GROUP g c BLOCK 0 STREAMS stream >",
+            );
+            if !expires_before {
+                wait_until("it waits", || writer.info("clients_in_queues") == 1);
+                writer.run("PEXPIRE stream 50");
+            }
+            assert!(reader.read().is_error("NOGROUP"));
+        }
+    }
+}

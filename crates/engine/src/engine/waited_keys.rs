@@ -24,6 +24,8 @@ struct Key {
     /// Stands for its name in [`Tables::places`].
     number: u64,
     places: usize,
+    /// When its stream expires, in Unix milliseconds.
+    expire_at: Option<u64>,
 }
 
 #[derive(Default)]
@@ -34,6 +36,8 @@ struct Tables {
     places: BTreeSet<(u64, Kind, PlaceId)>,
     changed: VecDeque<(DatabaseId, Vec<u8>)>,
     changed_set: HashSet<(DatabaseId, Vec<u8>)>,
+    /// No key expires before this.
+    next_expiry: Option<u64>,
 }
 
 /// Queues of waiting clients, by key.
@@ -68,6 +72,7 @@ impl WaitedKeys {
             let key = known.entry(name[..].into()).or_insert(Key {
                 number: tables.last_number,
                 places: 0,
+                expire_at: None,
             });
             // A request may name a key twice.
             key.places += usize::from(tables.places.insert((key.number, kind, place)));
@@ -157,6 +162,39 @@ impl WaitedKeys {
         // A worker serves the clients itself. A thread that it woke would only get in its way.
         if !self.any_changed.swap(true, Ordering::AcqRel) && !is_held_back() {
             self.work.notify_one();
+        }
+    }
+
+    /// Has a stream that clients wait for count as changed once it expires, since an expiry has no effects to tell that.
+    pub fn expect_expiry(&self, database: DatabaseId, key: &[u8], at_ms: u64) {
+        let tables = &mut *self.tables.lock();
+        if let Some(key) = tables
+            .keys
+            .get_mut(&database)
+            .and_then(|it| it.get_mut(key))
+        {
+            key.expire_at = Some(at_ms);
+            tables.next_expiry = Some(tables.next_expiry.map_or(at_ms, |it| it.min(at_ms)));
+        }
+    }
+
+    /// Marks those streams as changed whose time has passed.
+    pub fn note_expiries(&self, now_ms: u64) {
+        let tables = &mut *self.tables.lock();
+        if tables.next_expiry.take_if(|at| *at < now_ms).is_none() {
+            return;
+        }
+        let mut expired = Vec::new();
+        for (database, known) in &mut tables.keys {
+            for (name, key) in known {
+                if key.expire_at.take_if(|at| *at < now_ms).is_some() {
+                    expired.push((*database, name.clone()));
+                }
+                tables.next_expiry = tables.next_expiry.into_iter().chain(key.expire_at).min();
+            }
+        }
+        for (database, name) in expired {
+            self.note(tables, database, &name);
         }
     }
 

@@ -38,7 +38,7 @@ pub use park::{UNBLOCKED, ended};
 pub(super) use park::{park_elsewhere, park_here, until};
 pub use places::Answer;
 pub use places::{Places, Verb};
-pub(super) use serve::await_woken;
+pub(super) use serve::{await_woken, expect_expiry};
 pub use serve::{serve, serve_always};
 
 /// Condition that a blocked command waits for.

@@ -66,6 +66,7 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
             let kind = entry
                 .filter(|_| !is_for_streams)
                 .map_or(Kind::Stream, Entry::kind);
+            expect_expiry(node, database, key, entry);
             let now_ms = node.now_ms();
             let is_due = |it: &Waiter| kind != Kind::Stream || has_reply(it, key, entry, now_ms);
             (
@@ -85,6 +86,14 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
         if !serve_one(node, &waiter, key, left) {
             return;
         }
+    }
+}
+
+/// Has the clients that wait for a stream served when it expires, since its groups end with it.
+pub fn expect_expiry(node: &Node, database: DatabaseId, key: &[u8], entry: Option<&Entry>) {
+    let stream = entry.filter(|it| it.kind() == Kind::Stream);
+    if let Some(at_ms) = stream.and_then(Entry::expire_at) {
+        (node.engine.waited_keys()).expect_expiry(database, key, at_ms);
     }
 }
 

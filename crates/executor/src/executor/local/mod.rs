@@ -25,6 +25,7 @@ use crate::engine::{Moment, Scope, Transaction};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
 use crate::replication::{Quorum, ReadKey};
+use crate::store::Kind;
 use crate::store::effect::Effect;
 use handler::call_control;
 use idempotency::Once;
@@ -357,7 +358,12 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         }
         // A consumer of a stream is registered before it waits.
         transaction.commit_in_place();
-        return Ok(block(node, origin, &data, wait));
+        let ran = block(node, origin, &data, wait);
+        for key in spec.keys.of(request).filter(|_| wait.kind == Kind::Stream) {
+            let entry = transaction.find(origin.database, key);
+            blocking::expect_expiry(node, origin.database, key, entry);
+        }
+        return Ok(ran);
     }
     if tracking.is_some()
         && spec.flags.contains(Flags::READONLY)
