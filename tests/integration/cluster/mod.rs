@@ -1,6 +1,7 @@
 //! Clusters on loopback: commands through any node, failovers, and administration.
 
 mod agreed_values;
+mod answers;
 mod blocking;
 mod calls;
 mod clocks;
