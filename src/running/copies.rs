@@ -36,7 +36,7 @@ pub(super) fn is_copy(directory: &Path) -> bool {
 /// Returns the Unix time from which a directory that was just recovered may lack writes; `None` if it has all that were synced.
 pub(super) fn lacks_writes_from(engine: &Engine, is_copy: bool) -> Option<u64> {
     let (log, store) = (engine.log(), engine.store());
-    if is_copy || log.loss() == Some(Loss::Repair) {
+    if is_copy || log.loss().is_some_and(Loss::includes_synced) {
         return Some(0);
     }
     // Only a standby that is there by now can have later writes.

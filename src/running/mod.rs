@@ -417,7 +417,7 @@ fn open_engine(
     let is_copy = copies::is_copy(&config.dir);
     if is_copy && damage::stored_cluster(config).is_some() {
         // It may lack synced writes and votes, as after a repair (R11).
-        wal::note_repair(&config.dir).map_err(RecoveryError::from)?;
+        wal::note_copy(&config.dir).map_err(RecoveryError::from)?;
     }
     let opened = match open()? {
         Err(error) if damage::heal_data(&error, config, certificates) => open()?,
@@ -469,7 +469,7 @@ fn refused(refusal: TierRefusal) -> NodeError {
 
 /// Tells of a repair before this start, and drops its note: all copies know by now that they are short (R11).
 fn settle_repair(engine: &Engine) {
-    if engine.log().loss() == Some(wal::Loss::Repair) {
+    if engine.log().loss().is_some_and(wal::Loss::includes_synced) {
         tracing::warn!(
             "the data directory was repaired, or is a copy: missing data will be fetched from other replicas, if there are any"
         );

@@ -67,7 +67,7 @@ pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
         async move { Some(end.unwrap_or(0)) }
     });
     let log = node.engine.log();
-    if !log.is_witnessed() && log.loss() != Some(Loss::Repair) {
+    if !log.is_witnessed() && !log.loss().is_some_and(Loss::includes_synced) {
         let topology = cluster.topology.current();
         let others = topology.members.keys().filter(|id| **id != cluster.own);
         cluster.replication.unconsulted().extend(others);

@@ -352,7 +352,7 @@ fn join_two(
         client.run("SET probe 1").is_ok()
             && client.run("WAIT 2 100").integer() == Some(2)
             && client
-                .run("CLUSTER INFO")
+                .run("INFO cluster")
                 .text()
                 .contains("cluster_moving_partitions:0\r\n")
     });
@@ -498,7 +498,7 @@ fn full_followers_are_not_ready_and_old_keys_stay_readable() {
     assert!(client.call(&["GET", &pending]).is_error("NOQUORUM"));
     for other in &others {
         wait_until("it is not ready", || {
-            let info = other.connect().run("CLUSTER INFO").text();
+            let info = other.connect().run("INFO cluster").text();
             info.contains("The write-ahead log is not writable")
         });
         make_room(other);

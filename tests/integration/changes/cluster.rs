@@ -8,7 +8,11 @@ use coterie_protocol::watch::Field;
 use super::{FLAGS, Watcher, run_all, summary};
 
 fn start() -> Cluster {
-    let setup = Setup::new(3, Link::Loopback).flag("layout", "single");
+    start_as("single")
+}
+
+fn start_as(layout: &str) -> Cluster {
+    let setup = Setup::new(3, Link::Loopback).flag("layout", layout);
     Cluster::start(
         FLAGS
             .iter()
@@ -68,6 +72,35 @@ fn no_change_is_lost_or_repeated() {
         let own = events.iter().filter(|it| it.bytes(Field::Key) == key);
         let values = Vec::from_iter(own.map(|it| it.bytes(Field::Value))).join(&b' ');
         assert_eq!(String::from_utf8_lossy(&values), "1 2 3 4 5 6 7 8 9 10");
+    }
+}
+
+#[test]
+fn a_cursor_outlasts_a_move_of_all_data_directories() {
+    for layout in ["single", "sharded"] {
+        let mut cluster = start_as(layout);
+        let (mut earlier, mut later) = (Watcher::new(""), Watcher::new(""));
+        count(&cluster, 0);
+        earlier.catch_up(&mut cluster.client(1));
+        count(&cluster, 1);
+        cluster.wait_until_replicas_agree(3);
+        (0..3).for_each(|node| cluster.kill(node));
+        let copies = [0, 1, 2].map(|node| cluster.snapshot_disk(node));
+        (0..3).for_each(|node| cluster.restart(node));
+        count(&cluster, 0);
+        later.catch_up(&mut cluster.client(1));
+        (0..3).for_each(|node| cluster.kill(node));
+
+        copies.into_iter().for_each(|put_back| put_back());
+        (0..3).for_each(|node| cluster.restart(node));
+        cluster.wait_until_replicas_agree(3);
+        let events = summary(&later.assert_mirrors(&mut cluster.client(0), "*"));
+        assert!(events.contains("reset"), "{layout}: {events}");
+        count(&cluster, 2);
+        let events = earlier.assert_mirrors(&mut cluster.client(2), "*");
+        let summary = summary(&events);
+        let counts = (summary.matches("set").count(), events.len());
+        assert_eq!(counts, (8, 8), "{layout}: {summary}");
     }
 }
 

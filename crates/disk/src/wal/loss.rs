@@ -15,26 +15,36 @@ const LOSS_NAME: &str = "LOSS";
 pub enum Loss {
     /// The page cache may have been lost, as in a reboot, while acknowledged records were unsynced. Everything that was synced is there.
     Reboot,
+    /// The directory is a copy, and so perhaps an earlier state. What it has is as it was written.
+    Copy,
     /// A repair has given up records or a checkpoint, synced or not, or the directory has gone back to an earlier state.
     Repair,
 }
 
 impl Loss {
+    /// Returns whether even synced records may be missing.
+    pub fn includes_synced(self) -> bool {
+        self > Loss::Reboot
+    }
+
     fn text(self) -> &'static str {
         match self {
             Loss::Reboot => "reboot\n",
+            Loss::Copy => "copy\n",
             Loss::Repair => "repair\n",
         }
     }
 
-    /// Returns the loss that is noted in a directory. A note that can't be understood counts as the worse one.
+    /// Returns the loss that is noted in a directory. A note that can't be understood counts as the worst one.
     pub(crate) fn read(directory: &Path) -> Result<Option<Loss>, OpenError> {
         let path = directory.join(LOSS_NAME);
         let text = read_text(&path).map_err(OpenError::io("reading", &path))?;
-        Ok(text.map(|text| match text == Loss::Reboot.text() {
-            true => Loss::Reboot,
-            false => Loss::Repair,
-        }))
+        let named = |text: String| {
+            [Loss::Reboot, Loss::Copy]
+                .into_iter()
+                .find(|it| it.text() == text)
+        };
+        Ok(text.map(|text| named(text).unwrap_or(Loss::Repair)))
     }
 
     /// Notes it durably.

@@ -29,7 +29,7 @@ use super::offset::LogOffset;
 /// Bytes of a record before its payload.
 pub(crate) const HEADER_BYTES: usize = 32;
 /// Records start at multiples of this.
-pub(crate) const ALIGNMENT: usize = 8;
+pub const ALIGNMENT: usize = 8;
 /// The largest payload of one record: 2 GiB.
 pub const MAX_PAYLOAD: usize = 1 << 31;
 

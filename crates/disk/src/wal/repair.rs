@@ -119,7 +119,7 @@ pub fn repair(directory: &Path) -> Result<Vec<RepairStep>, RepairError> {
     let Some(end) = find_damage(&request, &listing.segments, &mut steps)? else {
         return Ok(steps);
     };
-    note_loss(directory)?;
+    note_loss(directory, Loss::Repair)?;
     // Numbers of segments are used again, so their old records would be valid.
     for path in &listing.free {
         SystemFiles
@@ -152,17 +152,29 @@ fn identify(directory: &Path, steps: &mut Vec<RepairStep>) -> Result<u128, OpenE
 
 /// Has the next start take a directory for repaired, because data outside its log is about to be given up.
 pub fn note_repair(directory: &Path) -> Result<(), OpenError> {
+    note_unopened(directory, Loss::Repair)
+}
+
+/// Has the next start take a directory for a copy, unless a worse loss is noted already.
+pub fn note_copy(directory: &Path) -> Result<(), OpenError> {
+    note_unopened(directory, Loss::Copy)
+}
+
+fn note_unopened(directory: &Path, loss: Loss) -> Result<(), OpenError> {
     let _lock = DirectoryLock::acquire(directory)?;
     identify(directory, &mut Vec::new())?;
-    note_loss(directory)
+    note_loss(
+        directory,
+        Loss::read(directory)?.map_or(loss, |it| it.max(loss)),
+    )
 }
 
 /// Notes a loss before it happens. Older programs would overlook the note, so the format keeps them out.
-fn note_loss(directory: &Path) -> Result<(), OpenError> {
+fn note_loss(directory: &Path, loss: Loss) -> Result<(), OpenError> {
     if let Some(format) = Format::read(directory)? {
         format.raise_unopened(&SystemFiles, directory)?;
     }
-    Loss::Repair.write(&SystemFiles, directory)
+    loss.write(&SystemFiles, directory)
 }
 
 /// Moves checkpoints away until the newest one is sound. Returns where replay starts then.
@@ -173,7 +185,7 @@ fn sound_checkpoint(
     for path in Checkpoint::list(directory)?.iter().rev() {
         match Checkpoint::open(path).and_then(|it| it.verify().map(|_| it.log_start())) {
             Err(CheckpointError::Corrupt { .. } | CheckpointError::CorruptBlock { .. }) => {
-                note_loss(directory)?;
+                note_loss(directory, Loss::Repair)?;
                 steps.push(move_away(path)?);
             }
             start => return Ok(start?),

@@ -110,7 +110,7 @@ impl Cursor {
                 ..in_term(shipped.end, shipped.effects)
             },
             Payload::Replayed(change) => change,
-            Payload::Start(start) if start.after == self.position => {
+            Payload::Start(start) if start.after.intact() == self.position => {
                 LoggedChange::untimed(Position::new(start.term, record.end), &[])
             }
             Payload::Copy(copy) => return self.read_state(record, copy, &[], visit),
@@ -137,7 +137,7 @@ impl Cursor {
         let term = self.position.term;
         if copy.state() != State::InStep || copy.position().term <= term {
             let is_whole = copy.standing().filling.is_none();
-            return (is_whole && copy.position() == self.position).then_some(());
+            return (is_whole && copy.position().intact() == self.position).then_some(());
         }
         for past in decode_changes(past)? {
             let change = LoggedChange {

@@ -29,7 +29,7 @@ impl Engine {
         let repair = self
             .log
             .loss()
-            .filter(|loss| is_back && *loss == Loss::Repair);
+            .filter(|loss| is_back && loss.includes_synced());
         self.order_the_rest(is_back && repair.is_none(), repair);
     }
 
@@ -321,6 +321,7 @@ impl Engine {
 fn own_up(copy: &mut PartitionCopy, loss: Loss) {
     match loss {
         Loss::Reboot => copy.set_short(),
+        Loss::Copy => copy.set_rolled_back(),
         Loss::Repair => copy.set_damaged(),
     }
 }

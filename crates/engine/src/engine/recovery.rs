@@ -151,7 +151,7 @@ pub(super) fn open(
     if !has_local_values {
         tiering.tier().claim(log.id()).map_err(failed)?;
     }
-    let keeps_unlisted = has_local_values && log.loss() == Some(Loss::Repair);
+    let keeps_unlisted = has_local_values && log.loss().is_some_and(Loss::includes_synced);
     let manifest = manifest.unwrap_or_default();
     values::recover(&options.directory, &tiering, manifest, keeps_unlisted).map_err(failed)?;
     let expected = Arc::new(Expected::new(store.account()));

@@ -303,9 +303,17 @@ impl PartitionCopy {
     pub fn set_damaged(&mut self) {
         self.set_short();
         self.miss();
-        if let Some(before) = self.position.end.to_u64().checked_sub(1) {
+        if let Some(before) = self.position.intact().end.to_u64().checked_sub(1) {
             self.position.end = LogOffset::from_u64(before | 1);
         }
+    }
+
+    /// Records that the data directory may be an earlier state (R11). The copy counts as a damaged one, but its own history
+    /// still leads to it, so its odd position is one that [`Position::intact`] can tell from the other.
+    pub fn set_rolled_back(&mut self) {
+        let marked = self.position.rolled_back();
+        self.set_damaged();
+        self.position = marked.unwrap_or(self.position);
     }
 
     /// Lets a half-filled copy stand for election, since its source may be lost for good. It ranks below every complete

@@ -5,7 +5,7 @@ use std::fmt;
 use coterie_protocol::Actor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::wal::LogOffset;
+use crate::wal::{ALIGNMENT, LogOffset};
 
 /// Number of bits of the leader's actor.
 const ACTOR_BITS: u32 = 16;
@@ -88,6 +88,9 @@ pub struct Position {
     pub end: LogOffset,
 }
 
+/// Distance of a rolled-back copy's position from the end of its last record. A damaged copy's is 1.
+const ROLLED_BACK_BY: u64 = 3;
+
 impl Position {
     /// Before the first change.
     pub const ZERO: Position = Position {
@@ -98,6 +101,24 @@ impl Position {
     /// Returns the position of a record.
     pub const fn new(term: Term, end: LogOffset) -> Position {
         Position { term, end }
+    }
+
+    /// Returns the odd position that stands for this one in a copy that was rolled back; `None` if no record ends here.
+    pub(super) fn rolled_back(self) -> Option<Position> {
+        let end = self.intact().end.to_u64();
+        let marked = end.checked_sub(ROLLED_BACK_BY)?;
+        (self.term > Term::ZERO && end.is_multiple_of(ALIGNMENT as u64))
+            .then(|| Position::new(self.term, LogOffset::from_u64(marked)))
+    }
+
+    /// Returns the position in the history: the same, unless it is that of a copy that was
+    /// [rolled back](super::PartitionCopy::set_rolled_back).
+    pub fn intact(self) -> Position {
+        let end = self.end.to_u64().saturating_add(ROLLED_BACK_BY);
+        match self.term > Term::ZERO && end.is_multiple_of(ALIGNMENT as u64) {
+            true => Position::new(self.term, LogOffset::from_u64(end)),
+            false => self,
+        }
     }
 
     /// Returns the term and the end as numbers, for storing and sending.

@@ -81,7 +81,8 @@ impl LogIndex {
         self.is_interrupted = true;
     }
 
-    fn retire(&mut self) {
+    /// Sets the anchors so far aside: readers of changes still find them, but no resynchronization starts from one.
+    pub fn retire(&mut self) {
         if self
             .anchors
             .last()

@@ -16,6 +16,7 @@ use crate::engine::ordered::numbers;
 use crate::engine::records::{LAYOUT, node_header};
 use crate::order::Position;
 use crate::store::PartitionGuard;
+use crate::store::log_index::LogIndex;
 use crate::wal::{LogOffset, Loss, Record};
 
 /// The state of retention, as a [`LAYOUT`] record and the metadata of a checkpoint end with it: little-endian `u64`s.
@@ -134,9 +135,18 @@ impl Engine {
     /// Goes on with the history that recovery has found. The settings of a cluster are known only later.
     pub(in crate::engine) fn resume_history(&self) {
         let is_repaired = self.log.loss() == Some(Loss::Repair);
-        for id in self.store.ids().filter(|_| is_repaired) {
-            // Its anchors may lie beyond the cut.
-            self.store.lock(id).log_index().map(std::mem::take);
+        for id in self.store.ids() {
+            let mut guard = self.store.lock(id);
+            match self.log.loss() {
+                // Its anchors may lie beyond the cut.
+                Some(Loss::Repair) => drop(guard.log_index().map(std::mem::take)),
+                Some(Loss::Copy) => {
+                    guard.index_position(self.log.appended());
+                    guard.log_index().map(LogIndex::retire);
+                    guard.index_position(self.log.appended());
+                }
+                Some(Loss::Reboot) | None => {}
+            }
         }
         let is_standalone = !self.store.lock(PartitionId(0)).is_ordered();
         let mut retention = self.retention.lock();

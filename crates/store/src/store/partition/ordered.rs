@@ -175,7 +175,9 @@ impl Partition {
     /// The same for only those records with higher versions than one.
     pub fn index_position_after(&mut self, version: Version, offset: LogOffset) {
         let whole = self.copy().filter(|it| it.standing().filling.is_none());
-        if let Some((position, index)) = whole.map(PartitionCopy::position).zip(self.log_index()) {
+        if let Some((position, index)) =
+            whole.map(|it| it.position().intact()).zip(self.log_index())
+        {
             index.add(Anchor {
                 position,
                 version,
