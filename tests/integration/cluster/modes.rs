@@ -43,6 +43,26 @@ fn a_new_cluster_is_one_redis_in_every_layout() {
 }
 
 #[test]
+fn a_pause_at_any_node_holds_the_writes_of_all() {
+    let cluster = with_defaults(Setup::new(2, Link::Loopback));
+    for (paused, other) in [(0, 1), (1, 0)] {
+        cluster
+            .client(paused)
+            .expect_ok("CLIENT PAUSE 600000 WRITE");
+        let (mut writer, mut admin) = (cluster.client(other), cluster.client(other));
+        assert!(admin.info("paused_timeout_milliseconds") > 0);
+        writer.send(b"INCR count\r\n").unwrap();
+        wait_until("the write is held", || admin.info("blocked_clients") == 1);
+        admin.expect_ok("CLIENT UNPAUSE");
+        assert_eq!(writer.read().integer(), Some(paused as i64 + 1));
+        assert_eq!(
+            cluster.client(paused).info("paused_timeout_milliseconds"),
+            0
+        );
+    }
+}
+
+#[test]
 fn a_comparison_finds_the_databases_of_a_spare() {
     let cluster = with_defaults(
         Setup::new(2, Link::Loopback)

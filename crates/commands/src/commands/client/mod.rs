@@ -8,10 +8,14 @@ mod table;
 mod tracking;
 
 use coterie_protocol::text::parse_i64;
+use futures_util::future::OptionFuture;
 
 use super::help::wrong_subcommand;
+use super::report::mode;
+use crate::executor::forward::on_other_nodes;
+use crate::executor::reply::OK;
 use crate::executor::session::ReplyMode;
-use crate::executor::{CommandError, CommandResult, Control};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::blocked::End;
 use crate::node::clients::Client;
 use crate::node::pause::PauseMode;
@@ -170,7 +174,7 @@ fn no_touch(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-fn pause(call: &mut Control<'_, '_>) -> CommandResult {
+fn pause(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let request = call.request;
     let mode = match request.get(3) {
         _ if request.len() > 4 => return Err(wrong_subcommand("CLIENT", request.arg(1))),
@@ -188,14 +192,22 @@ fn pause(call: &mut Control<'_, '_>) -> CommandResult {
         return Err(CommandError::err("timeout is out of range"));
     }
     call.node.pause.start(until_ms, mode, call.now_ms);
-    call.reply.ok();
-    Ok(())
+    Ok(as_one_redis(call))
 }
 
-fn unpause(call: &mut Control<'_, '_>) -> CommandResult {
+fn unpause(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     call.node.pause.end();
-    call.reply.ok();
-    Ok(())
+    Ok(as_one_redis(call))
+}
+
+/// Replies once the other nodes have executed the command too, unless clients see each node as a server of its own.
+fn as_one_redis(call: &Control<'_, '_>) -> Deferred {
+    let others = (mode(call.node) == "standalone")
+        .then(|| on_other_nodes(call.node, call.session, &call.request.into()));
+    Box::pin(async move {
+        OptionFuture::from(others).await;
+        OK.into()
+    })
 }
 
 fn unblock(call: &mut Control<'_, '_>) -> CommandResult {

@@ -219,7 +219,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "client|pause",
         arity: -3,
-        handler: Handler::Control(super::pause),
+        handler: Handler::Deferred(super::pause),
         flags: ADMIN,
         docs: Docs {
             summary: "Suspends the commands of all clients, or only their writes.",
@@ -319,7 +319,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     },
     CommandSpec {
         name: "client|unpause",
-        handler: Handler::Control(super::unpause),
+        handler: Handler::Deferred(super::unpause),
         flags: ADMIN,
         docs: Docs {
             summary: "Ends a CLIENT PAUSE.",
