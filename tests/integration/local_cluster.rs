@@ -137,7 +137,7 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
         "{}",
         local.text
     );
-    assert!(local.text.contains(&format!("redis-cli -c -p {port}\n")));
+    assert!(local.text.contains(&format!("redis-cli -p {port}\n")));
     let page = format!("http://127.0.0.1:{}/ ", local.site.port);
     assert!(local.text.contains(&page), "{}", local.text);
     assert!(local.site.text("/").contains("<title>Coterie"));

@@ -308,12 +308,8 @@ impl Cluster {
                 "  127.0.0.1:{port}  process {id}, log {directory}/{port}.log"
             )?;
         }
-        writeln!(
-            output,
-            "\nTalk to any of them, as to one server or as to a Redis Cluster:"
-        )?;
+        writeln!(output, "\nTalk to any of them, as to one Redis:")?;
         writeln!(output, "  redis-cli -p {first}")?;
-        writeln!(output, "  redis-cli -c -p {first}")?;
         if let Some(port) = self.first_api_port {
             writeln!(
                 output,
@@ -391,7 +387,7 @@ fn is_ready(port: u16, count: u16) -> bool {
         let members = &topology.members;
         members.len() >= count.into()
             && members.iter().all(|member| member.liveness == "up")
-            && info.text("cluster_layout_state") == "stable"
+            && (members.len() == 1 || info.text("cluster_layout_state") == "stable")
             && info.text("coterie_not_ready").is_empty()
     })
 }
