@@ -11,7 +11,7 @@ use coterie_cluster::topology::{JoinError, layout};
 use coterie_config::config::Layout;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::masters;
+use coterie_executor::node::cluster_view::{ClusterView, masters};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
@@ -87,19 +87,21 @@ pub(super) async fn log_changes(upkeep: Upkeep) {
     }
 }
 
-/// Notes the slots of which this node is the master, whenever a member fails or returns, and in between.
+/// Notes the slots of which this node is the master, whenever a member's state or a leader changes, and in between.
 pub(super) async fn remember_slots(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     let (node, mut members) = (upkeep.cluster.node(), upkeep.membership.watch());
+    let mut leaders = upkeep.replication.ordered.leaders.watch();
     let mut ticks = coterie_base::clock::ticks(NOTE_SLOTS_EVERY);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
             Ok(()) = members.changed() => {}
+            Ok(()) = leaders.changed() => {}
         }
         if masters::is_one_of_masters(&node) {
-            let node = node.clone();
-            aside(move || masters::note_share(&node)).await;
+            let (view, node) = (ClusterView::of(&node), node.clone());
+            aside(move || masters::note_share(&node, &view)).await;
         }
     }
 }

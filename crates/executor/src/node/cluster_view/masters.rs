@@ -37,18 +37,17 @@ fn mastered(view: &ClusterView) -> impl Iterator<Item = PartitionId> {
     partitions.filter(|id| view.master(*id) == view.own)
 }
 
-/// Remembers this node's partitions for [`scanned_share`]. It may block briefly.
-pub fn note_share(node: &Node) {
+/// Remembers this node's partitions in a view for [`scanned_share`]. It may block briefly.
+pub fn note_share(node: &Node, view: &ClusterView) {
     // The partitions that a cluster hands out while it forms have no keys to miss.
     if count_keys(node) == Some(0) {
         return;
     }
     // A node that reaches no other takes itself for the master of all its replicas.
-    let view = ClusterView::of(node);
     if view.has_quorum {
         let now = Instant::now();
         let mut last = node.extensions.get::<LastMastered>().0.lock();
-        last.extend(mastered(&view).map(|id| (id, now)));
+        last.extend(mastered(view).map(|id| (id, now)));
     }
 }
 
