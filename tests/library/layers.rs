@@ -225,6 +225,7 @@ fn nothing_is_decided_by_the_name_of_a_command() {
         "tests.rs",
         "acl/known.rs",
         "admission/access.rs",
+        "admission/metadata.rs",
         "api/console.rs",
         // The description is released, and can get no fields for these.
         "spec/databases.rs",

@@ -11,12 +11,15 @@ use super::tool::{Backup, number, options, small_server};
 /// Checks that the backup has these digests at these times.
 #[track_caller]
 fn assert_has(backup: &Backup, states: &[(u64, String)]) {
+    assert_restores(backup, states, 0);
+}
+
+fn assert_restores(backup: &Backup, states: &[(u64, String)], exit_code: i32) {
     let target = small_server();
     for (index, (time, expected)) in states.iter().enumerate() {
-        backup.run(
-            &format!("restore --no-policies --until {time}"),
-            target.port(),
-        );
+        let line = format!("restore --no-policies --until {time}");
+        let output = backup.output(&line, target.port());
+        assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
         assert_eq!(digest(&mut target.connect()), *expected, "state {index}");
         run(&mut target.connect(), &["FLUSHALL"]);
     }
@@ -179,13 +182,14 @@ fn a_mistake_is_undone_across_failovers_without_uncommitted_writes() {
     assert_eq!(number(&backup.run("backup", port), "bases"), 1);
 
     // This time the node that the history is from stays away.
-    states.push(next_state(&cluster));
+    let mut unheard = vec![next_state(&cluster)];
     cluster.wait_until_replicas_agree(3);
     cluster.kill(first);
     cluster.wait_until_seen_down(first);
-    states.push(next_state(&cluster));
+    unheard.push(next_state(&cluster));
     run(&mut cluster.client(others[0]), &["FLUSHALL"]);
     assert_eq!(backup.output("backup", port).status.code(), Some(3));
     drop(cluster);
     assert_has(&backup, &states);
+    assert_restores(&backup, &unheard, 3);
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use coterie_harness::{Cluster, Link, Setup, built, command, wait_until};
-use coterie_protocol::watch::Field;
+use coterie_protocol::watch::{EventType, Field};
 
 use super::{FLAGS, Watcher, run_all, summary};
 
@@ -94,8 +94,9 @@ fn a_cursor_outlasts_a_move_of_all_data_directories() {
         copies.into_iter().for_each(|put_back| put_back());
         (0..3).for_each(|node| cluster.restart(node));
         cluster.wait_until_replicas_agree(3);
-        let events = summary(&later.assert_mirrors(&mut cluster.client(0), "*"));
-        assert!(events.contains("reset"), "{layout}: {events}");
+        let events = later.assert_mirrors(&mut cluster.client(0), "*");
+        let is_reset = events.iter().any(|it| it.kind() == EventType::Reset);
+        assert!(is_reset, "{layout}: {}", summary(&events));
         count(&cluster, 2);
         let events = earlier.assert_mirrors(&mut cluster.client(2), "*");
         let summary = summary(&events);

@@ -131,10 +131,11 @@ fn outbound_replication_understands_messages_without_their_later_fields() {
     let endpoint = &SOURCE.endpoint;
     let again = |bytes: &[u8]| endpoint.body(&(endpoint.decode_request)(bytes).unwrap());
     // Whole keys, a piece, and a cut with a copy.
-    for request in [&[7, 3, 9][..], &[7, 3, 9, 1], &[7, 1, 1, 9, 1, 1, 2]] {
+    for request in [&[7, 3, 9][..], &[7, 3, 9, 1], &[7, 1, 1, 9, 1, 1, 2, 3]] {
         assert_eq!(again(request), request);
     }
-    assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0]);
+    assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0, 0]);
+    assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2]), [7, 1, 1, 9, 1, 1, 2, 0]);
 
     for known in 0..=4 {
         let mut bytes = [&[0, 0, 1, b'x', 1, 5, 6, 7], &[1; 4][..known]].concat();

@@ -131,7 +131,11 @@ fn wait_until_followed(leader: &mut Connection, follower: &mut Connection) {
 
 fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
     let (mut client, mut other) = (connect(port), connect(port));
-    if client.info("led_partitions") == 0 && client.info("cluster_enabled") == 1 {
+    let is_member = client
+        .run("INFO cluster")
+        .text()
+        .contains("cluster_known_nodes");
+    if is_member && client.info("led_partitions") == 0 {
         client.expect_ok(AT_THE_LEADER);
     }
     for (lines, count, reply) in [
