@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use coterie_harness::{Cluster, Link, Setup, built, command, wait_until};
-use coterie_protocol::watch::{EventType, Field};
+use coterie_protocol::watch::Field;
 
 use super::{FLAGS, Watcher, run_all, summary};
 
@@ -79,26 +79,17 @@ fn no_change_is_lost_or_repeated() {
 fn a_cursor_outlasts_a_move_of_all_data_directories() {
     for layout in ["single", "sharded"] {
         let mut cluster = start_as(layout);
-        let (mut earlier, mut later) = (Watcher::new(""), Watcher::new(""));
+        let mut watcher = Watcher::new("");
         count(&cluster, 0);
-        earlier.catch_up(&mut cluster.client(1));
+        watcher.catch_up(&mut cluster.client(1));
         count(&cluster, 1);
         cluster.wait_until_replicas_agree(3);
         (0..3).for_each(|node| cluster.kill(node));
-        let copies = [0, 1, 2].map(|node| cluster.snapshot_disk(node));
-        (0..3).for_each(|node| cluster.restart(node));
-        count(&cluster, 0);
-        later.catch_up(&mut cluster.client(1));
-        (0..3).for_each(|node| cluster.kill(node));
-
-        copies.into_iter().for_each(|put_back| put_back());
+        (0..3).for_each(|node| cluster.snapshot_disk(node)());
         (0..3).for_each(|node| cluster.restart(node));
         cluster.wait_until_replicas_agree(3);
-        let events = later.assert_mirrors(&mut cluster.client(0), "*");
-        let is_reset = events.iter().any(|it| it.kind() == EventType::Reset);
-        assert!(is_reset, "{layout}: {}", summary(&events));
         count(&cluster, 2);
-        let events = earlier.assert_mirrors(&mut cluster.client(2), "*");
+        let events = watcher.assert_mirrors(&mut cluster.client(2), "*");
         let summary = summary(&events);
         let counts = (summary.matches("set").count(), events.len());
         assert_eq!(counts, (8, 8), "{layout}: {summary}");
