@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
 
-use super::scatter::{combine, doubt, everywhere};
+use super::scatter::{combine, doubt, everywhere, scanned};
 use crate::engine::Scope;
 use crate::executor::admission::seal::SEALED;
 use crate::executor::commit::conditions::await_commit;
@@ -50,11 +50,7 @@ pub(crate) fn begin(
             flush(&node, &origin, &partitions, &databases).await
         }));
     }
-    // Even one of several masters clears all slots, since its client may not know all the others.
-    let (asked, request) = (
-        session.request.partitions.clone(),
-        OwnedRequest::from(request),
-    );
+    let (asked, request) = (scanned(&node, session), OwnedRequest::from(request));
     Ok(Box::pin(async move {
         let mut replies = Vec::new();
         for alike in alike(&node, &databases) {

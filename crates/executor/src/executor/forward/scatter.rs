@@ -40,7 +40,7 @@ pub fn asked_for(node: &Node, session: &Session) -> Option<Arc<[PartitionId]>> {
     covered(session, || own_share(node))
 }
 
-/// The same for `SCAN`.
+/// The same for `SCAN` and flushes.
 pub fn scanned(node: &Node, session: &Session) -> Option<Arc<[PartitionId]>> {
     covered(session, || scanned_share(node))
 }

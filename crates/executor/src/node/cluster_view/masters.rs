@@ -15,7 +15,7 @@ use super::ClusterView;
 use crate::node::Node;
 use crate::node::key_count::count_keys;
 
-/// Time for which a client may go by an outdated slot map, and still scan all keys.
+/// Time for which a client may go by an outdated slot map, and still scan or flush all keys.
 const SCANS_FORMER_SLOTS_FOR: Duration = Duration::from_mins(10);
 
 /// When this node was last seen to be the master of each partition.
@@ -51,8 +51,8 @@ pub fn note_share(node: &Node, view: &ClusterView) {
     }
 }
 
-/// Returns the partitions that `SCAN` covers: also those that this node has had lately. A scan may repeat keys, but must
-/// miss none.
+/// Returns the partitions that `SCAN` and flushes cover: also those that this node has had lately. They may come to a key
+/// twice, but must miss none.
 pub fn scanned_share(node: &Node) -> Option<Arc<[PartitionId]>> {
     let mut share = own_share(node)?.to_vec();
     let last = node.extensions.get::<LastMastered>().0.lock();
