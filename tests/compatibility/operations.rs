@@ -110,7 +110,7 @@ fn a_cluster_is_started_watched_and_backed_up() {
         shell.start(lines[2], "data3"),
     ];
     for host in 1..=3 {
-        let info = format!("redis-cli -h 127.0.0.{host} -p 7001 CLUSTER INFO");
+        let info = format!("redis-cli -h 127.0.0.{host} -p 7001 INFO cluster");
         shell.run_until(&info, |output| {
             let info = String::from_utf8_lossy(&output.stdout);
             let formed = ["known_nodes:3", "state:ok", "moving_partitions:0"];

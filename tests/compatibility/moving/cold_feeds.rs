@@ -8,7 +8,7 @@ use super::churn::{Churn, info, run, wait_until_equal};
 use super::export::start_in;
 use super::replicas::Replica;
 
-/// A file for Redis 7.0 has no field expiry, so fields that are about to expire would stay there.
+/// A snapshot for Redis 7.0 has no field expiry, so fields that are about to expire would stay there.
 fn persist_fields(client: &mut Connection) {
     let script = "for database = 0, 15 do
         redis.call('SELECT', database)
@@ -57,7 +57,7 @@ fn files_and_replicas_get_cold_values_and_cold_shelves() {
         .args(["-p", &master.port().to_string(), "--rdb"])
         .arg(folder.path().join("dump.rdb"));
     assert!(command.output().expect("redis-cli runs").status.success());
-    let loaded = start_in(folder.path(), Program::Oracle);
+    let loaded = start_in(folder.path(), Program::Redis8);
     wait_until_equal(client, &mut loaded.connect(), false);
 
     // Streams with a value of this length follow the file as commands.

@@ -253,7 +253,7 @@ fn expire_fields(server: &Server) {
 }
 
 #[test]
-fn redis_reads_a_dump_without_the_times() {
+fn a_dump_keeps_the_times_or_is_refused() {
     let options = Options::new(Program::Subject).flag("redis-version", "7.0.15");
     dump_fields(options.clone());
     dump_fields(options.follower());
@@ -266,13 +266,9 @@ fn dump_fields(options: Options) {
     ours.run("HEXPIRE h 1000 FIELDS 1 a");
     let payload = ours.run("DUMP h");
     let payload = payload.bytes().expect("a dump");
-    for client in [&mut theirs, &mut ours] {
-        assert!(
-            client
-                .call(&[b"RESTORE", &b"copy"[..], b"0", payload])
-                .is_ok()
-        );
-        assert_eq!(client.run("HMGET copy a b").to_string(), "[\"1\", \"2\"]");
-    }
-    assert_eq!(ours.run("HTTL copy FIELDS 2 a b").to_string(), "[:-1, :-1]");
+    let restore = [b"RESTORE", &b"copy"[..], b"0", payload];
+    assert!(theirs.call(&restore).is_error("ERR DUMP payload version"));
+    assert!(ours.call(&restore).is_ok());
+    let times = ours.run("HTTL copy FIELDS 2 a b").items();
+    assert!(times[0].integer() > Some(0) && times[1].integer() == Some(-1));
 }
