@@ -13,7 +13,7 @@ import { button, element, failure, fill, note } from "./elements.js";
 export const ROWS = 50;
 
 /** @param {unknown} error */
-export const isTooLarge = (error) => String(error).includes("its reply exceeds");
+export const isTooLarge = (error) => String(error).includes("The reply exceeds");
 
 /**
  * Repeats a read with fewer rows until its reply is small enough.
