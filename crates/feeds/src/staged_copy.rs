@@ -154,11 +154,15 @@ struct Unfinished {
 }
 
 impl Unfinished {
-    /// The file takes at most half of the space that the WAL can spare, which leaves the rest for loading it. Blocks.
+    /// Leaves room for loading the file: its size for the WAL, and for what it exceeds the present data, a checkpoint and
+    /// the larger reserve for the next one. Blocks.
     fn append(&self, parts: &[&[u8]]) -> Result<(), StagingError> {
         let bytes: u64 = parts.iter().map(|it| it.len() as u64).sum();
         let mut offset = self.length.fetch_add(bytes, Relaxed);
-        if self.copy.engine.log().headroom()? < offset + 2 * bytes {
+        let log = self.copy.engine.log();
+        let headroom = log.headroom()?;
+        let growth = offset.saturating_sub(log.free_bytes()?.saturating_sub(headroom));
+        if headroom < offset + 3 * growth + 2 * bytes {
             return Err(StagingError::Disk);
         }
         for part in parts {

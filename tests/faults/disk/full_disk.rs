@@ -415,7 +415,8 @@ fn a_standby_without_room_for_a_new_copy_keeps_the_old_one_until_there_is() {
             .contains("region_link_status:down")
     });
     writer.run("DEL old");
-    for number in 0..120 {
+    // Their file would fit, but not their load.
+    for number in 0..80 {
         writer.expect_ok(&format!("SET {number} {}", "x".repeat(100_000)));
     }
     writer.expect_ok("SAVE");
@@ -427,7 +428,7 @@ fn a_standby_without_room_for_a_new_copy_keeps_the_old_one_until_there_is() {
 
     make_room(&standby);
     assert_eq!(writer.run("COTERIE.WAITREGION 0").text(), "1");
-    assert_eq!(reader.run("DBSIZE").text(), "120");
+    assert_eq!(reader.run("DBSIZE").text(), "80");
 }
 
 #[test]
