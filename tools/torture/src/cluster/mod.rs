@@ -27,13 +27,11 @@ use node::Node;
 
 /// Hosts for nodes that join. A new node may get the address of a removed one.
 const SPARE_HOSTS: u8 = 2;
-/// Settings that differ from the defaults. Small files let faults meet new segments and checkpoints, and the
-/// shortest timeout lets them cause more failovers.
-const SETTINGS: [(&str, &str); 9] = [
+/// Settings that differ from the defaults. Small files let faults meet new segments and checkpoints.
+const SETTINGS: [(&str, &str); 8] = [
     // The checks read the slot map, but clients send their commands to any node.
     ("cluster-enabled", "yes"),
     ("redirect", "proxy"),
-    ("failure-timeout-ms", "160"),
     ("cluster-secret", "torture"),
     ("protected-mode", "no"),
     ("enable-debug-command", "yes"),
@@ -41,6 +39,9 @@ const SETTINGS: [(&str, &str); 9] = [
     ("log-segment-size", "1mb"),
     ("checkpoint-log-size", "4mb"),
 ];
+
+/// The shortest timeout lets faults cause more failovers. An older server has it by default, and may not know the setting.
+const TIMEOUT: (&str, &str) = ("failure-timeout-ms", "160");
 
 /// Further settings with `COTERIE_TEST_COLD=1`, which an older server does not know.
 const COLD: [(&str, &str); 2] = [("disk-tier", "yes"), ("disk-tier-spill", "always")];
@@ -151,10 +152,11 @@ impl<'r> Cluster<'r> {
         let host = self.network.hosts[node].remote();
         let (address, durability) = (host.address().to_string(), name(&self.options.durability));
         let mut settings = BTreeMap::from(SETTINGS);
-        if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1")
-            && self.nodes[&node].program == self.options.server
-        {
-            settings.extend(COLD);
+        if self.nodes[&node].program == self.options.server {
+            settings.extend([TIMEOUT]);
+            if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1") {
+                settings.extend(COLD);
+            }
         }
         settings.extend(self.options.watch.then_some(HISTORY));
         settings.extend([("bind", &*address), ("durability", &*durability)]);
