@@ -11,6 +11,8 @@ fn while_frozen(follower: usize, resume: fn(&mut Cluster, usize)) {
     let leader = cluster.only_leader();
     let [mut client, mut observer] = [(); 2].map(|()| cluster.client((leader + follower) % 3));
     assert_eq!(client.run("DEL list").integer(), Some(0));
+    // Only the pipeline's errors count, and not those of requests while the cluster formed.
+    cluster.client(leader).expect_ok("CONFIG RESETSTAT");
     cluster.stop(leader);
     // Each element passes through several partitions.
     // An error, and a write that changes nothing, must not hold up the later ones.
