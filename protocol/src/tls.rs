@@ -105,17 +105,14 @@ struct ListedName {
     names: Vec<ServerName<'static>>,
 }
 
-/// Returns a check of certificates that trusts these CAs, and requires one of the names if there are any.
+/// Returns a check of certificates that trusts these CAs, and requires one of the names.
 #[doc(hidden)]
 pub fn verifier(
     authorities: Arc<RootCertStore>,
     names: Vec<ServerName<'static>>,
 ) -> Arc<dyn ServerCertVerifier> {
     let issuer = AnyName::new(authorities);
-    match names.is_empty() {
-        true => Arc::new(issuer),
-        false => Arc::new(ListedName { issuer, names }),
-    }
+    Arc::new(ListedName { issuer, names })
 }
 
 impl ServerCertVerifier for ListedName {
