@@ -1,4 +1,4 @@
-//! What clients see of a new cluster: one Redis by default, and a Redis Cluster with `cluster-enabled yes`.
+//! The mode that a new cluster announces: one Redis by default, and a Redis Cluster with `cluster-enabled yes`.
 
 use std::collections::BTreeSet;
 

@@ -16,7 +16,7 @@ const SYNC_FAILED_NAME: &str = "SYNC-FAILED";
 /// In place of a witness' run, which is odd.
 const SYNC_FAILED: u64 = 2;
 
-/// What is known of the last run of a log.
+/// The evidence of how the last run of a log ended.
 pub(crate) struct LastRun {
     noted: Note,
     /// `None` if the log is kept without a witness, so that only its boot counts.

@@ -1,4 +1,4 @@
-//! What a server must be to load all of a value. Redis exits on a file with one that it can't load.
+//! The version and modules that a server needs to load a value. Redis exits on a file with one that it can't load.
 
 use std::fmt;
 

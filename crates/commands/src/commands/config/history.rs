@@ -43,7 +43,7 @@ enum Pending {
     Superseded,
 }
 
-/// What a member's value of an item means, if it differs from its last report.
+/// The kind of change by which a member's value of an item differs from its last report.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Edit {
     /// The server has written it itself, so it stands for a command that has had its effect.

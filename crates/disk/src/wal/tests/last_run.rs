@@ -1,4 +1,4 @@
-//! What a start concludes from the witness, the mount and a failed sync.
+//! The detection of log loss at a start, from the witness, the mount and a failed sync.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -38,7 +38,7 @@ enum Framing {
 /// Checks the code of a function library.
 pub type CheckLibrary = fn(&[u8]) -> CommandResult;
 
-/// What a copy has to meet before it may replace another.
+/// The conditions that a copy has to meet before it may replace another.
 #[derive(Clone, Copy)]
 pub(super) struct Checks {
     pub databases: u32,
