@@ -47,6 +47,12 @@ impl Churn {
         }
     }
 
+    /// Leaves out the expiry of fields, which would keep Redis 7.0 from getting a snapshot.
+    pub fn without_field_expiry(mut self) -> Self {
+        (self.writes).retain(|it| !it.starts_with("HPEXPIRE") && !it.starts_with("HEXPIRE"));
+        self
+    }
+
     fn next(&mut self) -> String {
         let pattern = self.writes[self.random.random_range(0..self.writes.len())];
         let fill = |letter| match letter {

@@ -8,7 +8,7 @@ use super::churn::{Churn, info, run, wait_until_equal};
 use super::export::start_in;
 use super::replicas::Replica;
 
-/// A snapshot for Redis 7.0 has no field expiry, so fields that are about to expire would stay there.
+/// Redis 7.0 gets no snapshot with fields that expire.
 fn persist_fields(client: &mut Connection) {
     let script = "for database = 0, 15 do
         redis.call('SELECT', database)
@@ -72,7 +72,7 @@ fn files_and_replicas_get_cold_values_and_cold_shelves() {
             "DEBUG SPILL",
         ],
     );
-    let mut replicas = Vec::new();
+    let (mut replicas, mut churn) = (Vec::new(), churn.without_field_expiry());
     churn.during(|| {
         replicas
             .extend([Program::Oracle, Program::Redis8].map(|it| Replica::of(it, master.port())));

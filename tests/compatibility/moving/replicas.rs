@@ -54,12 +54,20 @@ fn master() -> Server {
 #[test]
 fn replicas_of_each_kind_get_every_change_of_a_node() {
     let master = master();
-    let (client, mut churn) = (&mut master.connect(), Churn::new(master.connect(), true));
+    let client = &mut master.connect();
+    // Redis 7.0 goes first, while no field expires.
+    let mut churn = Churn::new(master.connect(), true).without_field_expiry();
     run(client, &["DEBUG POPULATE 500 key 6000", LIBRARY]);
     churn.write(30);
     let mut replicas = Vec::new();
     churn.during(|| {
-        let programs = [Program::Oracle, Program::Redis8, Program::Valkey];
+        replicas.push(Replica::of(Program::Oracle, master.port()));
+        replicas[0].wait_until_up();
+    });
+    let mut churn = Churn::new(master.connect(), true);
+    churn.write(30);
+    churn.during(|| {
+        let programs = [Program::Redis8, Program::Valkey];
         replicas.extend(programs.map(|program| Replica::of(program, master.port())));
         replicas.iter_mut().for_each(Replica::wait_until_up);
     });
@@ -101,7 +109,7 @@ fn replicas_of_each_kind_get_every_change_of_a_node() {
         run(client, step);
         churn.write(30);
     }
-    assert_eq!(client.run("WAIT 3 0").integer(), Some(3));
+    assert_eq!(client.run("WAIT 2 0").integer(), Some(2));
     assert_eq!(client.run("ROLE").items()[2].items().len(), 3);
     assert_eq!(info(client, "sync_full"), "3");
     for replica in &mut replicas {

@@ -186,6 +186,33 @@ fn redis_7_4_gets_the_expiry_of_fields() {
 }
 
 #[test]
+fn a_replica_without_the_expiry_of_fields_is_not_counted_and_gets_no_snapshot() {
+    let master = Server::start(options());
+    let client = &mut master.connect();
+    let options = Options::new(Program::Redis8).flag("repl-rdb-channel", "no");
+    let replica = replica_of(&master, options);
+    assert_eq!(client.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+    run(client, &["HSETEX h EXAT 4000000000 FIELDS 1 f 1"]);
+    wait_until("it has the field", || {
+        replica.connect().run("HGET h f").text() == "1"
+    });
+    assert_eq!(client.run("COTERIE.WAITREPLICAS 1 200").integer(), Some(0));
+    let reported = client.run("INFO replication").text();
+    assert!(reported.contains("missing_modules=field-expiry"));
+
+    run(client, &["CLIENT KILL TYPE replica"]);
+    wait_until("the snapshot is refused", || {
+        master
+            .log_tail()
+            .contains("'h' of type hash needs Redis 7.4")
+    });
+    client.expect_ok("CONFIG SET replica-version 7.4.0");
+    assert_eq!(client.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+    let time = "HEXPIRETIME h FIELDS 1 f";
+    assert_eq!(replica.connect().run(time), client.run(time));
+}
+
+#[test]
 fn valkey_is_never_taken_for_the_redis_in_replica_version() {
     let master = Server::start(options().flag("replica-version", "8.8.0"));
     let client = &mut master.connect();

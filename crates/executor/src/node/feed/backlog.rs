@@ -52,7 +52,8 @@ impl Chunk {
         Chunk { is_coterie, ..self }
     }
 
-    fn bytes_for(&self, replica: &Replica) -> Bytes {
+    /// Returns the bytes for a replica, and whether they leave out the expiry of a field.
+    fn bytes_for(&self, replica: &Replica) -> (Bytes, bool) {
         let excludes = |it: &Audience| {
             (it.address.as_ref()).is_some_and(|it| *it != replica.address())
                 || it.format.is_some_and(|it| it != replica.format)
@@ -61,10 +62,10 @@ impl Chunk {
             || self.excepted == Some(replica.client.id)
             || self.is_coterie.is_some_and(|it| it != replica.is_coterie)
         {
-            return padding(self.bytes.len());
+            return (padding(self.bytes.len()), false);
         }
         let plain = (self.plain.as_ref()).filter(|_| replica.format == Format::Redis7);
-        plain.unwrap_or(&self.bytes).clone()
+        (plain.unwrap_or(&self.bytes).clone(), plain.is_some())
     }
 }
 
@@ -170,6 +171,12 @@ impl Writer {
             Some(b"TS.ADD") if words.nth(2).is_some_and(|it| it == b"NaN") => {
                 self.modules.insert(Module::SERIES_WITH_NAN);
             }
+            Some(b"TS.ALTER") => {
+                let option = words.skip(1).skip_while(|it| it != b"IGNORE");
+                if option.skip(1).take(2).any(|it| it != b"0" && it != b"0.0") {
+                    self.modules.insert(Module::SERIES_WITH_IGNORE);
+                }
+            }
             _ => {}
         }
     }
@@ -249,18 +256,35 @@ impl Backlog {
         }
     }
 
-    /// Returns bytes from an offset on; `None` if there are none.
-    pub fn read(&self, offset: u64, replica: &Replica) -> Option<Bytes> {
+    /// Returns bytes from an offset on, and whether they leave out the expiry of a field; `None` if there are none.
+    pub fn read(&self, offset: u64, replica: &Replica) -> Option<(Bytes, bool)> {
         let index = self.chunks.partition_point(|(start, _)| *start <= offset);
         let (start, chunk) = self.chunks.get(index.checked_sub(1)?)?;
         let skipped = (offset < self.end).then(|| (offset - start) as usize)?;
-        Some(chunk.bytes_for(replica).slice(skipped..))
+        let (bytes, lacks_expiry) = chunk.bytes_for(replica);
+        Some((bytes.slice(skipped..), lacks_expiry))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_alteration_that_ignores_samples_needs_a_later_module() {
+        for (line, count) in [
+            (
+                "TS.ALTER IGNORE RETENTION 5 IGNORE 0 0.0 LABELS IGNORE 1",
+                0,
+            ),
+            ("TS.ALTER s RETENTION 5 IGNORE 0 0.5", 1),
+        ] {
+            let (mut writer, mut arguments) = (Writer::default(), Vec::new());
+            (line.split(' ')).for_each(|it| put_argument(it.as_bytes(), &mut arguments));
+            writer.note(&arguments);
+            assert_eq!(writer.modules.len(), count, "{line}");
+        }
+    }
 
     #[test]
     fn no_replica_resumes_before_the_end_of_a_withheld_chunk() {

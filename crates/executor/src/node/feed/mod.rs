@@ -3,7 +3,7 @@
 mod backlog;
 mod modules;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -137,8 +137,16 @@ struct State {
     left: Option<(u64, u64)>,
     ended: Option<String>,
     probes: VecDeque<Probe>,
-    /// The addresses of replicas with the modules that they have lacked since their last copy.
-    missing: BTreeSet<((String, u16), Module)>,
+    /// The addresses of replicas with the modules that they have lacked since their last copy, and the client id that they had.
+    missing: BTreeMap<((String, u16), Module), u64>,
+}
+
+impl State {
+    /// Notes that a replica lacks a module. Returns whether that is new.
+    fn note_missing(&mut self, replica: &Replica, module: Module) -> bool {
+        let key = (replica.address(), module);
+        self.missing.insert(key, replica.client.id).is_none()
+    }
 }
 
 /// One history of changes, with a replication id of its own. It ends when it can't go on without a gap.
@@ -202,12 +210,12 @@ impl Feed {
         let mut state = self.state.lock();
         if answers.is_none() {
             // Only now has it loaded its copy. After one that was broken off, it would ask to resume with its gaps.
-            let address = replica.address();
-            state.missing.retain(|it| it.0 != address);
+            let (address, own) = (replica.address(), replica.client.id);
+            (state.missing).retain(|it, client| it.0 != address || *client == own);
         }
         let failed = state.probes.iter().find(|it| Some(it.failure) == answers);
         let module = failed?.module;
-        if state.missing.insert((replica.address(), module)) {
+        if state.note_missing(replica, module) {
             drop(state);
             tracing::warn!(
                 replica = replica.client.address,
@@ -222,15 +230,23 @@ impl Feed {
     /// Returns the modules that a replica has needed and lacks.
     pub fn missing_modules(&self, replica: &Replica) -> Vec<Module> {
         let (address, state) = (replica.address(), self.state.lock());
-        let missing = state.missing.iter().filter(|it| it.0 == address);
+        let missing = state.missing.keys().filter(|it| it.0 == address);
         missing.map(|it| it.1).collect()
     }
 
     /// Takes the next bytes for a replica; `None` if it has all.
     pub fn next_for(&self, replica: &Replica) -> Option<Bytes> {
-        let state = self.state.lock();
-        let bytes = (state.backlog).read(replica.position.load(Relaxed), replica)?;
+        let mut state = self.state.lock();
+        let (bytes, lacks_expiry) =
+            (state.backlog).read(replica.position.load(Relaxed), replica)?;
         replica.position.fetch_add(bytes.len() as u64, Relaxed);
+        if lacks_expiry && state.note_missing(replica, Module::FIELD_EXPIRY) {
+            drop(state);
+            tracing::warn!(
+                replica = replica.client.address,
+                "a Redis replica lacks the expiry of hash fields, and no longer counts. If it is Redis 7.4 or later, raise replica-version and reconnect it"
+            );
+        }
         Some(bytes)
     }
 

@@ -78,8 +78,16 @@ impl Module {
         types: &[],
     };
 
+    /// Needs no probe: a replica lacks it once the stream has left out an expiry.
+    pub(super) const FIELD_EXPIRY: Module = Module {
+        name: "field-expiry",
+        contents: "expiry of hash fields",
+        command: &[],
+        types: &[],
+    };
+
     // These versions of the module brought no command, so the probes use one of the Redis that they came with.
-    const SERIES_WITH_IGNORE: Module = Module {
+    pub(super) const SERIES_WITH_IGNORE: Module = Module {
         name: "timeseries-1.12",
         contents: "time series with IGNORE",
         command: &[b"HTTL", KEY, b"FIELDS", b"1", b"field"],
@@ -116,7 +124,7 @@ impl Module {
         self.name
     }
 
-    /// Returns whether a replica without it lacks keys.
+    /// Returns whether a replica without it lacks data.
     pub fn has_types(self) -> bool {
         self != Module::SEARCH
     }

@@ -102,7 +102,7 @@ impl<'l> Pieces<'l> {
         }
         if let Some(envelope) = &mut self.envelope {
             let newest = self.copy.stream_format.oldest_redis();
-            // What all servers with the file's header read is no news, and active times are no loss to one that has none.
+            // The header already implies requirements up to Redis 7.4, and active times are no loss to a server that has none.
             let is_notable = |it: &Requirement| !it.is_met_by((7, 4)) || link.wanted.is_lossless;
             requirements.retain(|it| !it.is_of_state() || is_notable(it));
             let is_stripped = |it: &Requirement| it.type_name == STREAM && !it.is_met_by(newest);

@@ -5,7 +5,8 @@
 use super::link::Link;
 use crate::executor::session::replica::Server;
 use crate::node::feed::Module;
-use crate::rdb::requirement::Requirement;
+use crate::rdb::export::Format;
+use crate::rdb::requirement::{Requirement, STREAM};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Unmet {
@@ -26,7 +27,12 @@ pub enum Unmet {
 
 impl Link {
     pub fn check(&self, requirement: &Requirement) -> Result<(), Unmet> {
-        if !self.is_checked() || requirement.is_of_state() {
+        let may_be_sent = match requirement.type_name.as_str() {
+            // It arrives without the state that is not replicated afterwards either.
+            STREAM => true,
+            _ => requirement.is_of_state() && self.replica.format != Format::Redis7,
+        };
+        if !self.is_checked() || may_be_sent {
             return Ok(());
         }
         if !requirement.is_met_by(self.oldest_version()) {
