@@ -383,6 +383,9 @@ fn an_upgraded_cluster_keeps_what_it_announces_also_when_it_is_sharded() {
     };
     expect("redis_mode:cluster");
     let mut client = first.connect();
+    client.expect_ok("CLIENT PAUSE 600000 WRITE");
+    assert!(third.connect().info("paused_timeout_milliseconds") > 0);
+    client.expect_ok("CLIENT UNPAUSE");
     client.expect_ok("CONFIG SET cluster-enabled no");
     let refusal = client.run("COTERIE.LAYOUT SET sharded");
     assert!(

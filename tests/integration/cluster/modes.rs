@@ -63,6 +63,24 @@ fn a_pause_at_any_node_holds_the_writes_of_all() {
 }
 
 #[test]
+fn a_kill_at_any_node_ends_the_connections_to_all() {
+    let cluster = with_defaults(Setup::new(2, Link::Loopback));
+    let mut admin = cluster.client(0);
+    admin.expect_ok("ACL SETUSER app on nopass +@all");
+    let mut victims = [0, 1, 1].map(|node| cluster.client(node));
+    (victims.iter_mut()).for_each(|it| it.expect_ok("AUTH app any"));
+    // An id stands for another connection at each node.
+    victims[1].expect_ok("CLIENT SETNAME far");
+    let id = victims[1].run("CLIENT ID").text();
+    let by_id = admin.run(&format!("CLIENT KILL ID {id} NAME far"));
+    assert_eq!(by_id.integer(), Some(0));
+    assert_eq!(admin.run("CLIENT KILL USER app").integer(), Some(3));
+    for mut victim in victims {
+        assert!(victim.read_bytes_until(|_| false).1);
+    }
+}
+
+#[test]
 fn a_comparison_finds_the_databases_of_a_spare() {
     let cluster = with_defaults(
         Setup::new(2, Link::Loopback)

@@ -84,6 +84,16 @@ impl<'a> Filter<'a> {
         })
     }
 
+    /// Returns whether it has an id or an address, which stands for another connection at another node.
+    pub fn is_local(&self) -> bool {
+        self.conditions.iter().any(|it| {
+            matches!(
+                it,
+                (Property::Ids(_), _) | (Property::Address(_) | Property::LocalAddress(_), true)
+            )
+        })
+    }
+
     /// Returns the clients that meet the conditions, by ascending id.
     pub fn select(&self, call: &Control<'_, '_>) -> Vec<Arc<Client>> {
         // Earlier commands of this batch may have changed the caller's own properties.

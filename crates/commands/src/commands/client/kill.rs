@@ -1,22 +1,33 @@
 //! `CLIENT KILL`.
 
-use super::filter::Filter;
-use crate::executor::{CommandError, CommandResult, Control};
+use std::future::ready;
 
-pub fn kill(call: &mut Control<'_, '_>) -> CommandResult {
+use coterie_protocol::text::parse_i64;
+use futures_util::future::OptionFuture;
+
+use super::as_one_redis;
+use super::filter::Filter;
+use crate::executor::{CommandError, Control, Deferred};
+
+pub fn kill(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let request = call.request;
     if request.len() == 3 {
         let filter = Filter::of_address(request.arg(2));
         if end_clients(call, &filter) == 0 {
             return Err(CommandError::err("No such client"));
         }
-        call.reply.ok();
-        return Ok(());
+        return Ok(call.defer_ok(ready(Ok(()))));
     }
     let filter = Filter::parse(call.node, request.iter().skip(2), true)?;
-    let count = end_clients(call, &filter);
-    call.reply.integer(count);
-    Ok(())
+    let here = end_clients(call, &filter);
+    let others = OptionFuture::from((!filter.is_local()).then(|| as_one_redis(call)));
+    let total = async move {
+        let replies = others.await.unwrap_or_default();
+        let counts =
+            (replies.iter()).filter_map(|it| parse_i64(it.strip_prefix(b":")?.trim_ascii()));
+        Ok(here + counts.sum::<i64>())
+    };
+    Ok(call.defer(total, |reply, total| reply.integer(total)))
 }
 
 fn end_clients(call: &mut Control<'_, '_>, filter: &Filter<'_>) -> i64 {

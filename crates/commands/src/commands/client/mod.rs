@@ -7,11 +7,12 @@ pub mod maintenance;
 mod table;
 mod tracking;
 
+use bytes::Bytes;
 use coterie_protocol::text::parse_i64;
+use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 
 use super::help::wrong_subcommand;
-use super::report::mode;
 use crate::executor::forward::on_other_nodes;
 use crate::executor::reply::OK;
 use crate::executor::session::ReplyMode;
@@ -192,22 +193,20 @@ fn pause(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         return Err(CommandError::err("timeout is out of range"));
     }
     call.node.pause.start(until_ms, mode, call.now_ms);
-    Ok(as_one_redis(call))
+    Ok(Box::pin(as_one_redis(call).map(|_| OK.into())))
 }
 
 fn unpause(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     call.node.pause.end();
-    Ok(as_one_redis(call))
+    Ok(Box::pin(as_one_redis(call).map(|_| OK.into())))
 }
 
-/// Replies once the other nodes have executed the command too, unless clients see each node as a server of its own.
-fn as_one_redis(call: &Control<'_, '_>) -> Deferred {
-    let others = (mode(call.node) == "standalone")
+/// Has the other nodes execute the command too, unless each is meant to be a server of its own. Returns their replies.
+fn as_one_redis(call: &Control<'_, '_>) -> impl Future<Output = Vec<Bytes>> + Send + use<> {
+    let config = call.node.config.load();
+    let others = (!config.cluster_enabled && !config.redirects())
         .then(|| on_other_nodes(call.node, call.session, &call.request.into()));
-    Box::pin(async move {
-        OptionFuture::from(others).await;
-        OK.into()
-    })
+    OptionFuture::from(others).map(Option::unwrap_or_default)
 }
 
 fn unblock(call: &mut Control<'_, '_>) -> CommandResult {

@@ -127,7 +127,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "client|kill",
         arity: -3,
-        handler: Handler::Control(super::kill::kill),
+        handler: Handler::Deferred(super::kill::kill),
         flags: ADMIN,
         docs: Docs {
             summary: "Closes connections.",
