@@ -73,7 +73,10 @@ fn an_open_target_gets_the_default_user_of_the_backup() {
             &["SET a 1", "ACL SETUSER ops on >old ~* +@all", &change],
         );
         backup.run("backup --user ops --password old", original.port());
-        let target = backup.restored("restore");
+        // Without an aclfile, its next start would open it again.
+        let target = Server::start(small());
+        let report = backup.report("restore", target.port(), 3);
+        assert_eq!(report["users"]["unsaved"], true);
         let mut client = Connection::open(target.port(), Protocol::Resp2).expect("a connection");
         assert!(client.run("GET a").is_error(refusal));
     }
@@ -146,10 +149,9 @@ fn the_documented_permissions_suffice() {
             &mut original.connect(),
             &[&format!("ACL SETUSER admin {rules}")],
         );
-        assert_eq!(
-            backup.run("backup --user admin", original.port())["has_users"],
-            has_users
-        );
+        let code = if has_users { 0 } else { 3 };
+        let report = backup.report("backup --user admin", original.port(), code);
+        assert_eq!(report["has_users"], has_users);
         let client = &mut original.connect();
         client.expect_ok("AUTH admin any");
         let history = client.run("COTERIE.BACKUP METADATA 0").items()[1].text();
@@ -242,7 +244,7 @@ fn a_target_keeps_its_own_users_and_policies() {
     assert_eq!(users(client), own);
 
     run(client, &["FLUSHALL"]);
-    let report = backup.run("restore --password own", target.port());
+    let report = backup.report("restore --password own", target.port(), 3);
     assert_eq!(
         report["users"]["skipped"],
         json!(["default", "guest", "ops"])

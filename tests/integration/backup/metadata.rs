@@ -122,12 +122,13 @@ fn what_only_the_target_has_is_named() {
 fn a_backup_without_users_or_settings_says_so() {
     let server = small_server();
     let (port, client) = (server.port(), &mut server.connect());
-    for (denied, words, option) in [
-        ("acl|list", "has no users", "--users none"),
+    for (denied, words, option, code) in [
+        ("acl|list", "has no users", "--users none", 3),
         (
             "coterie.backup|metadata",
             "has no settings",
             "--no-settings",
+            0,
         ),
     ] {
         let backup = Backup::new();
@@ -135,11 +136,11 @@ fn a_backup_without_users_or_settings_says_so() {
             client,
             &[&format!("ACL SETUSER ops on nopass ~* +@all -{denied}")],
         );
-        let until = format!(
-            "restore --until {}",
-            backup.run("backup --user ops", port)["until_ms"]
-        );
-        assert!(backup.remarks("restore", port).contains(words));
+        let report = backup.report("backup --user ops", port, code);
+        let until = format!("restore --until {}", report["until_ms"]);
+        let output = backup.output("restore", port);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(words));
         backup.warns(&until, port, words);
         backup.run(&format!("{until} {option}"), port);
     }

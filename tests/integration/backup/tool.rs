@@ -53,8 +53,14 @@ impl Backup {
     /// Runs a command that must succeed. Returns its report.
     #[track_caller]
     pub fn run(&self, line: &str, port: u16) -> Value {
+        self.report(line, port, 0)
+    }
+
+    /// Runs a command that must finish with this exit code. Returns its report.
+    #[track_caller]
+    pub fn report(&self, line: &str, port: u16, code: i32) -> Value {
         let output = self.output(&format!("{line} --json"), port);
-        assert!(output.status.success(), "{line}: {output:?}");
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 

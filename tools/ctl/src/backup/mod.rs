@@ -144,9 +144,8 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
     if let Err(error) = &unshared {
         eprintln!("The backup is written, but {error}.");
     }
-    Ok(exit_code(
-        unheard == 0 && expired.is_ok() && unshared.is_ok() && !added.manifest.has_oversized,
-    ))
+    let is_whole = unheard == 0 && added.manifest.users.is_some() && !added.manifest.has_oversized;
+    Ok(exit_code(is_whole && expired.is_ok() && unshared.is_ok()))
 }
 
 /// Adds a generation, and a full one after it if that is due. Returns the last.

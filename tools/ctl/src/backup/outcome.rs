@@ -12,6 +12,9 @@ pub struct Outcome {
     /// Only the target has these.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub extra: Vec<String>,
+    /// Whether the target's next start undoes the restore of some.
+    #[serde(rename = "unsaved", skip_serializing_if = "std::ops::Not::not")]
+    pub is_unsaved: bool,
 }
 
 impl Outcome {

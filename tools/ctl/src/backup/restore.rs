@@ -41,7 +41,7 @@ impl Scope {
         Ok(metadata)
     }
 
-    /// Returns whether the backup lacks something that is to be restored, and says so.
+    /// Names the things that are to be restored but that the backup lacks. Returns whether the restore is incomplete.
     fn warn_of_missing(&self, metadata: &Metadata) -> bool {
         let lacks_users = self.users != Some(Selection::None) && metadata.users.is_empty();
         let lacks_settings = self.has_settings && metadata.settings.is_none();
@@ -55,7 +55,7 @@ impl Scope {
                 );
             }
         }
-        lacks_users || lacks_settings
+        lacks_users || lacks_settings && self.until_ms.is_some()
     }
 }
 
@@ -79,7 +79,9 @@ impl Restored {
         !self.is_doubtful
             && !self.exceeds_memory
             && self.evicted == 0
-            && outcomes.iter().all(|it| it.refused.is_empty())
+            && outcomes
+                .iter()
+                .all(|it| it.refused.is_empty() && !it.is_unsaved)
     }
 }
 
@@ -101,7 +103,7 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
         eprintln!("Resuming an unfinished restore.");
     }
     let metadata = scope.metadata(chain)?;
-    let is_partial = scope.warn_of_missing(&metadata) && until_ms.is_some();
+    let is_partial = scope.warn_of_missing(&metadata);
     let settings = metadata
         .settings
         .as_ref()

@@ -171,9 +171,10 @@ fn set(
             .attempt(|it| it.call(&["ACL", "SAVE"]))?
             .is_err()
     {
+        outcome.is_unsaved = true;
         let names = outcome.restored[before..].join(", ");
         eprintln!(
-            "The server has not saved these users to an aclfile: {names}. Run ACL SAVE or CONFIG REWRITE, so that it has them at its next start."
+            "The server has not saved these users to an aclfile: {names}. Its next start forgets them and their passwords, unless you run CONFIG REWRITE or add them to its settings."
         );
     }
     Ok(())
