@@ -113,6 +113,7 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
         "FUNCTION FLUSH",
         "ITEM.FUNCTION SET own \"return 1\"",
         "ACL SETUSER other",
+        "CONFIG SET requirepass other",
         "COTERIE.POLICY SET 0 replicas 1",
         "COTERIE.BACKUP LOAD file",
     ] {

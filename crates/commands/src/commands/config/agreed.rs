@@ -8,6 +8,7 @@ use crate::commands::acl;
 use crate::commands::agreement::{Proposer, is_value};
 use crate::commands::coterie::layout::hide_shards;
 use crate::config::Config;
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
@@ -85,6 +86,7 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
     let draft = move |node: &Node| {
         let mut entries = settings.clone();
         if has_password {
+            check_primary(node)?;
             let mut user = User::clone(&node.acl.default_account().user());
             user.set_password(wanted.requirepass.expose().as_bytes());
             entries.extend([acl::agreed::entry(DEFAULT_USER, &user, b"")]);

@@ -16,6 +16,7 @@ use crate::acl::DEFAULT_USER;
 use crate::aside::try_aside;
 use crate::config::{Config, RewriteError, descriptors};
 use crate::engine::tiering::{TierRefusal, TierSettings};
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::statistics::Baseline;
@@ -72,6 +73,11 @@ fn set_pairs(
 ) -> Result<Option<Deferred>, CommandError> {
     check_tier_off(call, pairs)?;
     check_subkey_events(call, pairs)?;
+    let has_password =
+        (pairs.iter()).any(|it| Config::cluster_wide(it.0) == Some(agreed::PASSWORD));
+    if has_password {
+        check_primary(call.node)?;
+    }
     // Even the path in force has the files read again, as in Redis.
     let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));
@@ -104,10 +110,7 @@ fn set_pairs(
         }
         Ok::<_, CommandError>(config)
     })?;
-    if pairs
-        .iter()
-        .any(|it| Config::cluster_wide(it.0) == Some(agreed::PASSWORD))
-    {
+    if has_password {
         restore_password(call.node);
     }
     call.reply.ok();
