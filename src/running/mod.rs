@@ -175,18 +175,25 @@ impl Prepared {
             true => redis_files::warn_of_stale_snapshot(&node.config.load()),
             false => redis_files::warn_of_unread(&node.config.load()),
         }
-        redis_replication::inbound::open(&node, replicaof)?;
+        redis_replication::inbound::open(&node, replicaof.clone())?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let start = |report| cluster::start(&node, report);
         let cluster = http::while_starting(&node, &http_listeners, start)??;
         // Only now does a new member know the cluster version.
-        if let Err(refusal) = commands::check_database_rules(&node, configured.users.values()) {
+        let checked = commands::check_database_rules(&node, configured.users.values())
+            .map_err(NodeError::Users)
+            .and_then(|()| {
+                Ok(replicaof.map_or(Ok(()), |it| {
+                    redis_replication::inbound::plan::check_followed(&node, &it)
+                })?)
+            });
+        if let Err(refusal) = checked {
             if let Some(cluster) = &cluster {
                 let _ = cluster::wait(cluster.stop());
             }
-            return Err(NodeError::Users(refusal));
+            return Err(refusal);
         }
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();

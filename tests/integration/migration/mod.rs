@@ -7,6 +7,7 @@ mod later_files;
 mod module_encodings;
 mod outbound;
 mod published_port;
+mod setting;
 mod source;
 mod valkey_json;
 

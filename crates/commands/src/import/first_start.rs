@@ -108,8 +108,9 @@ impl FirstStart {
     #[doc(hidden)]
     pub fn source(config: &Config) -> Result<Option<Source>, NotStarted> {
         let path = &config.dir;
+        let has_other_source = config.joins() || config.replicaof.is_some();
         let is_wanted =
-            is_due(path) && config.import_at_start && !config.joins() && !has_served(path);
+            is_due(path) && config.import_at_start && !has_other_source && !has_served(path);
         let found = is_wanted.then(|| redis_files::find(config)).flatten();
         found.map_or(Ok(None), |it| choose(it, config))
     }

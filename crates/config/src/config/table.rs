@@ -430,7 +430,7 @@ parameters! {
     }
     "Replication from Redis or Valkey" {
         /// Host and port of a Redis or Valkey server to replicate from, as with REPLICAOF; empty for none. A node that
-        /// has its own data or joins a cluster ignores it.
+        /// was promoted or joins a cluster ignores it, and any other with its own data refuses to start.
         replicaof: Option<super::Address> = "", Kind::Address, AtStart, Alias { name: "slaveof", spellings: &[] };
         /// User name for the replication source; empty for the default user.
         masteruser: String = "", Kind::Text, Live, Alias { name: "primaryuser", spellings: &[] };

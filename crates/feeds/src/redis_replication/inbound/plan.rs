@@ -4,6 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::wal::durable::{self, Readers};
+
 use crate::clock::now_ns;
 use crate::config::{Address, Config};
 use crate::executor::{CommandError, CommandResult, consensus};
@@ -11,7 +13,10 @@ use crate::node::Node;
 use crate::node::agreed_value::{AgreedValue, Importance};
 use crate::node::cluster_view::ClusterView;
 use crate::node::following::{Plan, Progress, Stage};
-use crate::topology::joins_others;
+use crate::topology::{Topic, joins_others};
+
+/// Name of the file which shows that a standalone server was promoted. A cluster has an entry without a plan instead.
+const PROMOTED: &str = "promoted";
 
 /// Returns a new order to follow a source with this node as the runner, in place of an earlier one.
 pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
@@ -35,13 +40,7 @@ pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
     let config = node.config.load_full();
     let kept = node.following.plan().filter(|_| !joins_others(&config));
     let has_data = node.engine.store().has_keys() || node.functions.libraries().iter().len() > 0;
-    let wanted = (replicaof.clone()).filter(|_| kept.is_some() || !(config.joins() || has_data));
-    if let Some(source) = replicaof.filter(|_| wanted.is_none()) {
-        tracing::warn!(
-            "'replicaof' is ignored because this node has data or is joining a cluster. If the cluster is not yet a \
-             replica of {source}, run FLUSHALL and REPLICAOF to make it one"
-        );
-    }
+    let wanted = replicaof.filter(|_| kept.is_some() || !(config.joins() || has_data));
     let source = wanted.or_else(|| kept.as_ref().map(|it| it.source.clone()));
     let plan = source.map(|source| Plan {
         is_taken_over: false,
@@ -51,6 +50,39 @@ pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
         Some(_) => PLAN.save(node, plan)?,
         // The file stays, since a start with a mistaken `join` is refused later.
         None => apply(node, None),
+    }
+    Ok(())
+}
+
+/// Checks that a node with the setting `replicaof` does not take writes by mistake, once its cluster's agreement is in force.
+pub fn check_followed(node: &Node, source: &Address) -> io::Result<()> {
+    if node.following.is_on() {
+        return Ok(());
+    }
+    let (config, agreed) = (node.config.load(), node.agreed.in_force());
+    if config.dir.join(PROMOTED).exists()
+        || agreed.get(Topic::Setting, PLAN.name.as_bytes()).is_some()
+    {
+        tracing::warn!("'replicaof' is ignored after a promotion. Remove it from the settings");
+    } else if config.joins() {
+        tracing::warn!(
+            "'replicaof' is ignored because this node is joining a cluster. If the cluster is not yet a replica of \
+             {source}, run REPLICAOF to make it one"
+        );
+    } else {
+        let text = format!(
+            "'replicaof' is set, but this node has data that a full sync from {source} would replace. Remove the \
+             setting. If you don't need the data, then run FLUSHALL and REPLICAOF"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    Ok(())
+}
+
+/// Leaves the mark of a promotion, before the plan's own file is removed.
+fn mark_promotion(node: &Node, next: Option<&Plan>) -> io::Result<()> {
+    if next.is_none() && node.following.is_on() {
+        durable::replace(&node.config.load().dir.join(PROMOTED), b"", Readers::Owner)?;
     }
     Ok(())
 }
@@ -84,7 +116,7 @@ pub const PLAN: AgreedValue<Option<Plan>> = AgreedValue {
     importance: Importance::Needed,
     if_damaged: "If you delete it, the node stops replicating and may hold the data of an incomplete full sync",
     predates_checksum: true,
-    side_file: None,
+    side_file: Some((PROMOTED, |node, next| mark_promotion(node, next.as_ref()))),
     encode: |plan| serde_json::to_vec(plan).unwrap_or_default(),
     decode: |bytes| serde_json::from_slice(bytes).ok(),
     current: |node| node.following.plan(),
