@@ -100,7 +100,7 @@ fn a_key_that_changes_on_its_way_is_sent_again_and_never_taken_back() {
     assert_eq!(reply, "OK");
     assert_eq!(names, ["SELECT", "RESTORE", "RESTORE"]);
     let (reply, names) = move_during(&source, "DEL a");
-    assert_eq!(reply, "OK");
+    assert!(reply.contains("ERR The key 'a' was deleted"), "{reply}");
     assert_eq!(names, ["SELECT", "RESTORE"]);
 }
 

@@ -146,8 +146,15 @@ impl Migration {
             let dumped = self.here(&[b"DUMP", key]).await?;
             let left = self.here(&[b"PTTL", key]).await?;
             let (Some(value), Some(left_ms @ -1..)) = (bulk(&dumped), integer(&left)) else {
-                // If it was sent, the target keeps it: another `MIGRATE` may have deleted it here, and that is the only copy.
-                return Ok(tries > 0);
+                if tries == 0 {
+                    return Ok(false);
+                }
+                // The target keeps it: another `MIGRATE` may have deleted it here, and that is the only copy.
+                return Err(CommandError::quoting(
+                    "ERR The key '",
+                    key,
+                    "' was deleted or has expired in transit, and the target has its last value",
+                ));
             };
             let plain = without_field_expiry(value);
             let value = plain.as_deref().unwrap_or(value);
