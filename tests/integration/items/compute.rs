@@ -57,7 +57,7 @@ const WRITES: &str = r#"
     for item in next_item do delete_item(item.range_key) end return {delete_item('a'), redis.call('EXISTS', KEYS[1])} => [false,0]"#;
 
 #[test]
-fn large_integers_are_copied_whole_or_not_stored() {
+fn large_integers_are_copied_whole_or_refused() {
     let server = Server::subject();
     let mut client = server.connect();
     play(
@@ -68,7 +68,7 @@ fn large_integers_are_copied_whole_or_not_stored() {
     let calls = "
         local all = get_item('a').data all[4] = 1 put_item('a', all) return all => [9007199254740993,-123456789012345678,18446744073709551615,1]
         get_item('b') put_item('a', get_item('a').data) => -COMPUTE
-        get_item('b') return {get_item('a').data[1]} => [9007199254740992]
+        get_item('b') return {get_item('a').data[1]} => -COMPUTE Cannot serialise number
         return get_item('a').data => [9007199254740993,-123456789012345678,18446744073709551615,1]
         return {2^53} => [9007199254740992]";
     evaluate(&mut client, "k", calls);

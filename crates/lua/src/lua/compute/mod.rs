@@ -10,7 +10,7 @@ use mlua::{Function, MultiValue, Table, Value};
 use super::interpreter::{COMPILED_MAX, Ended, Host, Interpreter};
 use super::large_integers::LargeIntegers;
 use super::launcher::Callee;
-use super::libraries::{Purpose, define, one, to_json};
+use super::libraries::{define, one, to_json};
 use super::sandbox::Sandbox;
 use super::watch::MayGoOn;
 
@@ -100,11 +100,9 @@ fn load_prelude(sandbox: &Sandbox) -> mlua::Result<Function> {
     let read =
         lua.create_function(move |lua, words: MultiValue| items::read(lua, &door, &words))?;
     host.raw_set("read", read)?;
-    for (name, purpose) in [("to_item", Purpose::Item), ("to_result", Purpose::Result)] {
-        define(lua, &host, name, move |lua, arguments| {
-            one(Value::String(to_json(lua, &arguments.get(0), purpose)?))
-        })?;
-    }
+    define(lua, &host, "to_json", |lua, arguments| {
+        one(Value::String(to_json(lua, &arguments.get(0))?))
+    })?;
     lua.load(include_str!("prelude.lua"))
         .set_name("=items")
         .call(host)

@@ -1,7 +1,7 @@
 -- Defines the globals that compute functions have beside those of scripts. They reach the data by ordinary commands,
 -- so permissions and distributed transactions apply as they do to `redis.call`.
 local host = ...
-local read, to_item, to_result, call = host.read, host.to_item, host.to_result, redis.call
+local read, to_json, call = host.read, host.to_json, redis.call
 local error, setmetatable, type, unpack, min = error, setmetatable, type, unpack, math.min
 
 -- Pages double in size, so a function that stops early has parsed few items in vain.
@@ -72,7 +72,7 @@ return function(script, key, options, after, left)
         if value == nil then
             error('put_item needs a value', 2)
         elseif type(value) ~= 'string' then
-            value = to_item(value)
+            value = to_json(value)
         end
         if seconds then
             call('ITEM.PUT', key, range_key, value, 'EX', seconds)
@@ -89,6 +89,6 @@ return function(script, key, options, after, left)
     end
 
     return setmetatable(globals, inherited), function()
-        return to_result((script()))
+        return to_json((script()))
     end
 end

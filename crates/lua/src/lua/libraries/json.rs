@@ -95,20 +95,8 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// The purpose for which a compute function encodes a value.
-#[derive(Clone, Copy, PartialEq)]
-pub(in crate::lua) enum Purpose {
-    /// It is stored, so no integer may be rounded.
-    Item,
-    Result,
-}
-
 /// Encodes a value for a compute function, whatever settings scripts have given `cjson`.
-pub(in crate::lua) fn to_json(
-    lua: &Lua,
-    value: &Value,
-    purpose: Purpose,
-) -> Result<LuaString, Failure> {
+pub(in crate::lua) fn to_json(lua: &Lua, value: &Value) -> Result<LuaString, Failure> {
     let integers = lua.app_data_ref::<LargeIntegers>();
     let mut encoder = Encoder {
         settings: Settings {
@@ -119,7 +107,7 @@ pub(in crate::lua) fn to_json(
             ..DEFAULTS
         },
         budget: Budget::of_string(lua),
-        integers: integers.as_deref().map(|it| (it, purpose)),
+        integers: integers.as_deref(),
         out: Vec::new(),
     };
     encoder.value(value, 0)?;
@@ -220,7 +208,7 @@ struct Encoder<'i> {
     settings: Settings,
     budget: Budget,
     /// Only for a compute function.
-    integers: Option<(&'i LargeIntegers, Purpose)>,
+    integers: Option<&'i LargeIntegers>,
     out: Vec<u8>,
 }
 
@@ -244,11 +232,9 @@ impl Encoder<'_> {
 
     fn number(&mut self, number: f64) -> Result<(), Failure> {
         if number.is_finite() {
-            let source =
-                (self.integers).and_then(|(all, purpose)| Some((all.source_of(number)?, purpose)));
-            match source {
-                Some((Source::Integer(integer), _)) => self.out.extend(integer.to_string().bytes()),
-                Some((Source::Unknown, Purpose::Item)) => {
+            match self.integers.and_then(|all| all.source_of(number)) {
+                Some(Source::Integer(integer)) => self.out.extend(integer.to_string().bytes()),
+                Some(Source::Unknown) => {
                     let why = "it stands for one of several integers above 2^53 that were read. Use a smaller range";
                     return Err(refused("number", why));
                 }

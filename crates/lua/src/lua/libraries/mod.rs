@@ -11,7 +11,7 @@ mod structs;
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
 use super::error::Raised;
-pub(super) use json::{ARRAY_MARK, Purpose, to_json};
+pub(super) use json::{ARRAY_MARK, to_json};
 
 /// Error of a library function. In Lua it is a string that starts with the place in the script.
 pub(super) enum Failure {
