@@ -22,7 +22,7 @@ use crate::output::{Question, write_json};
 
 #[derive(Args)]
 pub struct Arguments {
-    /// The new layout: one leader (single), leaders on all nodes (sharded), or single while the data fits (auto)
+    /// The new layout: one leader (single), leaders on all nodes (sharded), or the default (auto), which does not shard as the data grows
     #[arg(value_parser = ["single", "sharded", "auto"])]
     layout: Option<String>,
     /// Return once the cluster has agreed on the change, without waiting for partitions and leaders to move
