@@ -9,6 +9,7 @@ mod outbound;
 mod published_port;
 mod setting;
 mod source;
+mod transactions;
 mod valkey_json;
 
 use std::path::Path;

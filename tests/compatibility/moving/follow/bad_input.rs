@@ -243,6 +243,10 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
             "TS.ADD t 1 1\r\nTS.MADD t 2 1 t 1 2\r\n",
             "TS.MADD of the key \"t\" failed here",
         ),
+        (
+            "MULTI\r\nSET b 1\r\nSADD b x\r\nEXEC\r\n",
+            "SADD of the key \"b\" failed here: WRONGTYPE",
+        ),
         ("CONFIG SET timeout 1\r\n", "sent CONFIG"),
         ("SELECT 99\r\nDEL a\r\n", "raise 'databases'"),
     ] {

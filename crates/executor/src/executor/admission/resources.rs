@@ -1,6 +1,6 @@
 //! Checks that memory and the write-ahead log have room for a command.
 
-use coterie_protocol::Request;
+use coterie_protocol::{OwnedRequest, Request};
 
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
@@ -8,7 +8,7 @@ use crate::executor::delay::Delay;
 use crate::executor::routing::router::{MOVING, routing_keys};
 use crate::executor::session::{Session, multi};
 use crate::executor::spec::{Categories, CommandSpec, Flags, Plain};
-use crate::executor::{CommandError, CommandResult};
+use crate::executor::{CommandError, CommandResult, table};
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::replication::ordered::ROOM_BYTES;
@@ -40,6 +40,7 @@ pub(crate) fn check_resources(
         let needs_memory = || {
             multi::flags(session, spec).contains(Flags::DENYOOM)
                 || calls_for_memory(node, spec, request)
+                || session.origin.is_link && is_growing_unit(request)
         };
         if evicted.is_err() && needs_memory() {
             return Err(OUT_OF_MEMORY);
@@ -206,6 +207,14 @@ pub(crate) fn record_bytes(request: Request<'_>) -> usize {
 pub fn script_needs_memory(declared: Option<FunctionFlags>) -> bool {
     let may_begin = FunctionFlags::ALLOW_OOM | FunctionFlags::NO_WRITES;
     declared.is_some_and(|flags| !flags.intersects(may_begin))
+}
+
+/// Returns whether a request is a transaction with a command that needs memory. A client's is checked at its `EXEC`.
+fn is_growing_unit(request: Request<'_>) -> bool {
+    let grows = |it: OwnedRequest| {
+        table::find(it.request()).is_ok_and(|it| it.spec.flags.contains(Flags::DENYOOM))
+    };
+    (multi::commands_of_unit(request).into_iter().flatten()).any(grows)
 }
 
 /// Returns whether a request calls a script or function that is refused when memory is over its limit.

@@ -215,6 +215,17 @@ pub(crate) fn is_unit_request(request: Request<'_>) -> bool {
     table::find(request).is_ok_and(|it| is_unit(it.spec))
 }
 
+/// Returns the commands of a [`UNIT`]; `None` for any other request.
+pub fn commands_of_unit(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
+    let encoded = request
+        .get(1)
+        .filter(|_| request.name() == UNIT.as_bytes())?;
+    let unit = Unit::decode(encoded).ok()?;
+    Some(Vec::from_iter(
+        unit.requests.iter().map(|it| OwnedRequest::new(it)),
+    ))
+}
+
 impl Session {
     /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
     pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {

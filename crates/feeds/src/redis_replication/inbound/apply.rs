@@ -1,6 +1,7 @@
 //! Applies the commands of a source in pipelines, as a client of this node: each exactly once, or with a failure.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::redo::{Tried, redo};
 use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown, unless_halted};
-use super::{across, indexes};
+use super::{across, indexes, transaction};
 use crate::executor::forward::time_limit::tolerance;
 use crate::executor::reply::{Replies, Status};
 use crate::executor::session::{Origin, Session};
@@ -24,7 +25,7 @@ use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::{is_repeated_add, normalize, samples, valkey_json};
+use crate::redis_replication::{is_repeated_add, normalize, valkey_json};
 
 /// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -92,6 +93,19 @@ pub(crate) enum Repeat {
     Plain,
 }
 
+/// Commands of a stream that are yet to be performed.
+#[derive(Default)]
+struct Pending {
+    /// One for each database, or a master that alternates between two would cost a round trip for each command.
+    pipelines: BTreeMap<u64, Vec<OwnedRequest>>,
+    /// Whether one of their commands may touch another database.
+    has_crossing: bool,
+    /// The writes of the open transaction.
+    transaction: Vec<Change>,
+    /// Its published messages, which follow those.
+    messages: Vec<Change>,
+}
+
 /// Executes commands for the links of one round.
 pub(crate) struct Applier<'a> {
     pub(crate) node: &'a Arc<Node>,
@@ -137,45 +151,78 @@ impl<'a> Applier<'a> {
         changes: Vec<Change>,
         master: &Lookout,
     ) -> Result<(), Trouble> {
-        // Each database has a pipeline, or a master that alternates between two would cost a round trip for each command.
-        let mut pipelines: BTreeMap<u64, Vec<OwnedRequest>> = BTreeMap::new();
-        let mut has_crossing = false;
+        let (mut pending, mut is_in_transaction) = (Pending::default(), false);
         for (database, change) in changes {
+            let is = |name: &[u8]| change.request().name().eq_ignore_ascii_case(name);
+            if is(b"multi") || is(b"exec") {
+                is_in_transaction = is(b"multi") && transaction::is_possible(self.node);
+                self.end_transaction(&mut pending).await?;
+                continue;
+            }
             check_slots(change.request(), master)?;
             if is_repeated_add(change.request()) {
                 continue;
             }
             let change = normalize(change.request()).unwrap_or(change);
-            let request = change.request();
-            if let Some(moved) = ListMove::parse(request) {
+            if let Some(moved) = ListMove::parse(change.request()) {
                 if !master.serves(moved.from) {
                     return Err(resharded());
                 }
-                self.perform_each(std::mem::take(&mut pipelines)).await?;
+                self.perform_all(&mut pending).await?;
                 across::move_elements(self, database, &moved).await?;
                 continue;
             }
-            let spec = vetted(request, master)?;
+            let spec = vetted(change.request(), master)?;
             self.check_script(spec, master)?;
-            let (is_alone, crosses) = (self.is_alone(spec, request), may_cross(spec, request));
-            let has_others = pipelines.keys().any(|other| *other != database);
-            let is_full = (pipelines.get(&database)).is_some_and(|it| it.len() == PIPELINE_MAX);
-            if is_alone || is_full || has_others && (crosses || has_crossing) {
-                self.perform_each(std::mem::take(&mut pipelines)).await?;
-                has_crossing = false;
-            }
-            if is_alone {
+            let change = match master.has_valkey_json {
+                Some(true) => valkey_json::translate(change.request()).unwrap_or(change),
+                _ => change,
+            };
+            if is_in_transaction && transaction::takes(spec, change.request()) {
+                known_database(database, self.node.engine.store().databases())?;
+                pending.transaction.push((database, change));
+            } else if is_in_transaction && spec.flags.contains(Flags::PUBSUB) {
+                pending.messages.push((database, change));
+            } else if self.is_alone(spec, change.request()) {
+                self.perform_all(&mut pending).await?;
                 self.apply_alone(database, spec, &change, master).await?;
             } else {
-                let change = match master.has_valkey_json {
-                    Some(true) => valkey_json::translate(request).unwrap_or(change),
-                    _ => change,
-                };
-                pipelines.entry(database).or_default().push(change);
-                has_crossing |= crosses;
+                self.end_transaction(&mut pending).await?;
+                self.enqueue(&mut pending, (database, change)).await?;
             }
         }
-        self.perform_each(pipelines).await
+        self.perform_all(&mut pending).await
+    }
+
+    /// Adds a command to the pipeline of its database, after performing all if it must not overtake another's.
+    async fn enqueue(
+        &self,
+        pending: &mut Pending,
+        (database, change): Change,
+    ) -> Result<(), Trouble> {
+        let request = change.request();
+        let crosses = table::find(request).is_ok_and(|it| may_cross(it.spec, request));
+        let has_others = pending.pipelines.keys().any(|other| *other != database);
+        let is_full = (pending.pipelines.get(&database)).is_some_and(|it| it.len() == PIPELINE_MAX);
+        if is_full || has_others && (crosses || pending.has_crossing) {
+            self.perform_pipelines(pending).await?;
+        }
+        pending.pipelines.entry(database).or_default().push(change);
+        pending.has_crossing |= crosses;
+        Ok(())
+    }
+
+    async fn end_transaction(&self, pending: &mut Pending) -> Result<(), Trouble> {
+        let packed = transaction::pack(take(&mut pending.transaction));
+        for change in packed.into_iter().chain(take(&mut pending.messages)) {
+            self.enqueue(pending, change).await?;
+        }
+        Ok(())
+    }
+
+    async fn perform_all(&self, pending: &mut Pending) -> Result<(), Trouble> {
+        self.end_transaction(pending).await?;
+        self.perform_pipelines(pending).await
     }
 
     /// Refuses a script in a cluster: the node that it is forwarded to would take its writes for a client's.
@@ -192,11 +239,9 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    async fn perform_each(
-        &self,
-        pipelines: BTreeMap<u64, Vec<OwnedRequest>>,
-    ) -> Result<(), Trouble> {
-        for (database, pipeline) in pipelines {
+    async fn perform_pipelines(&self, pending: &mut Pending) -> Result<(), Trouble> {
+        pending.has_crossing = false;
+        for (database, pipeline) in take(&mut pending.pipelines) {
             self.perform(database, pipeline, Repeat::Plain).await?;
         }
         Ok(())
@@ -266,20 +311,20 @@ impl<'a> Applier<'a> {
         let mut may_have_changed = false;
         while !requests.is_empty() {
             let latest = self.perform_once(database, &requests).await?;
-            let latest = Vec::from_iter(
-                requests
-                    .iter()
-                    .zip(latest.iter())
-                    .map(|it| samples::outcome(it.0.request(), it.1)),
-            );
+            let (latest, culprits): (Vec<_>, Vec<_>) = (requests.iter().zip(latest.iter()))
+                .map(|it| transaction::outcome(it.0.request(), it.1))
+                .unzip();
             let statuses: Vec<Status> = latest.iter().map(|reply| reply.status).collect();
             let wrong = statuses.iter().position(|status| *status == Status::Failed);
             let failed = statuses
                 .iter()
                 .position(|status| *status != Status::Applied);
-            let error = wrong
-                .or(failed)
-                .map(|index| failure(&requests[index], latest[index].bytes));
+            let error = wrong.or(failed).map(|index| {
+                failure(
+                    culprits[index].as_ref().unwrap_or(&requests[index]),
+                    latest[index].bytes,
+                )
+            });
             let is_too_large = failed.is_some_and(|index| cold::is_too_large(latest[index].bytes));
             for (place, reply) in places.iter().zip(latest) {
                 replies[*place] = reply.bytes.to_vec();
@@ -305,10 +350,7 @@ impl<'a> Applier<'a> {
                 .any(|index| !matches!(statuses[*index], Status::Refused(_)));
             note_error(self.node, format!("{error}; retrying"));
             places = again.iter().map(|index| places[*index]).collect();
-            requests = (again
-                .iter()
-                .map(|index| std::mem::take(&mut requests[*index])))
-            .collect();
+            requests = (again.iter().map(|index| take(&mut requests[*index]))).collect();
             sleep(PAUSE).await;
         }
         Ok(replies)
@@ -397,7 +439,7 @@ fn tried<'r>(requests: &'r [OwnedRequest], statuses: &[Status], repeat: Repeat) 
         Tried {
             status: *status,
             keys: spec.map_or_else(Vec::new, |it| it.keys.of(request).collect()),
-            is_blind: repeat == Repeat::Any || spec.is_some_and(|it| it.is_plain(request)),
+            is_blind: repeat == Repeat::Any || transaction::is_plain(request),
         }
     };
     requests.iter().zip(statuses).map(tried).collect()

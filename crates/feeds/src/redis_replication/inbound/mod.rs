@@ -19,6 +19,7 @@ mod source_clock;
 mod staged;
 mod stream;
 mod switch;
+mod transaction;
 pub mod trouble;
 pub mod upkeep;
 

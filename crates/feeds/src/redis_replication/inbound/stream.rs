@@ -64,7 +64,7 @@ impl Stream {
         std::mem::take(&mut self.estimated)
     }
 
-    /// Takes all whole commands out of the input. Returns those to apply; those of a transaction only with its last.
+    /// Takes all whole commands out of the input. Returns those to apply; those of a transaction only with its `EXEC`.
     pub(super) fn take(
         &mut self,
         input: &mut BytesMut,
@@ -88,9 +88,10 @@ impl Stream {
                 let number = request.get(1).and_then(parse_u64);
                 self.database = number.ok_or_else(|| self.damaged("SELECT has no number"))?;
             } else if is("multi") {
-                self.transaction.get_or_insert_default();
+                (self.transaction).get_or_insert_with(|| vec![(self.database, request.into())]);
             } else if is("exec") {
                 changes.extend(self.transaction.take().unwrap_or_default());
+                changes.push((self.database, request.into()));
             } else if !(request.is_empty()
                 || is("ping")
                 || is("replconf")
