@@ -5,7 +5,7 @@ use coterie_harness::{Cluster, Link, Setup};
 use serde_json::json;
 
 use super::data::{LIBRARY, moment, run};
-use super::tool::{Backup, small_server};
+use super::tool::{Backup, server, small_server};
 
 #[test]
 fn each_change_between_two_backups_has_its_time() {
@@ -22,7 +22,13 @@ fn each_change_between_two_backups_has_its_time() {
     ]
     .map(|line| {
         run(client, &[line]);
-        (Snapshot::take(client), moment())
+        // The target has no aclfile for a user.
+        let code = if line.starts_with("ACL SETUSER") {
+            3
+        } else {
+            0
+        };
+        (Snapshot::take(client), moment(), code)
     });
     run(
         client,
@@ -35,12 +41,10 @@ fn each_change_between_two_backups_has_its_time() {
     original.terminate();
     original.restart();
     backup.run("backup", original.port());
-    for (seen, time_ms) in states {
-        seen.assert_seen_by(
-            &mut backup
-                .restored(&format!("restore --until {time_ms}"))
-                .connect(),
-        );
+    for (seen, time_ms, code) in states {
+        let target = server();
+        backup.report(&format!("restore --until {time_ms}"), target.port(), code);
+        seen.assert_seen_by(&mut target.connect());
     }
 }
 
@@ -60,7 +64,7 @@ fn a_node_that_was_away_does_not_hide_a_change() {
     cluster.restart(away);
     backup.run("backup", cluster.address(away).port());
     assert_eq!(
-        backup.run(&line, small_server().port())["users"]["restored"],
+        backup.report(&line, small_server().port(), 3)["users"]["restored"],
         json!(["brief"])
     );
 }

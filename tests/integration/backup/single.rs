@@ -255,7 +255,7 @@ fn a_long_stream_goes_in_parts_unless_their_subcommands_are_denied() {
         target_client,
         &["FLUSHALL", "ACL SETUSER default +@all", "CONFIG RESETSTAT"],
     );
-    backup.run("restore", target.port());
+    backup.run("restore --users none", target.port());
     let statistics = target_client.run("INFO commandstats").text();
     assert!(statistics.contains("coterie.backup|append"), "{statistics}");
 }

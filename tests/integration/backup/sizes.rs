@@ -100,7 +100,13 @@ fn a_hash_in_parts_outlasts_most_of_its_fields() {
 
 #[test]
 fn a_full_server_fits_into_an_equal_one_and_a_smaller_cache_evicts() {
-    let start = |size| Server::start(options().flag("partitions", "4").flag("maxmemory", size));
+    let folder = tempfile::tempdir().expect("a folder");
+    let start = |size| {
+        let aclfile = folder.path().join(size);
+        std::fs::write(&aclfile, "").expect("a file");
+        let options = options().flag("aclfile", &aclfile.to_string_lossy());
+        Server::start(options.flag("partitions", "4").flag("maxmemory", size))
+    };
     let (original, backup) = (start("32mb"), Backup::new());
     let (client, value) = (&mut original.connect(), "x".repeat(20_000));
     let keys = (0..)
