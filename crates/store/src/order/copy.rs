@@ -212,7 +212,7 @@ impl PartitionCopy {
         self.leads = false;
         let is_whole = !matches!(self.state, State::Filling(_));
         let known = start.history.iter().position(|at| *at == self.position);
-        match known.filter(|_| is_whole) {
+        match known.filter(|_| is_whole && !self.is_repaired()) {
             Some(known) => {
                 self.position = start.position;
                 self.state = State::InStep;
@@ -308,6 +308,12 @@ impl PartitionCopy {
         }
     }
 
+    /// Returns whether it is [damaged](Self::set_damaged), and not merely rolled back. Another copy at its position may differ.
+    fn is_repaired(&self) -> bool {
+        let is_odd = self.position.intact().end.to_u64() & 1 == 1;
+        self.is_short && is_odd
+    }
+
     /// Records that the data directory may be an earlier state (R11). The copy counts as a damaged one, but its own history
     /// still leads to it, so its odd position is one that [`Position::intact`] can tell from the other.
     pub fn set_rolled_back(&mut self) {
@@ -329,5 +335,33 @@ impl PartitionCopy {
         if self.is_in_step() {
             self.is_short = false;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how a copy takes the start of a leader that had the same position and the same loss.
+    fn join_after(loss: fn(&mut PartitionCopy)) -> Joined {
+        let (term, end) = (Term::ZERO.next(Actor(1)), LogOffset::from_u64(64));
+        let mut copy =
+            PartitionCopy::restored(term, Position::new(term, end), State::InStep, false);
+        loss(&mut copy);
+        let start = Start {
+            position: Position::new(term.next(Actor(2)), end),
+            history: &[copy.position()],
+        };
+        copy.follow(start).unwrap()
+    }
+
+    #[test]
+    fn only_a_repaired_copy_differs_from_another_at_its_position() {
+        assert_eq!(join_after(PartitionCopy::set_damaged), Joined::Apart);
+        assert_eq!(
+            join_after(PartitionCopy::set_rolled_back),
+            Joined::InStep(1)
+        );
+        assert_eq!(join_after(PartitionCopy::set_short), Joined::InStep(1));
     }
 }
