@@ -327,6 +327,7 @@ const CHECKPOINT_REST: u32 = 10;
 /// Makes a checkpoint when the log has grown or lacks space, when the last one is old, or when one is scheduled.
 pub async fn checkpoint(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_secs(1));
+    let mut was_stuck = false;
     loop {
         // A backup gives up its turn only for a moment between two partitions, which a tick would rarely meet.
         let mut turn = node.engine.checkpoints().finished();
@@ -347,6 +348,15 @@ pub async fn checkpoint(node: Arc<Node>) {
             let pause = pause.clamp(Duration::from_secs(1), CHECKPOINT_RETRY);
             tokio::time::sleep(pause).await;
         }
+        let is_stuck =
+            node.engine.holds_checkpoints() && node.engine.lacks_room_beside_old_copies();
+        if is_stuck && !was_stuck {
+            tracing::error!(
+                "the disk has no room for this replica's new copy beside the old one, which is kept, so its \
+                 resynchronization waits. Free some space, or replace the node while the other replicas are complete"
+            );
+        }
+        was_stuck = is_stuck;
         if is_checkpoint_due(&node) {
             // A failure is logged, and `INFO` shows it.
             let _ = make_checkpoint(&node).await;

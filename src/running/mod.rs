@@ -23,7 +23,7 @@ use coterie_config::tls::{CertificateError, Certificates};
 use coterie_disk::wal;
 use coterie_engine::engine::tiering::{TierOptions, TierRefusal};
 use coterie_engine::engine::{
-    Engine, EngineOptions, EvictionPolicy, RecoveryError, RecoverySummary,
+    Engine, EngineOptions, EvictionPolicy, OldCopyEnds, RecoveryError, RecoverySummary,
 };
 use coterie_executor::executor::{blocking, upgrade};
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
@@ -413,14 +413,15 @@ fn open_engine(
     values: Option<Arc<dyn ValueStore>>,
     certificates: Option<&Arc<Certificates>>,
 ) -> Result<(Engine, RecoverySummary), NodeError> {
-    let open = || {
+    let open_until = |ends: &OldCopyEnds| {
         let tier = TierOptions {
             values: values.clone(),
             ..TierOptions::of(config)
         };
         engine_options(config)
-            .map(|options| Engine::open_tiered(options, uses_counted(config), tier))
+            .map(|options| Engine::open_old_copies(options, uses_counted(config), tier, ends))
     };
+    let open = || open_until(&OldCopyEnds::new());
     let is_copy = copies::is_copy(&config.dir);
     if is_copy && damage::stored_cluster(config).is_some() {
         // It may lack synced writes and votes, as after a repair (R11).
@@ -439,7 +440,17 @@ fn open_engine(
             tracing::warn!(%error, "can't record this start, so a copy or repair of the data directory may go unnoticed");
         }
     }
-    Ok((engine, summary))
+    let ends = engine.old_copy_ends();
+    if ends.is_empty() || !cluster::is_recovering(config) {
+        return Ok((engine, summary));
+    }
+    tracing::warn!(
+        partitions = ends.len(),
+        "going back to the last complete state of incomplete replicas"
+    );
+    engine.close()?;
+    drop(engine);
+    Ok((open_until(&ends)?.map_err(unrecovered)?.0, summary))
 }
 
 fn note_origin(config: &Config, lacks_from_ms: Option<u64>) -> std::io::Result<()> {

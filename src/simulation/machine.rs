@@ -312,6 +312,8 @@ impl Machine {
         if let Some(process) = &mut self.process {
             process.sync();
             let engine = process.node.engine.clone();
+            // As on a full disk, so that the checkpoints of incomplete replicas are simulated too.
+            engine.give_up_old_copies(engine.log().appended());
             let claim = engine.checkpoints().claim().expect("one at a time");
             // A checkpoint may log expiries and then waits for them, but no thread syncs a simulated log.
             let mut sync = || {

@@ -42,7 +42,7 @@ use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use coterie_replication::replication::Replication;
 
-pub(super) use recovery::intact_without_this_node;
+pub(super) use recovery::{intact_without_this_node, is_recovering};
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
 pub(super) use start::{

@@ -15,6 +15,7 @@ mod long_commands;
 mod model;
 mod moved;
 mod network;
+mod old_copies;
 mod once;
 mod partitions;
 mod recovery;

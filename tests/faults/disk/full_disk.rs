@@ -1,5 +1,6 @@
 //! A full disk: writes are refused, reads go on, and writes resume when there is room.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::Path;
 
@@ -504,5 +505,62 @@ fn full_followers_are_not_ready_and_old_keys_stay_readable() {
         });
         make_room(other);
     }
+    wait_until("writes resume", || client.run("SET a b").is_ok());
+}
+
+/// Returns two members with new values, and a third whose disk has no room for them beside its old ones.
+fn stuck_in_a_refill(directory: &Path) -> ([Server; 2], Server) {
+    let options = || member_options("single").flag("hint-log-size", "0");
+    let (first, is_second) = (Server::start(options()), Cell::new(true));
+    let [second, third] = join_two(&first, options, |it| match is_second.replace(false) {
+        true => Server::start(it),
+        false => on_small_disk(it, directory),
+    });
+    let (mut client, value) = (first.connect(), "x".repeat(100_000));
+    (0..140).for_each(|key| client.expect_ok(&format!("SET {key} old")));
+    assert_eq!(client.run("WAIT 2 20000").integer(), Some(2));
+    third.frozen(|| {
+        // More than the sockets hold.
+        (0..300).for_each(|_| client.expect_ok(&format!("SET filler {value}")));
+        (0..140).for_each(|key| client.expect_ok(&format!("SET {key} {value}")));
+        client.expect_ok("SAVE");
+    });
+    wait_until("it says why it waits", || {
+        third.log().contains("no room for this replica's new copy")
+    });
+    ([first, second], third)
+}
+
+#[test]
+fn a_refill_without_room_for_both_copies_goes_on_when_there_is() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let ([first, _second], third) = stuck_in_a_refill(temporary.path());
+    let checkpoints = third.connect().info("aof_rewrites");
+    make_room(&third);
+    let mut client = first.connect();
+    client.expect_ok("SET probe 2");
+    assert_eq!(client.run("WAIT 2 20000").integer(), Some(2));
+    wait_until("checkpoints resume", || {
+        third.connect().info("aof_rewrites") > checkpoints
+    });
+}
+
+#[test]
+fn a_refill_without_room_for_both_copies_leaves_the_old_one_for_a_recovery() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let (mut others, third) = stuck_in_a_refill(temporary.path());
+    others.iter_mut().for_each(Server::kill);
+    let address = format!("127.0.0.1:{}", third.port());
+    wait_until("it misses the others", || {
+        !third.connect().run("COTERIE.NODE RECOVER").is_error("")
+    });
+    let words = ["cluster", "recover", "--yes", "--address", &address];
+    let output = Cluster::ctl_command()
+        .args(words)
+        .output()
+        .expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let mut client = third.connect();
+    (0..140).for_each(|key| assert_eq!(client.run(&format!("GET {key}")).text(), "old"));
     wait_until("writes resume", || client.run("SET a b").is_ok());
 }

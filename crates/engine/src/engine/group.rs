@@ -89,6 +89,7 @@ impl Engine {
         let end = self.log_sections(guards[0].version(), &payload);
         for guard in &mut guards {
             guard.change_copy(|copy| copy.lead(Position::new(term, end)));
+            self.note_standing(guard);
         }
         Some(end)
     }

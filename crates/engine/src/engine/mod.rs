@@ -30,6 +30,7 @@ mod modes;
 #[cfg(test)]
 mod modes_tests;
 mod moved;
+mod old_copies;
 mod ordered;
 mod past;
 mod precopy;
@@ -91,6 +92,7 @@ pub use filling::{Piece, continues_module, has_part};
 pub use followed::Change;
 pub use group::Takeover;
 pub use modes::Modes;
+pub use old_copies::OldCopyEnds;
 pub use ordered::StartBody;
 pub use past::NotJoined;
 pub use precopy::{Precopied, Precopier};
@@ -213,6 +215,7 @@ pub struct Engine {
     precopier: OnceLock<Weak<dyn Precopier>>,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
+    old_copies: Mutex<old_copies::OldCopies>,
     discarded_files: AtomicU64,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
@@ -260,7 +263,18 @@ impl Engine {
         lfu: Option<LfuSettings>,
         tier: TierOptions,
     ) -> Result<(Engine, RecoverySummary), RecoveryError> {
-        recovery::open(options, lfu, tier)
+        recovery::open(options, lfu, tier, &OldCopyEnds::new())
+    }
+
+    /// The same, but takes incomplete replicas back to their last complete state for good. `ends` must be those of the
+    /// engine that has just opened and closed the directory.
+    pub fn open_old_copies(
+        options: EngineOptions,
+        lfu: Option<LfuSettings>,
+        tier: TierOptions,
+        ends: &OldCopyEnds,
+    ) -> Result<(Engine, RecoverySummary), RecoveryError> {
+        recovery::open(options, lfu, tier, ends)
     }
 
     /// Sets how uses are counted for keys that other nodes write, so that they match those written here.

@@ -11,7 +11,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 
 use super::Engine;
 use super::modes::Modes;
-use super::records::{COPY, START};
+use super::records::{COPY, JOINED, START};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use crate::store::{PartitionGuard, Store};
 use crate::wal::{LogOffset, Loss, RecordHeader};
@@ -167,6 +167,9 @@ impl Engine {
         kind: u8,
         payload: &[u8],
     ) -> LogOffset {
+        if matches!(kind, COPY | JOINED) {
+            self.note_standing(guard);
+        }
         self.log.append(next_header(guard, kind), payload)
     }
 
@@ -208,6 +211,7 @@ impl Engine {
         start.encode(&mut payload);
         let end = self.log_ordered(&mut guard, START, &payload);
         guard.change_copy(|copy| copy.lead(Position::new(term, end)));
+        self.note_standing(&guard);
         Some(end)
     }
 

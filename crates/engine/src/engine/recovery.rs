@@ -6,6 +6,7 @@
 
 pub(super) mod check;
 mod followed;
+mod old_copies;
 pub(super) mod rebuilt;
 mod replay;
 mod resync;
@@ -21,6 +22,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
+use super::old_copies::{OldCopies, OldCopyEnds};
 use super::reclaimer::Reclaimer;
 use super::records::{LAYOUT, node_header};
 use super::replicated::Marks;
@@ -87,6 +89,9 @@ pub enum RecoveryError {
         /// Configured number of databases.
         configured: u32,
     },
+    /// The replicas that went back to their last complete state could not be saved.
+    #[error("can't go back to the last complete state: {0}")]
+    OldCopies(#[from] super::CheckpointError),
     /// A thread could not be started.
     #[error("can't start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -121,6 +126,7 @@ pub(super) fn open(
     mut options: EngineOptions,
     lfu: Option<LfuSettings>,
     tier: TierOptions,
+    old_copy_ends: &OldCopyEnds,
 ) -> Result<(Engine, RecoverySummary), RecoveryError> {
     options.log.directory = options.directory.clone();
     let failed = |error| values::failure(&options.directory, error);
@@ -177,6 +183,7 @@ pub(super) fn open(
         appliers: super::appliers::Appliers::new(options.threads),
         precopier: Default::default(),
         prior_votes: Default::default(),
+        old_copies: crate::lock::Mutex::new(OldCopies::new(options.partitions.count())),
         discarded_files: Default::default(),
         everywhere: Default::default(),
         new_birth_pins: 0.into(),
@@ -216,10 +223,12 @@ pub(super) fn open(
         unsettled: unsettled::Unsettled::of(&recovery),
         spill_failed: Default::default(),
         untimed,
+        old_copy_ends,
         threads: options.threads.max(1),
         gate: crate::lock::RwLock::new(()),
     };
     let checkpoint_entries = load.run()?;
+    load.find_old_copies();
     engine.tiering.end_recovery().map_err(failed)?;
     check_databases(&engine.store, engine.store.databases())?;
     let summary = RecoverySummary {
@@ -231,6 +240,9 @@ pub(super) fn open(
     drop(recovery);
     engine.log.keep_free(Box::new(move || for_log.bytes()));
     engine.resume_history();
+    if !old_copy_ends.is_empty() {
+        engine.adopt_old_copies(old_copy_ends)?;
+    }
     if let Some(loss) = engine.log.loss() {
         engine.forget_prior_votes();
         engine.set_short(loss);

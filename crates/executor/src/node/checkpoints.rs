@@ -17,7 +17,7 @@ pub async fn make_checkpoint(node: &Arc<Node>) -> Result<(), CheckpointError> {
         .unwrap_or_else(|_| Err(CheckpointError::Failed("its thread died".into())))
 }
 
-/// Makes a checkpoint, after the running one if there is one.
+/// Makes a checkpoint, after the running one if there is one. One that is held follows later; the log has all data meanwhile.
 pub async fn make_checkpoint_in_turn(node: &Arc<Node>) -> Result<(), CheckpointError> {
     loop {
         let mut finished = node.engine.checkpoints().finished();
@@ -26,6 +26,7 @@ pub async fn make_checkpoint_in_turn(node: &Arc<Node>) -> Result<(), CheckpointE
                 // Can't fail: the node keeps the sender.
                 let _ = finished.changed().await;
             }
+            Err(CheckpointError::Held) => return Ok(()),
             result => return result,
         }
     }
@@ -51,6 +52,9 @@ pub fn start_checkpoint(
         .spawn(move || {
             priority::give_way();
             let outcome = for_thread.engine.checkpoint(claim);
+            if matches!(outcome, Err(CheckpointError::Held)) {
+                for_thread.checkpoint_scheduled.store(true, Relaxed);
+            }
             if let Some(indexer) = for_thread.indexes.indexer.get() {
                 indexer.save(&for_thread);
             }
@@ -75,7 +79,9 @@ pub fn is_checkpoint_due(node: &Node) -> bool {
     let by_tier = node.engine.tiering().wants_checkpoint();
     // Checked last, because it asks the file system.
     let by_space = || config.checkpoint_log_size > 0 && node.engine.is_short_of_space();
-    !status.running && (by_size || by_age || by_tier || scheduled || by_space())
+    !status.running
+        && !node.engine.holds_checkpoints()
+        && (by_size || by_age || by_tier || scheduled || by_space())
 }
 
 /// Returns whether the log has grown enough for a checkpoint. From the default limit on, it must also be as large as the last

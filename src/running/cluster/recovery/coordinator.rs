@@ -42,12 +42,13 @@ impl ClusterNode {
         confirmed: Option<ClusterId>,
     ) -> Result<RecoveryPlan, RecoveryError> {
         let before = self.topology.current();
-        let survivors = survivors(&before, &self.ask_all(&before, &Request::Report).await?)?;
+        let mut survivors = survivors(&before, &self.ask_all(&before, &Request::Report).await?)?;
         if survivors.len() == before.members.len()
             || self.has_voters(&survivors) && before.can_elect_all(&survivors)
         {
             return Err(RecoveryError::HasQuorum);
         }
+        self.go_back(&before, &mut survivors).await;
         let plan = RecoveryPlan::new(&before, &survivors);
         let Some(successor) = confirmed else {
             return Ok(plan);
@@ -102,16 +103,18 @@ impl ClusterNode {
     ) -> Result<Vec<Report>, RecoveryError> {
         let mut calls = Vec::new();
         for (id, member) in topology.members.iter().filter(|(id, _)| **id != self.own) {
-            let internal = self
-                .transport
-                .link(*id)
-                .map_or(member.internal, |link| link.address());
+            let internal = self.internal_address(topology, *id);
             calls.push(async move {
                 let response = self.ask(internal, request).await?;
                 Some(response.map_err(|why| RecoveryError::Unable(member.address, why)))
             });
         }
         join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    pub(super) fn internal_address(&self, topology: &Topology, member: NodeId) -> SocketAddr {
+        let link = self.transport.link(member);
+        link.map_or(topology.members[&member].internal, |link| link.address())
     }
 
     /// Returns `None` if no member is at the address. Dials anew, since a link may be down merely between two attempts.

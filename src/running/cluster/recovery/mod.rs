@@ -7,7 +7,9 @@
 mod coordinator;
 mod inquiry;
 mod lost_writes;
+mod old_copies;
 mod survivor;
 
 pub(crate) use inquiry::intact_without_this_node;
+pub(crate) use old_copies::is_recovering;
 pub(super) use survivor::{install, register};

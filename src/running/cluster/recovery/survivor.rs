@@ -13,8 +13,8 @@ use coterie_protocol::{ClusterId, Epoch, NodeId};
 use coterie_replication::replication::ordered::wire::Claim;
 use serde::{Deserialize, Serialize};
 
-use super::inquiry;
 use super::lost_writes::Baseline;
+use super::{inquiry, old_copies};
 use crate::running::cluster::{ClusterNode, removal};
 
 pub(super) const STEP: Endpoint<Request, Response> = Endpoint::at(released::RECOVERY, None);
@@ -40,6 +40,7 @@ pub(super) struct Report {
 }
 
 pub(in crate::running::cluster) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
+    old_copies::register(endpoints, cluster);
     endpoints.serve(&inquiry::INQUIRY, cluster, |cluster, _, ()| {
         aside(move || Some(cluster.answer_inquiry()))
     });
@@ -110,9 +111,12 @@ impl ClusterNode {
     }
 
     fn check_restart(&self) -> io::Result<()> {
+        let engine = &self.replication.engine;
+        // Going back to the old copies frees the log of the new ones.
+        let gets_room = engine.lacks_room_beside_old_copies() && engine.holds_checkpoints();
         let obstacle = if self.node().is_removed() {
             "it was removed from the cluster".to_owned()
-        } else if let Some(failure) = log_failure(self.node().engine.log()) {
+        } else if let Some(failure) = log_failure(engine.log()).filter(|_| !gets_room) {
             format!("its write-ahead log is not writable ({failure})")
         } else if let Some(obstacle) = self.node().restart_obstacle() {
             format!("it would not start again ({obstacle})")

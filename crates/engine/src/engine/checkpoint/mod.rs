@@ -52,6 +52,9 @@ pub enum CheckpointError {
     /// Another checkpoint is being made.
     #[error("a checkpoint is already in progress")]
     UnderWay,
+    /// It would replace the last complete state of a replica.
+    #[error("checkpoints wait for the end of a resynchronization")]
+    Held,
     /// The checkpoint could not be written.
     #[error("checkpoint failed: {0}")]
     Failed(Arc<str>),
@@ -201,6 +204,9 @@ impl Engine {
         claim: CheckpointClaim,
         rest: &mut dyn FnMut(),
     ) -> Result<(), CheckpointError> {
+        if self.holds_checkpoints() {
+            return Err(CheckpointError::Held);
+        }
         let checkpoints = &self.checkpoints;
         let began = Instant::now();
         let result = self
@@ -208,6 +214,7 @@ impl Engine {
             .map_err(|error| Arc::<str>::from(error.to_string()));
         checkpoints.expected.note_stubs(self.store.may_have_stubs());
         checkpoints.expected.end(result.is_ok());
+        let result = result.transpose().ok_or(CheckpointError::Held)?;
         let mut status = checkpoints.status.lock();
         status.last_duration = Some(began.elapsed());
         match &result {
@@ -232,11 +239,19 @@ impl Engine {
         result.map(drop).map_err(CheckpointError::Failed)
     }
 
-    /// Returns the position of the log when the checkpoint began, and the size of the file in bytes.
-    fn write_checkpoint(&self, rest: &mut dyn FnMut()) -> Result<(LogOffset, u64), FileError> {
+    /// Returns the position of the log when the checkpoint began, and the size of the file in bytes; `None` if it was
+    /// abandoned for an old copy.
+    fn write_checkpoint(
+        &self,
+        rest: &mut dyn FnMut(),
+    ) -> Result<Option<(LogOffset, u64)>, FileError> {
         let id = self.checkpoints.next_id()?;
         // Everything in the log before this point is applied when its partition can be locked, so the walk will see it.
         let log_start = self.log.appended();
+        let spared = match self.must_replace_old_copies() {
+            true => log_start,
+            false => LogOffset::ZERO,
+        };
         self.renew_prior_votes();
         let metadata = self.checkpoint_metadata();
         let mut writer =
@@ -249,6 +264,7 @@ impl Engine {
             is_local: self.checkpoints.has_local_values,
             ..Manifest::default()
         };
+        let mut walked = Vec::new();
         for partition in self.store.ids() {
             self.trim_history();
             // Removes recycled segments if the checkpoint needs their space, since data may have grown meanwhile.
@@ -258,10 +274,14 @@ impl Engine {
             self.write_back(partition);
             let own = (partition, Walker::Checkpoint);
             walk::write_listing(self, own, &mut writer, Some(&mut manifest), rest)?;
+            walked.push(self.log.appended());
             writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());
         }
         rest();
+        if self.destroys_old_copy(&walked, spared) {
+            return Ok(None);
+        }
         let failed = |action| {
             let path = self.checkpoints.directory.clone();
             move |source| FileError::Io {
@@ -280,13 +300,20 @@ impl Engine {
             .wait_until_durable(self.log.appended())
             .map_err(failed("syncing the log before"))?;
         let (_, bytes) = writer.finish()?;
+        let partitions = self.give_up_old_copies(spared);
+        if partitions > 0 {
+            tracing::warn!(
+                partitions,
+                "the disk is full, so incomplete replicas have lost their last complete state"
+            );
+        }
         Checkpoint::remove_older_than(&self.checkpoints.directory, id)?;
         self.tiering()
             .checkpointed(ticket, manifest.files.into_keys());
         if let Err(error) = self.trim_log(log_start) {
             tracing::warn!(%error, "can't remove old log segments; trying again after the next checkpoint");
         }
-        Ok((log_start, bytes))
+        Ok(Some((log_start, bytes)))
     }
 
     fn checkpoint_metadata(&self) -> Vec<u8> {

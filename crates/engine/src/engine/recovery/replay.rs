@@ -42,6 +42,8 @@ pub(super) struct Loading<'a> {
     pub partition: PartitionGuard<'a>,
     /// Version at which the checkpoint's walk of the partition began.
     pub start: Version,
+    /// Where the replay ends, if the partition goes back to its old copy.
+    pub old_copy_end: Option<LogOffset>,
     /// Whether all records are known to be new, whatever the versions of the entries say.
     pub skips_nothing: bool,
     /// `None` for a backup, which answers no retries.
@@ -76,7 +78,13 @@ impl<'a> Loader<'a> {
             PRIOR_VOTES => return Ok(()),
             _ => {}
         }
-        let replayed = sections::of(record).try_for_each(|section| self.replay_section(&section?));
+        let replayed = sections::of(record).try_for_each(|section| {
+            let section = section?;
+            match self.loading(section.partition) {
+                Some(loading) if loading.is_after_old_copy(&section) => loading.pass_over(&section),
+                _ => self.replay_section(&section),
+            }
+        });
         replayed.map_err(|problem| RecoveryError::Record {
             offset: record.offset,
             problem,
@@ -192,6 +200,7 @@ impl<'a> Loading<'a> {
         Loading {
             partition: store.lock(id),
             start: Version::ZERO,
+            old_copy_end: None,
             skips_nothing: false,
             unsettled: None,
         }

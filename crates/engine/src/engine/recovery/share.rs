@@ -12,7 +12,7 @@ use crate::engine::changes::Retention;
 use crate::engine::checkpoint::{has_shelves, restore_block};
 use crate::engine::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::engine::sections::{self, Section};
-use crate::engine::{Engine, MANY};
+use crate::engine::{Engine, MANY, OldCopyEnds};
 use crate::lock::{Mutex, RwLock, place};
 use crate::seams::Limit;
 use crate::store::effect::Stamped;
@@ -38,6 +38,8 @@ pub(super) struct Load<'a> {
     /// Whether recorded replies could not be spilled. Held while they are.
     pub spill_failed: Mutex<bool, { place::TABLE }>,
     pub untimed: Option<Untimed>,
+    /// The partitions that are loaded only up to there.
+    pub old_copy_ends: &'a OldCopyEnds,
     pub threads: usize,
     /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
     pub gate: RwLock<(), { place::SETTINGS }>,
@@ -149,10 +151,12 @@ impl Load<'_> {
             Ok::<(), RecoveryError>(())
         })?;
         self.step(|| Loading::new(&self.engine.store, id).restored(self.start(id)));
+        let standing = self.step(|| self.engine.copy_of(id).standing());
+        self.engine.old_copies.lock().set(id, standing);
         Ok(entries)
     }
 
-    fn start(&self, id: PartitionId) -> Version {
+    pub fn start(&self, id: PartitionId) -> Version {
         self.checkpoint
             .and_then(|it| it.start(id))
             .unwrap_or_default()
@@ -174,6 +178,7 @@ impl Load<'_> {
         loader.untimed = self.untimed;
         for loading in loader.partitions.iter_mut().flatten() {
             loading.start = self.start(loading.partition.id());
+            loading.old_copy_end = self.old_copy_ends.get(&loading.partition.id()).copied();
             loading.unsettled = Some(&self.unsettled);
         }
         let mut replay = |loader: &mut Loader<'_>, record: &Record<'_>| {

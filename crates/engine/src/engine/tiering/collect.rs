@@ -164,7 +164,9 @@ impl Engine {
 
         let is_urgent = !has_worked && (is_short || !tiering.is_on() && usage.live == 0);
         let retired_max = if is_urgent { 0 } else { usage.retired_max() };
-        let wants_checkpoint = usage.retired > retired_max || self.needs_log_space();
+        // Writers must not wait for a checkpoint that waits for them.
+        let wants_checkpoint =
+            (usage.retired > retired_max || self.needs_log_space()) && !self.holds_checkpoints();
         let is_news = tiering.set_wants_checkpoint(wants_checkpoint);
         if is_short && (has_worked || is_news) {
             // Writers can wait for the space now, instead of being refused or evicting keys.

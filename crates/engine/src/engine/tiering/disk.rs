@@ -171,6 +171,7 @@ impl Engine {
         let has_collected = self.collect_some().unwrap_or(false);
         let gets_checkpoint = tiering.wants_checkpoint()
             && tiering.gets_checkpoints.load(Relaxed)
+            && !self.holds_checkpoints()
             && self.checkpoints.status().last_error.is_none();
         let got_checkpoint = tiering.retired.lock().succeeded != checkpoint;
         has_collected || gets_checkpoint || got_checkpoint || self.room_for_values() > 0
