@@ -260,7 +260,7 @@ fn stay_exact(link: Link, faults: &[fn(&mut Cluster)]) {
                 .is_ok()
         );
     }
-    cluster.set_detection(Detection::Production);
+    cluster.set_detection(Detection::Shortest);
     let (stop, next) = (
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicU64::new(1)),

@@ -269,7 +269,7 @@ fn without_hints_no_acknowledged_write_is_lost_by_cuts() {
 #[test]
 fn a_blocking_pop_that_has_timed_out_takes_nothing_when_its_first_copy_arrives() {
     // With a slower detection, that copy would be refused for its age.
-    let setup = Setup::new(3, Link::Network).detection(Detection::Production);
+    let setup = Setup::new(3, Link::Network).detection(Detection::Shortest);
     let cluster = Cluster::start(setup.flag("layout", "single"));
     let mut round = 0;
     cluster.eventually(|| {

@@ -257,7 +257,7 @@ fn every_history_is_linearizable(
     println!("COTERIE_TEST_SEED={} chooses the same requests", setup.seed);
     let mut random = StdRng::seed_from_u64(setup.seed);
     let mut cluster = Cluster::start(setup.flag("write-timeout-ms", "600"));
-    cluster.set_detection(Detection::Production);
+    cluster.set_detection(Detection::Shortest);
     let (stop, next) = (
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicU64::new(1)),

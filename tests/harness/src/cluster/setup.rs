@@ -26,7 +26,7 @@ pub enum Detection {
     /// For tests that wait for the failover of a node that is frozen or cut off; the default in a network.
     Moderate,
     /// The shortest that the server allows, with which a busy machine causes failovers: only for tests that accept errors at any node.
-    Production,
+    Shortest,
 }
 
 impl Detection {
@@ -35,7 +35,7 @@ impl Detection {
         Duration::from_millis(match self {
             Self::Generous => 20_000,
             Self::Moderate => 2_000,
-            Self::Production => 160,
+            Self::Shortest => 160,
         })
     }
 }
