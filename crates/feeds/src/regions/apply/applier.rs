@@ -200,7 +200,9 @@ impl Applier {
         loading.ahead.skip(&mut batch);
         let completes = batch.completes;
         self.execute(batch).await.map_err(|error| match error {
-            ApplyError::Failed(line) if line.starts_with("OOM") => ApplyError::Overfull(line),
+            ApplyError::Failed(line) if line.starts_with("OOM") || line.starts_with("MISCONF") => {
+                ApplyError::Overfull(line.trim_end_matches('.').to_owned())
+            }
             other => other,
         })?;
         match completes {
