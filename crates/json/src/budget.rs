@@ -40,6 +40,8 @@ pub struct Budget {
     /// The memory of the admitted documents, and an estimate of what applying the edits copies of it.
     document_bytes: Cell<usize>,
     copied_bytes: Cell<usize>,
+    /// The part of that which is reserved for the copies in which a command tries its edits.
+    reserved_copies: Cell<usize>,
     /// The last admitted document. Counting its values takes a pass over it, so that waits until the steps run out.
     uncounted: RefCell<Option<Document>>,
     /// The regular expressions that have been paid for.
@@ -66,6 +68,7 @@ impl Budget {
             refusal: Cell::new(None),
             document_bytes: Cell::new(0),
             copied_bytes: Cell::new(0),
+            reserved_copies: Cell::new(0),
             uncounted: RefCell::default(),
             patterns: RefCell::default(),
         }
@@ -135,6 +138,22 @@ impl Budget {
     /// Returns about how much of the documents is copied when the edits are applied.
     pub fn copied_bytes(&self) -> usize {
         self.copied_bytes.get().min(self.document_bytes.get())
+    }
+
+    /// Reserves what applying the edits so far to a copy of their document takes.
+    pub(crate) fn reserve_copies(&self) -> Result<(), Exhausted> {
+        self.reserve(self.copied_bytes() - self.reserved_copies.get())?;
+        self.reserved_copies.set(self.copied_bytes());
+        Ok(())
+    }
+
+    /// Notes that those copies have been freed.
+    pub fn release_copies(&self) {
+        if let Some(memory) = &self.memory {
+            let mut memory = memory.borrow_mut();
+            let rest = memory.bytes().saturating_sub(self.reserved_copies.take());
+            memory.resize(rest);
+        }
     }
 
     pub(crate) fn expect_copy(&self, bytes: usize) {

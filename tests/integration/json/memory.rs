@@ -110,6 +110,30 @@ fn the_versions_that_a_rollback_needs_count_as_working_memory() {
 }
 
 #[test]
+fn the_copy_in_which_mset_applies_its_paths_is_reserved_first() {
+    const ROWS: usize = 20_000;
+    let server = small_server();
+    let client = &mut server.connect();
+    // One large request would raise the peak.
+    client.expect_ok("JSON.SET k $ []");
+    let rows = format!(r#" '{{"id":0,"note":{}}}'"#, string(3000)).repeat(100);
+    for _ in 0..ROWS / 100 {
+        client.run(&format!("JSON.ARRAPPEND k .{rows}"));
+    }
+    client.expect_ok("CONFIG SET max-working-memory 16mb");
+    let peak = client.peak_bytes();
+    let each = String::from_iter((0..ROWS).map(|row| format!(" k $[{row}].id 1")));
+    let lines = [" k $[*].id 1 k $[0].id 2", &each].map(|it| format!("JSON.MSET{it}"));
+    for line in &lines {
+        assert_oom(&client.run(line), line);
+    }
+    assert!(client.peak_bytes() < peak + (35 << 20));
+    // The copy is freed before the document is edited.
+    client.expect_ok("CONFIG SET max-working-memory 100mb");
+    client.expect_ok(&lines[0]);
+}
+
+#[test]
 fn many_insertions_into_one_array_take_memory_for_their_bytes() {
     let server = small_server();
     let client = &mut server.connect();

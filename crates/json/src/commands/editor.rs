@@ -95,6 +95,7 @@ impl<'b> Editor<'b> {
 /// Applies an edit that was made for this very document.
 pub fn apply(document: &mut Document, edit: &[u8], budget: &Budget) -> Result<(), Error> {
     budget.spend(EDIT_STEPS)?;
+    budget.reserve_copies()?;
     document
         .apply(edit)
         .expect("an edit fits the document that it was made for");

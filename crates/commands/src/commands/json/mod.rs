@@ -101,6 +101,7 @@ fn run_on(
         reply: call.reply,
         budget: &budget,
     });
+    budget.release_copies();
     if let Some(refusal) = documents
         .refusal
         .take()
