@@ -89,6 +89,29 @@ fn an_application_that_creates_its_index_at_each_start_learns_that_it_exists() {
 }
 
 #[test]
+fn a_change_of_an_index_is_refused_the_option_only_with_keys_to_skip() {
+    let server = Server::start(options());
+    let client = &mut server.connect();
+    let alter = |field| format!("FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD {field} TEXT");
+    let add_synonyms = |group| format!("FT.SYNUPDATE idx {group} SKIPINITIALSCAN one two");
+    run(
+        client,
+        &[
+            SKIPPING,
+            "HSET other:1 n 1",
+            &alter("a"),
+            &add_synonyms("a"),
+        ],
+    );
+    run(client, &["HSET doc:1 n 1"]);
+    refuses(client, &alter("a"), "Duplicate");
+    refuses(client, &alter("b"), "can't leave out");
+    refuses(client, &add_synonyms("b"), "can't leave out");
+    assert_eq!(flat(&client.run("FT.SYNDUMP idx")), "one a two a");
+    client.expect_ok("FT.ALTER idx SCHEMA ADD b TEXT");
+}
+
+#[test]
 fn a_transaction_is_refused_the_option_too() {
     let server = Server::start(options());
     let client = &mut server.connect();

@@ -9,8 +9,8 @@ use coterie_protocol::internal::Capability;
 use coterie_search::Synonyms;
 
 use super::access::{Permissions, READ};
-use super::find;
-use super::manage::{IfDone, Outcome, change};
+use super::manage::{Draft, IfDone, Outcome, change, change_skipping};
+use super::{find, skipped};
 use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, catalog};
 use crate::node::Node;
@@ -26,12 +26,11 @@ pub(super) fn check_upgraded(node: &Node) -> CommandResult {
 
 /// `FT.SYNUPDATE index group [SKIPINITIALSCAN] word …`
 pub fn add_synonyms(call: &mut Control<'_, '_>) -> Outcome {
-    change(call, IfDone::Fail, |draft| {
+    let edit = |draft: &mut Draft<'_>| {
         check_upgraded(draft.node)?;
         let ((name, _), request) = (draft.index(1)?, draft.request());
         let mut words = request.iter().skip(3).peekable();
-        // No scan is needed, and all replicas must find the same documents.
-        words.next_if(|it| it.eq_ignore_ascii_case(b"SKIPINITIALSCAN"));
+        words.next_if(|it| skipped::is_option(it));
         if words.peek().is_none() {
             return Err(CommandError::Arity("ft.synupdate".into()));
         }
@@ -39,7 +38,13 @@ pub fn add_synonyms(call: &mut Control<'_, '_>) -> Outcome {
         let group = groups.or_default().entry(request.arg(2).to_vec());
         group.or_default().extend(words.map(Synonyms::stored_form));
         Ok(())
-    })
+    };
+    // A restore or an import puts the option before a synonym with its name, only to tell the two apart.
+    let is_option = |place| call.request.get(place).is_some_and(skipped::is_option);
+    match is_option(3) && !is_option(4) {
+        true => change_skipping(call, edit),
+        false => change(call, IfDone::Fail, edit),
+    }
 }
 
 /// `FT.SYNDUMP index`

@@ -30,6 +30,10 @@ const WOULD_SKIP: CommandError = CommandError::line(
     "ERR SKIPINITIALSCAN can't leave out existing keys, because all replicas must find the same documents. \
      Omit it to index them, or exclude them with PREFIX or FILTER",
 );
+const WOULD_KEEP: CommandError = CommandError::line(
+    "ERR SKIPINITIALSCAN can't leave out existing keys, because all replicas must find the same documents. \
+     Omit it to apply the change to them too",
+);
 const HAS_SKIPPED_KEYS: CommandError = CommandError::line(
     "ERR This index also has the keys that SKIPINITIALSCAN was to leave out, so its documents can't be deleted with it. \
      Use FT.DROPINDEX without DD, and delete the keys yourself",
@@ -102,6 +106,29 @@ pub(super) fn change(
 ) -> Outcome {
     let (node, change) = (call.node.clone(), Change::of(call, if_done));
     Ok(Some(call.defer_encoded(async move {
+        change.make(&node, edit).await
+    })))
+}
+
+/// The same for a change of an index with `SKIPINITIALSCAN`, which is refused if it has keys to skip.
+pub(super) fn change_skipping(
+    call: &Control<'_, '_>,
+    edit: fn(&mut Draft<'_>) -> CommandResult,
+) -> Outcome {
+    // A replication repeats a change that has been made.
+    if call.session.origin.is_link {
+        return change(call, IfDone::Fail, edit);
+    }
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let change = Change::of(call, IfDone::Fail);
+    Ok(Some(call.defer_encoded(async move {
+        let index = find_latest(&node, &origin, change.request.request().arg(1)).await?;
+        let would_skip = skipped::has_keys(&node, &origin, &index.definition).await?;
+        let edit = move |draft: &mut Draft<'_>| {
+            // Its errors come first, as for `FT.CREATE`.
+            edit(draft)?;
+            if would_skip { Err(WOULD_KEEP) } else { Ok(()) }
+        };
         change.make(&node, edit).await
     })))
 }
@@ -214,7 +241,7 @@ fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
 
 /// `FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD …`
 pub fn alter(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
-    change(call, if_done, |draft| {
+    let edit = |draft: &mut Draft<'_>| {
         let (name, before) = draft.index(1)?;
         let arguments = Vec::from_iter(draft.request().iter().skip(2));
         let after = before.alter(&arguments, draft.change.if_done == IfDone::Ignore);
@@ -223,7 +250,11 @@ pub fn alter(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
             draft.store(name, &after)?;
         }
         Ok(())
-    })
+    };
+    match if_done == IfDone::Fail && call.request.get(2).is_some_and(skipped::is_option) {
+        true => change_skipping(call, edit),
+        false => change(call, if_done, edit),
+    }
 }
 
 /// `FT.DROPINDEX index [DD]`

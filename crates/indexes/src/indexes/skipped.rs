@@ -10,6 +10,10 @@ use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, execute_one};
 use crate::node::Node;
 
+pub fn is_option(word: &[u8]) -> bool {
+    word.eq_ignore_ascii_case(b"SKIPINITIALSCAN")
+}
+
 /// Returns whether any key has the type and a prefix of the index.
 pub async fn has_keys(
     node: &Arc<Node>,
