@@ -2,6 +2,7 @@
 
 mod backups;
 mod commands;
+mod deleted;
 mod imports;
 mod in_memory;
 mod limits;
@@ -41,6 +42,19 @@ pub(crate) fn noise(seed: u64, length: usize) -> Vec<u8> {
     let word = |index: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&index.to_le_bytes(), seed);
     let bytes = (0..).flat_map(|index| word(index).to_le_bytes());
     bytes.take(length).collect()
+}
+
+/// Returns whether any file in or below a folder has these bytes.
+pub(crate) fn has_bytes(dir: &Path, needle: &[u8]) -> bool {
+    std::fs::read_dir(dir).unwrap().any(|entry| {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            return has_bytes(&path, needle);
+        }
+        // The server may have removed it.
+        let bytes = std::fs::read(path).unwrap_or_default();
+        bytes.windows(needle.len()).any(|it| it == needle)
+    })
 }
 
 /// Changes a byte of `needle` wherever it occurs in the value files of a data directory.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use xxhash_rust::xxh3::xxh3_128;
 use zstd::zstd_safe::{CDict, DDict};
@@ -26,12 +27,17 @@ pub(super) const SAMPLE_BYTES: usize = 1 << 20;
 const TRAINING_INTERVAL: usize = 512 << 20;
 /// Files share a dictionary until the data changes, so few are in use.
 pub(super) const CACHED_MAX: usize = 128;
+/// New files get one dictionary until there are this many of them, or one in [`SHARE_MAX`] of all files.
+pub(super) const FILES_MIN: usize = 128;
+const SHARE_MAX: usize = 8;
 
 /// A dictionary for compression.
 pub(super) struct Dictionary {
     pub hash: u128,
     bytes: Vec<u8>,
     pub prepared: CDict<'static>,
+    /// Number of the files that were begun with it.
+    files: AtomicUsize,
 }
 
 impl Dictionary {
@@ -41,11 +47,20 @@ impl Dictionary {
             hash: xxh3_128(&bytes),
             bytes,
             prepared,
+            files: AtomicUsize::new(0),
         })
+    }
+
+    /// Returns whether the last file with it is gone, or it has had its share of all files. Its pieces of values may have been
+    /// deleted by now, so they must not be passed on for ever.
+    pub fn has_expired(&self, files: usize, is_in_use: bool) -> bool {
+        let begun = self.files.load(Relaxed);
+        begun > 0 && !is_in_use || begun >= FILES_MIN.max(files / SHARE_MAX)
     }
 
     /// Writes the beginning of a file.
     pub fn write(&self, batch: &mut Batch) {
+        self.files.fetch_add(1, Relaxed);
         for _ in 0..COPIES {
             batch.push(Kind::Dictionary, &[], &self.bytes);
             batch.pad(SLOT_BYTES);

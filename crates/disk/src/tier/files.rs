@@ -136,6 +136,20 @@ impl Tier {
         Ok(file)
     }
 
+    /// Gives new files no more of a dictionary that has expired.
+    pub(super) fn expire_dictionary(&self) {
+        let Some(current) = self.dictionaries.current.lock().clone() else {
+            return;
+        };
+        let table = self.table.read();
+        let has_it = |file: &FilePin| file.0.dictionary.get() == Some(&current.hash);
+        let (files, is_in_use) = (table.files.len(), table.files.values().rev().any(has_it));
+        drop(table);
+        if current.has_expired(files, is_in_use) {
+            (self.dictionaries.current.lock()).take_if(|it| it.hash == current.hash);
+        }
+    }
+
     pub fn pin(&self, file: FileId) -> Option<FilePin> {
         self.table.read().files.get(&file).cloned()
     }

@@ -96,11 +96,15 @@ impl Writer {
         self.file_bytes >= DICTIONARY_FILE_BYTES_MIN
     }
 
-    /// Ends the open file if there is a better dictionary, or if the file can't be synced.
+    /// Ends the open file if its dictionary was replaced or has expired, or if the file can't be synced.
     fn prepare(&mut self) {
+        self.tier.expire_dictionary();
         let before = self.dictionary_hash();
         let current = self.tier.dictionaries.current.lock().clone();
         self.dictionary = current.filter(|_| self.uses_dictionaries());
+        if before.is_some() && self.dictionary.is_none() {
+            self.trainer = Trainer::default();
+        }
         let has_failed = self
             .open
             .as_ref()

@@ -1,7 +1,7 @@
 //! Compression of small values.
 
 use super::*;
-use crate::tier::dictionary::{CACHED_MAX, Dictionary, SAMPLE_BYTES};
+use crate::tier::dictionary::{CACHED_MAX, Dictionary, FILES_MIN, SAMPLE_BYTES};
 
 fn orders(ids: std::ops::Range<usize>) -> Vec<Vec<u8>> {
     let order = |id: usize| {
@@ -66,6 +66,26 @@ async fn a_dictionary_is_trained_and_stays_with_its_files() {
             &values,
         );
     }
+}
+
+#[test]
+fn a_dictionary_expires_and_the_next_has_none_of_its_values() {
+    const SECRET: &[u8] = b"&password=of-a-former-customer";
+    let (store, tier, mut writer) = in_memory();
+    let mut deleted = orders(0..SAMPLE_BYTES / 140);
+    deleted.iter_mut().for_each(|it| it.extend(SECRET));
+    append(&mut writer, &deleted);
+    let new_file_has_secret = |writer: &mut Writer| {
+        writer.close();
+        let last = append(writer, &orders(0..1))[0];
+        let bytes = store.read(last.file, 0, last.offset as usize).unwrap();
+        bytes.windows(SECRET.len()).any(|it| it == SECRET)
+    };
+    assert!((0..FILES_MIN).all(|_| new_file_has_secret(&mut writer)));
+    assert!(!new_file_has_secret(&mut writer));
+    append(&mut writer, &orders(0..SAMPLE_BYTES / 140));
+    assert_eq!(tier.statistics().dictionaries, 2);
+    assert!(!new_file_has_secret(&mut writer));
 }
 
 #[test]

@@ -17,6 +17,9 @@ use crate::tier::{FileId, FileInfo, ReadError, Record, Scan};
 
 /// Number of counts after which a file is tried again that could not be emptied.
 const RETRY_COUNTS: u64 = 600;
+/// A file is old once this many times as many files as exist have been begun after it, and at least [`OLD_AFTER_MIN`].
+const OLD_AFTER_TURNOVERS: usize = 4;
+pub(super) const OLD_AFTER_MIN: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Collector {
@@ -35,6 +38,8 @@ pub(super) struct Collector {
 struct Counted {
     file: FileInfo,
     live: u64,
+    /// It is collected however little garbage it has, since that and its dictionary may have deleted values.
+    is_old: bool,
 }
 
 impl Counted {
@@ -48,7 +53,7 @@ impl Counted {
         let share = gain * 1024 / u64::from(self.file.bytes.max(1));
         match self.file.has_failed {
             true => Some(u64::MAX),
-            false => (share >= 1024 / 8 && gain > 8 << 10).then_some(share),
+            false => (self.is_old || share >= 1024 / 8 && gain > 8 << 10).then_some(share),
         }
     }
 }
@@ -112,7 +117,13 @@ impl Engine {
         let spiller = self.tiering.lock_spiller();
         let files = self.tiering.tier.files().into_iter();
         drop(spiller);
-        let mut files: Vec<_> = files.map(|file| Counted { file, live: 0 }).collect();
+        let next = self.tiering.tier.next_file();
+        let old_after = OLD_AFTER_MIN.max(OLD_AFTER_TURNOVERS * files.len());
+        let mut files = Vec::from_iter(files.map(|file| Counted {
+            file,
+            live: 0,
+            is_old: (next - file.id) as usize > old_after,
+        }));
         for id in self.store.ids() {
             self.store.look_at_all(id, &mut |half| {
                 half.live_bytes(|file, bytes| {
@@ -202,7 +213,9 @@ impl Engine {
             // for the checkpoint that frees others, since it may prevent it.
             let may_exceed = usage.retired == 0 || it.file.has_failed;
             let fits = room >= it.live.cast_signed() || may_exceed && free >= it.live;
-            (is_due || it.file.has_failed) && it.priority().is_some() && fits
+            // Old files take turns with the checkpoints that free them.
+            let is_overdue = it.is_old && usage.retired <= usage.retired_max();
+            (is_due || is_overdue || it.file.has_failed) && it.priority().is_some() && fits
         };
         let closed = files.iter().filter(|it| !it.file.is_open);
         if let Some(victim) = closed.filter(may_go).max_by_key(|it| it.priority()) {
@@ -261,7 +274,8 @@ mod tests {
             is_open: false,
             has_failed: false,
         };
-        let priority = |live| Counted { file, live }.priority();
+        let is_old = false;
+        let priority = |live| Counted { file, live, is_old }.priority();
         assert_eq!(priority(62 << 10), None);
         assert!(priority(30 << 10).is_some());
     }

@@ -206,6 +206,28 @@ fn a_file_stays_while_a_checkpoint_or_a_reader_may_need_it() {
 }
 
 #[test]
+fn a_deleted_value_leaves_a_file_that_has_too_little_garbage() {
+    let (world, secret) = (World::new(), value(0, 32));
+    let is_on_disk = || {
+        world.disk.list().unwrap().into_iter().any(|(file, bytes)| {
+            let bytes = world.disk.read(file, 0, bytes as usize).unwrap();
+            bytes.windows(secret.len()).any(|it| it == secret)
+        })
+    };
+    world.fill_file(0..30);
+    world.delete(0..1);
+    for _ in 0..collect::OLD_AFTER_MIN - 1 {
+        world.fill_file(30..31);
+        world.collect();
+    }
+    assert!(is_on_disk());
+    world.fill_file(30..31);
+    world.collect();
+    assert!(!is_on_disk());
+    (1..31).for_each(|key| _ = world.check(key));
+}
+
+#[test]
 fn values_are_moved_after_their_database_was_swapped() {
     let world = World::new();
     let store = world.engine.store();
