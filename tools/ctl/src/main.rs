@@ -62,7 +62,7 @@ enum Command {
     /// Sets up a standby cluster in another region, and switches or fails over to it
     #[command(subcommand)]
     Region(region::Command),
-    /// Holds an upgrade so that it can be rolled back, and finalizes it
+    /// Shows whether an upgrade can be rolled back, and finalizes it
     #[command(subcommand)]
     Upgrade(upgrade::Command),
     /// Diagnoses the problems of a cluster and suggests fixes

@@ -1,7 +1,6 @@
 //! `coterie-ctl upgrade`: tells whether an upgrade can be rolled back, and finalizes it.
 
 use std::io::Write;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -19,14 +18,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Does nothing, since every upgrade is held
-    #[command(hide = true)]
-    Hold {
-        #[arg(long)]
-        dir: Option<PathBuf>,
-        #[command(flatten)]
-        target: Target,
-    },
     /// Shows whether the last upgrade can still be rolled back
     Status(Question),
     /// Makes the upgrade permanent
@@ -41,12 +32,6 @@ pub enum UpgradeError {
 
 pub fn run(command: &Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
     match command {
-        Command::Hold { .. } => {
-            writeln!(
-                output,
-                "Every upgrade is held until you run coterie-ctl upgrade finalize."
-            )?;
-        }
         Command::Status(question) => {
             status(&mut connect(&question.target)?, question.json, output)?
         }

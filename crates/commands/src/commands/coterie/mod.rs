@@ -57,7 +57,7 @@ const HELP: &[&str] = &[
     "    Return the nodes, the replicas of every partition and the state of rebalancing.",
     "    Reply: a topology map.",
     "COTERIE.UPGRADE HELP",
-    "    List the subcommands that hold and finalize an upgrade.",
+    "    List the subcommands that report on and finalize an upgrade.",
     "COTERIE.WAITREGION <timeout>",
     "    Wait until the standby region has committed every write that this cluster has acknowledged.",
     "    The timeout is in milliseconds; 0 waits forever.",

@@ -144,7 +144,11 @@ pub static COMMANDS: &[CommandSpec] = &[
             &[],
         )
     },
-    container("coterie.upgrade", "Holds and finalizes upgrades.", UPGRADE),
+    container(
+        "coterie.upgrade",
+        "Reports on and finalizes upgrades.",
+        UPGRADE,
+    ),
 ];
 
 const PLACE_OF_PART: Argument = Argument::one_of(
@@ -475,14 +479,6 @@ const UPGRADE: &[CommandSpec] = &[
         Handler::Deferred(super::upgrade::status),
         CHANGES,
         "Returns whether the last upgrade can be rolled back.",
-        &[],
-    ),
-    command(
-        "coterie.upgrade|hold",
-        2,
-        Handler::Control(super::upgrade::hold),
-        CHANGES,
-        "Does nothing, since every upgrade is held.",
         &[],
     ),
     command(

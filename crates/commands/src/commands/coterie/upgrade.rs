@@ -8,9 +8,6 @@ const HELP: &[&str] = &[
     "    Return whether the last upgrade can still be rolled back.",
     "    Reply: a map of the `cluster_version`, this node's `server_version`, `held`, which is",
     "    always `yes`, and the `obstacle` to finalizing, or null.",
-    "HOLD",
-    "    Do nothing: every upgrade is held until it is finalized.",
-    "    Reply: OK.",
     "FINALIZE",
     "    Raise the cluster version to that of the nodes, which can't be undone.",
     "    Reply: OK.",
@@ -44,11 +41,6 @@ pub fn status(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             _ => reply.null(),
         }
     }))
-}
-
-pub fn hold(call: &mut Control<'_, '_>) -> CommandResult {
-    call.reply.ok();
-    Ok(())
 }
 
 pub fn finalize(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

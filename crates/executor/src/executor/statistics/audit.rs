@@ -34,7 +34,6 @@ pub fn kind_of(spec: &CommandSpec) -> Option<Kind> {
         | "coterie.region|switchover"
         | "coterie.region|unlink"
         | "coterie.upgrade|finalize"
-        | "coterie.upgrade|hold"
         | "replicaof"
         | "slaveof"
         | "shutdown" => Kind::Cluster,
