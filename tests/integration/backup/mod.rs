@@ -9,6 +9,7 @@ mod encryption;
 mod faults;
 mod metadata;
 mod metric;
+mod release;
 mod retention;
 mod saving;
 mod single;

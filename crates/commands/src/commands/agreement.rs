@@ -18,6 +18,7 @@ use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::agreed_value::Registered;
+use crate::node::backup_bookmarks::BACKUP_BOOKMARKS;
 use crate::node::clients::Client;
 use crate::node::last_backup::LAST_BACKUP;
 use crate::node::restore::RESTORING;
@@ -30,6 +31,7 @@ use crate::topology::{Common, Entries, Topic};
 const VALUES: &[&dyn Registered] = &[
     &VERSION,
     &LAST_BACKUP,
+    &BACKUP_BOOKMARKS,
     &CATALOG,
     &PLAN,
     &RESTORING,

@@ -302,8 +302,8 @@ parameters! {
         /// Amount of WAL that each node retains for watchers and standby clusters; 0 turns the change feed off. A
         /// consumer that is further behind gets a snapshot. A full disk shortens the history.
         change_log_size: u64 = "0", memory(0, LARGEST), ClusterWide;
-        /// Amount of WAL that a node retains for eight days after a backup, so that the next one covers every time in
-        /// between. It takes at most a third of the disk space that would otherwise be free.
+        /// Amount of WAL that a node retains from one backup to the next, for up to eight days, so that they cover every
+        /// time in between. It takes at most a third of the disk space that would otherwise be free.
         backup_log_size: u64 = "4gb", memory(0, LARGEST), Live;
         /// Seconds after the last checkpoint at which a new one starts, if there were writes; 0 disables this trigger.
         checkpoint_interval: u32 = "0", natural(), Live;

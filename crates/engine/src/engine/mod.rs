@@ -204,7 +204,8 @@ pub struct Engine {
     checkpoints: Checkpoints,
     marks: replicated::Marks,
     retention: Mutex<changes::Retention, { place::ENTRY }>,
-    /// See [`Engine::set_backup_log_size`].
+    /// See [`Engine::retain_for_backups`].
+    backup_log_start: std::sync::atomic::AtomicU64,
     backup_log_bytes: std::sync::atomic::AtomicU64,
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,

@@ -209,6 +209,7 @@ pub(super) fn open(
                 .map(|it| decode_retention(it.metadata()))
                 .unwrap_or_default(),
         ),
+        backup_log_start: Default::default(),
         backup_log_bytes: Default::default(),
         watch: Watch::default(),
         lfu: crate::lock::Mutex::new(lfu),

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::Node;
 use super::agreed_value::{AgreedValue, Importance};
+use super::{Node, backup_bookmarks};
 use crate::wal::LogOffset;
 
 /// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
@@ -36,11 +36,11 @@ pub(super) fn is_next_expected(node: &Node) -> bool {
 
 /// Tells the engine how much WAL the next backup may need. Call it before old segments are removed.
 pub fn retain_log(node: &Node) {
-    node.engine
-        .set_backup_log_size(match is_next_expected(node) {
-            true => node.config.load().backup_log_size,
-            false => 0,
-        });
+    let bytes = match is_next_expected(node) {
+        true => node.config.load().backup_log_size,
+        false => 0,
+    };
+    (node.engine).retain_for_backups(backup_bookmarks::log_start(node), bytes);
 }
 
 /// Returns the time in Unix milliseconds, or 0 if no backup was recorded.

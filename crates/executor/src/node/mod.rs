@@ -2,6 +2,7 @@
 
 pub mod agreed;
 pub mod agreed_value;
+pub mod backup_bookmarks;
 pub mod blocked;
 pub mod checkpoints;
 mod client_totals;

@@ -37,6 +37,13 @@ pub struct Bookmark {
     pub fingerprint: String,
 }
 
+impl Bookmark {
+    /// Returns the offset from which the next generation may need the log.
+    pub fn start(&self) -> Option<u64> {
+        self.cursors.iter().map(|it| it.offset).min()
+    }
+}
+
 /// By the ids of the nodes.
 pub type Bookmarks = BTreeMap<String, Bookmark>;
 

@@ -24,14 +24,15 @@ use super::{files, oversized, times, users};
 use crate::client::{Client, ClientError};
 use crate::cluster::progress::Progress;
 
-/// Drafts the next generation in a local folder. If it `is_full`, it needs no earlier one.
+/// Drafts the next generation in a local folder. If it `is_full`, it needs no earlier one. Also returns the time of
+/// the generation before.
 pub fn make(
     cluster: Cluster,
     backup: &Location,
     folder: &Path,
     resources: &Resources,
     is_full: bool,
-) -> Result<Generation, BackupError> {
+) -> Result<(Generation, Option<u64>), BackupError> {
     let numbers = Generation::numbers(backup)?;
     check_key(backup, &numbers)?;
     let last = numbers.last().copied();
@@ -56,9 +57,8 @@ pub fn make(
     // Of equally recent histories, a restore takes the last.
     nodes.sort_by_key(|it| it.target.address == run.cluster.target.address);
     let mut draft = run.into_draft(before.as_ref())?;
-    let since_ms = before
-        .as_ref()
-        .map_or(*draft.times().start(), |it| *it.times().end());
+    let before_ms = before.as_ref().map(|it| *it.times().end());
+    let since_ms = before_ms.unwrap_or(*draft.times().start());
     add_metadata(&mut nodes, since_ms, &mut draft)?;
     let mut new = with_digests(Chain::of(backup, draft, resources)?, &nodes)?;
     if let Some(before) = before.filter(|_| new.manifest.gaps().next().is_some()) {
@@ -70,7 +70,7 @@ pub fn make(
     for part in new.manifest.parts.iter_mut().filter(|_| is_full) {
         part.may_bridge = part.bridged.take();
     }
-    Ok(new)
+    Ok((new, before_ms))
 }
 
 /// Fails if any generation needs another key: a forgotten one must not turn encryption off.
@@ -253,15 +253,8 @@ impl<'a> Run<'a> {
         }
         let mut nodes = self.cluster.nodes();
         nodes.retain_mut(|node| {
-            let cursors = self
-                .bookmarks
-                .get(&node.id)
-                .into_iter()
-                .flat_map(|it| &it.cursors);
-            let from = cursors
-                .map(|it| it.offset)
-                .min()
-                .filter(|it| *it >= node.state.oldest);
+            let from = self.bookmarks.get(&node.id).and_then(Bookmark::start);
+            let from = from.filter(|it| *it >= node.state.oldest);
             from.is_some_and(|from| node.read_log((from, from), &[], |_| Ok(())).is_ok())
         });
         nodes

@@ -156,8 +156,14 @@ fn add_generations(
 ) -> Result<Generation, BackupError> {
     let (target, resources) = (&arguments.question.target, &arguments.resources);
     let add = |cluster, is_full| {
-        let make = |draft: &_| make::make(cluster, writer.backup, draft, resources, is_full);
-        writer.add(make).inspect(|new| record(target, new))
+        let mut previous_ms = 0;
+        let new = writer.add(|draft| {
+            let (new, before_ms) = make::make(cluster, writer.backup, draft, resources, is_full)?;
+            previous_ms = before_ms.unwrap_or(0);
+            Ok(new)
+        })?;
+        record(target, &new, previous_ms);
+        Ok::<_, BackupError>(new)
     };
     // This one comes first, so that the latest changes are safe even if the full one fails.
     let new = match add(cluster, arguments.full) {
@@ -175,14 +181,27 @@ fn add_generations(
     add(Cluster::find(target)?, true)
 }
 
-/// Tells the cluster of a new generation, for its metric. The backup is good even if that fails.
-fn record(target: &Target, new: &Generation) {
-    let words = ["COTERIE.BACKUP", "DONE", &new.times().end().to_string()];
-    match Client::connect(target).and_then(|mut it| it.call(&words)) {
+/// Tells the cluster of a new generation, for its metric and the retention of its WAL. The backup is good even if that fails.
+fn record(target: &Target, new: &Generation, previous_ms: u64) {
+    let mut arguments = vec![new.times().end().to_string(), previous_ms.to_string()];
+    for (id, bookmark) in &new.manifest.bookmarks {
+        arguments.extend([id.clone(), bookmark.start().unwrap_or(0).to_string()]);
+    }
+    let mut words = vec!["COTERIE.BACKUP", "DONE"];
+    words.extend(arguments.iter().map(String::as_str));
+    let told = Client::connect(target).and_then(|mut it| match it.call(&words) {
+        // A server of an earlier version takes only the time, or lacks the subcommand.
+        Err(ClientError::Refused(error)) if error.starts_with("ERR wrong number") => {
+            it.call(&words[..3])
+        }
+        answer => answer,
+    });
+    match told {
         Ok(_) => {}
-        // The server is of an earlier version.
         Err(ClientError::Refused(error)) if error.starts_with("ERR unknown subcommand") => {}
-        Err(error) => eprintln!("The cluster's metrics do not show this backup: {error}"),
+        Err(error) => eprintln!(
+            "The cluster's metrics do not show this backup, and its WAL is not released: {error}"
+        ),
     }
 }
 

@@ -287,11 +287,15 @@ const BACKUP: &[CommandSpec] = &[
     ),
     command(
         "coterie.backup|done",
-        3,
+        -3,
         Handler::Deferred(super::backup::done),
         BACKS_UP,
         "Records the time of the last good backup.",
-        &[Argument::new("time", "integer")],
+        &[
+            Argument::new("time", "integer"),
+            Argument::new("previous-time", "integer").optional(),
+            Argument::new("node-id-and-offset", "string").flagged(&["optional", "multiple"]),
+        ],
     ),
     CommandSpec {
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS),

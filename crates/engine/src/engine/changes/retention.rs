@@ -115,9 +115,10 @@ impl Engine {
         }
     }
 
-    /// Sets how much of the log is kept for the next backup, whatever `change-log-size` is.
+    /// Keeps up to so many bytes of the log after an offset for the next backups, whatever `change-log-size` is.
     #[doc(hidden)]
-    pub fn set_backup_log_size(&self, bytes: u64) {
+    pub fn retain_for_backups(&self, start: LogOffset, bytes: u64) {
+        self.backup_log_start.store(start.to_u64(), Relaxed);
         self.backup_log_bytes.store(bytes, Relaxed);
     }
 
@@ -129,7 +130,8 @@ impl Engine {
     fn start_for_backups(&self) -> Option<LogOffset> {
         let wanted = Some(self.backup_log_bytes.load(Relaxed)).filter(|it| *it > 0)?;
         let affordable = self.log.headroom().ok()? / 2;
-        Some(self.log.start_of_last(wanted.min(affordable)))
+        let needed = LogOffset::from_u64(self.backup_log_start.load(Relaxed));
+        Some(self.log.start_of_last(wanted.min(affordable)).max(needed))
     }
 
     /// Goes on with the history that recovery has found. The settings of a cluster are known only later.
