@@ -49,7 +49,10 @@ fn interrupted(layout: &str, partitions: &str) -> Cluster {
 }
 
 fn recover(cluster: &mut Cluster) {
-    (0..2).for_each(|node| cluster.wait_until_seen_down(node));
+    wait_until("it misses the others", || {
+        let plan = cluster.client(SURVIVOR).run("COTERIE.NODE RECOVER");
+        !plan.is_error("")
+    });
     // It makes a checkpoint if it may, and then fails for lack of a leader.
     cluster.client(SURVIVOR).run("SAVE");
     let told = cluster.operate(SURVIVOR, &["cluster", "recover", "--yes"]);

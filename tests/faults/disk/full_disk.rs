@@ -514,8 +514,10 @@ fn stuck_in_a_refill(directory: &Path) -> ([Server; 2], Server) {
     let (first, is_second) = (Server::start(options()), Cell::new(true));
     let [second, third] = join_two(&first, options, |it| match is_second.replace(false) {
         true => Server::start(it),
-        false => on_small_disk(it, directory),
+        false => on_disk_of("128m", it.dir(directory), directory),
     });
+    let ballast = format!("/proc/{}/root{}/ballast", third.pid(), directory.display());
+    fs::write(ballast, vec![0; 104 << 20]).expect("it fits");
     let (mut client, value) = (first.connect(), "x".repeat(100_000));
     (0..140).for_each(|key| client.expect_ok(&format!("SET {key} old")));
     assert_eq!(client.run("WAIT 2 20000").integer(), Some(2));
