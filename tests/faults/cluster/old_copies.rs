@@ -53,8 +53,8 @@ fn recover(cluster: &mut Cluster) {
         let plan = cluster.client(SURVIVOR).run("COTERIE.NODE RECOVER");
         !plan.is_error("")
     });
-    // It makes a checkpoint if it may, and then fails for lack of a leader.
-    cluster.client(SURVIVOR).run("SAVE");
+    // It makes a checkpoint if it may. Unlike `SAVE`, it needs no leader.
+    cluster.client(SURVIVOR).expect_ok("DEBUG RELOAD");
     let told = cluster.operate(SURVIVOR, &["cluster", "recover", "--yes"]);
     expect_old_copy(cluster);
     assert!(
