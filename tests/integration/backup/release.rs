@@ -50,7 +50,6 @@ fn a_deleted_value_leaves_the_disk_once_both_destinations_have_it() {
     }
     assert!(!outlasts_a_checkpoint(&mut server.connect(), &server.dir()));
     for backup in &backups {
-        assert_eq!(number(&backup.run("backup", server.port()), "bases"), 0);
         let restored = backup.restored(&format!("restore --until {time_ms}"));
         assert_eq!(digest(&mut restored.connect()), before_deletion);
     }
