@@ -1,14 +1,14 @@
 //! Tracks which files the log has, and which of them wait for reuse.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 
 /// Segment files of the log.
 pub(crate) struct Catalog {
     /// Size of each segment in bytes, by its number.
     pub(crate) segments: BTreeMap<u32, u32>,
-    /// Old segments of normal size that wait for reuse.
-    pub(crate) free: Vec<PathBuf>,
+    /// Old segments of normal size that wait for reuse. The oldest goes first, or it might keep deleted values for ever.
+    pub(crate) free: VecDeque<PathBuf>,
     pub(crate) free_limit: usize,
     /// Former files of hot segments that wait for reuse (`hot.rs`).
     pub(crate) hot: Vec<PathBuf>,

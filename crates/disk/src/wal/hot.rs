@@ -87,7 +87,7 @@ impl Shared {
     }
 
     fn file_for_copy(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        let old = self.catalog.lock().free.pop();
+        let old = self.catalog.lock().free.pop_front();
         if old.is_some_and(|old| self.files.rename(&old, path).is_ok()) {
             return self.files.open(path);
         }

@@ -120,7 +120,7 @@ impl Log {
         let free = free_segments(&*files, &listing, segment_bytes, options.recycled_segments);
         let catalog = Catalog {
             segments,
-            free,
+            free: free.into(),
             free_limit: options.recycled_segments,
             hot: Vec::new(),
         };

@@ -142,7 +142,7 @@ impl Log {
                 if let Err(error) = shared.files.sync_directory(&shared.directory) {
                     return shared.files.remove(&free).and(Err(error));
                 }
-                shared.catalog.lock().free.push(free);
+                shared.catalog.lock().free.push_back(free);
             } else {
                 shared.files.remove(&path)?;
                 shared.catalog.lock().segments.remove(&number);

@@ -172,7 +172,7 @@ impl Shared {
     /// Takes an old segment to recycle, if there is one.
     pub(crate) fn take_free(&self) -> Option<PathBuf> {
         let mut catalog = self.catalog.lock();
-        catalog.hot.pop().or_else(|| catalog.free.pop())
+        catalog.hot.pop().or_else(|| catalog.free.pop_front())
     }
 
     /// Returns whether records may go to the disk without staying in the page cache, where readers would look for them.
