@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_harness::{Cluster, Detection, Link, Path, Reply, Setup};
+use coterie_harness::{Cluster, Detection, Link, Path, Reply, Setup, encode_command};
 
 const KEYS: i64 = 100;
 
@@ -78,6 +78,33 @@ fn an_export_reaches_a_leader_through_a_relay() {
             .any(|it| it == b"exported")
     );
     assert_eq!(cluster.only_leader(), leader);
+}
+
+#[test]
+fn relayed_requests_wait_for_the_end_of_a_pause() {
+    let cluster = Cluster::start(Setup::new(3, Link::Network).flag("layout", "single"));
+    let leader = cluster.only_leader();
+    let follower = (leader + 1) % 3;
+    cluster
+        .network()
+        .set_between(&[leader], &[follower], Path::CUT);
+    let mut reader = cluster.client(follower);
+    coterie_harness::wait_until("writes are relayed", || {
+        reader.run("SET other 1").text() == "OK"
+    });
+    let mut admin = cluster.client(leader);
+    admin.expect_ok("CLIENT PAUSE 600000 WRITE");
+    let script = ["EVAL", "return redis.call('INCR', KEYS[1])", "1", "n"];
+    let mut clients = [&["INCR", "n"][..], &script].map(|words| {
+        let mut client = cluster.client(follower);
+        client.send(&encode_command(words)).unwrap();
+        client
+    });
+    // This is longer than their time limit, including that of the retries.
+    assert_eq!(clients[0].read_within(Duration::from_secs(8)), None);
+    admin.expect_ok("CLIENT UNPAUSE");
+    assert!(clients.iter_mut().all(|it| !it.read().is_error("")));
+    assert_eq!(reader.run("GET n").text(), "2");
 }
 
 /// Deletes keys and fields while node 2 is away: `away` takes it away, `back` brings it back.

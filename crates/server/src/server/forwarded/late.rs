@@ -1,5 +1,6 @@
 //! Gives forwarded requests that are late a task each, and tells their node to go on waiting.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use coterie_base::strand;
@@ -9,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::request::LATE_AFTER;
 use crate::executor::forward::time_limit::time_limit;
 use crate::node::Node;
+use crate::replication::Peer;
 use crate::replication::grace::LATE_TOLD_EVERY;
 use crate::transport::{Inbound, Service};
 
@@ -68,6 +70,27 @@ pub(super) async fn unless_late<T>(
         biased;
         done = timeout(LATE_AFTER, work) => done.ok(),
         _ = late => None,
+    }
+}
+
+/// Waits for the answer to a request. If this node has relayed that to a leader, it also relays that it is late.
+pub(super) async fn relay_notices<T>(
+    leader: Option<Arc<Peer>>,
+    origin: &Inbound,
+    answer: impl Future<Output = T>,
+) -> T {
+    let Some(leader) = leader else {
+        return answer.await;
+    };
+    let mut answer = pin!(answer);
+    loop {
+        if let Ok(answer) = timeout(LATE_TOLD_EVERY, &mut answer).await {
+            return answer;
+        }
+        let now = Instant::now();
+        if leader.postponed(now) > now {
+            origin.push(Service::Execute, &[]);
+        }
     }
 }
 

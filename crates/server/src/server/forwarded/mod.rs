@@ -413,7 +413,8 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
         return from.reply(call, &Answer::Gone.encode());
     };
     strand::spawn(async move {
-        let answer = match peer.unless_lost(answer).await {
+        let answer = late::relay_notices(Some(peer.clone()), &from, peer.unless_lost(answer));
+        let answer = match answer.await {
             Some(Ok(answer)) => answer,
             // It has not left this node, so its origin need not doubt.
             Some(Err(CallError::Send(_))) => error(RespVersion::Resp2, &MOVING.to_line()).into(),

@@ -1,5 +1,6 @@
 //! Sends the replies to forwarded requests once their conditions are met.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use coterie_replication::replication::{Barrier, Peer, Replication};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::late::relay_notices;
 use crate::executor::commit;
 use crate::executor::commit::leader::is_committed;
 use crate::executor::session::Origin;
@@ -68,10 +70,22 @@ impl Reply {
         let (outstanding, out) = (self.outstanding.take(), &mut self.out);
         match &mut self.ends {
             Some(ends) => commit::wait_each(outstanding, node, &self.origin, (out, ends)).await,
-            None => commit::wait(outstanding, node, &self.origin, out).await,
+            None => wait_for_single(outstanding, node, (&self.origin, &self.to.0), out).await,
         }
         self.send();
     }
+}
+
+/// Completes the reply to a request that came by itself, and so may have been relayed (R15).
+pub(super) async fn wait_for_single(
+    outstanding: Outstanding,
+    node: &Arc<Node>,
+    (origin, from): (&Origin, &Inbound),
+    out: &mut Vec<u8>,
+) {
+    let leader = outstanding.forwards.first().map(|it| it.peer.clone());
+    let wait = pin!(commit::wait(outstanding, node, origin, out));
+    relay_notices(leader, from, wait).await;
 }
 
 /// Replies for one node that wait only for commits. One acknowledgement usually covers them all, so they share a task.

@@ -13,6 +13,7 @@ use tokio::task::JoinError;
 use tokio::time::timeout;
 
 use super::lanes::{Claim, Turn};
+use super::replies::wait_for_single;
 use crate::aside::aside;
 use crate::executor::attempt::{Outcome, attempt};
 use crate::executor::batch::Batch;
@@ -25,7 +26,7 @@ use crate::executor::retry::{Retry, Thread, retry};
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Handler};
 use crate::executor::statistics::Pending;
-use crate::executor::{CommandError, CommandResult, commit, table, working_memory};
+use crate::executor::{CommandError, CommandResult, table, working_memory};
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 use crate::seams::has_threads;
@@ -268,7 +269,8 @@ impl Forwarded {
         let _turn = (!outstanding.reads.is_empty()).then_some(turn);
         match executed {
             Executed::Replied => {
-                commit::wait(outstanding, node, &self.session.origin, &mut self.out).await;
+                let origin = (&self.session.origin, &*from);
+                wait_for_single(outstanding, node, origin, &mut self.out).await;
             }
             Executed::Deferred(pending) => {
                 drop(outstanding);
