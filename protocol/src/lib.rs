@@ -28,6 +28,6 @@ pub use frame::Frame;
 pub use ids::{Actor, ClusterId, DatabaseId, Epoch, NodeId};
 pub use quorum::Quorum;
 pub use reply::{Mark, ReplyWriter, RespVersion};
-pub use request::{Limits, OwnedRequest, Request, Scanner};
+pub use request::{Limits, OwnedRequest, Request, RequestList, RequestPlace, Scanner};
 pub use slot::{PartitionId, Partitions, Slot};
 pub use version::{HybridClock, Stamp, Version};

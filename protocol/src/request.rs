@@ -12,7 +12,7 @@
 mod arguments;
 mod inline;
 
-pub use arguments::{OwnedRequest, Request};
+pub use arguments::{OwnedRequest, Request, RequestList, RequestPlace};
 
 use crate::error::ProtocolError;
 use crate::text::parse_i64;

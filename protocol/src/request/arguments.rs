@@ -1,7 +1,7 @@
 //! The arguments of a request, borrowed or owned.
 
 use std::fmt;
-use std::ops::Index;
+use std::ops::{Index, Range};
 
 /// Position of an argument in its buffer.
 #[derive(Clone, Copy, Debug)]
@@ -200,5 +200,51 @@ impl From<Request<'_>> for OwnedRequest {
             owned.bytes.extend_from_slice(argument);
         }
         owned
+    }
+}
+
+/// Copies of requests that share their allocations.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct RequestList {
+    bytes: Vec<u8>,
+    spans: Vec<Span>,
+}
+
+/// The place of a request in its [`RequestList`].
+#[doc(hidden)]
+pub struct RequestPlace {
+    bytes_from: usize,
+    spans: Range<usize>,
+}
+
+impl RequestList {
+    /// Adds a copy of a request, which takes [`Request::bytes_max`].
+    #[inline]
+    pub fn push(&mut self, request: Request<'_>) -> RequestPlace {
+        let (bytes_from, spans_from) = (self.bytes.len(), self.spans.len());
+        self.bytes.extend_from_slice(request.bytes);
+        self.spans.extend_from_slice(request.spans);
+        RequestPlace {
+            bytes_from,
+            spans: spans_from..self.spans.len(),
+        }
+    }
+
+    /// Returns a request that was added since the list was last cleared.
+    pub fn get(&self, place: &RequestPlace) -> Request<'_> {
+        let spans = &self.spans[place.spans.clone()];
+        Request::new(&self.bytes[place.bytes_from..], spans)
+    }
+
+    /// Removes all requests, and keeps the memory.
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.spans.clear();
+    }
+
+    /// The heap memory of this list, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity() + self.spans.capacity() * size_of::<Span>()
     }
 }

@@ -18,6 +18,7 @@ use coterie_executor::executor::upgrade;
 use coterie_executor::node::Node;
 use coterie_feeds::{changes, regions};
 use coterie_protocol::{ClusterId, NodeId};
+use coterie_replication::replication::ordered::term_ends;
 use coterie_replication::replication::ordered::wire::LEASE;
 use coterie_server::server::forwarded::Executors;
 use coterie_server::server::native::NativeClients;
@@ -73,6 +74,9 @@ impl Dispatch {
         metadata_lease::register(&self.endpoints, cluster);
         recovery::register(&self.endpoints, cluster);
         recorded_replies::register(&self.endpoints, &self.node);
+        if let Some(replication) = self.node.replication() {
+            term_ends::register(&self.endpoints, replication);
+        }
         upgrade::register(&self.endpoints, &self.node);
         changes::register(&self.endpoints, &self.node);
         regions::apply::register(&self.endpoints, &self.node);

@@ -65,6 +65,83 @@ fn forwarded_requests_wait_for_the_end_of_a_pause() {
     assert_eq!(reader.run("LLEN jobs"), Reply::Integer(1));
 }
 
+/// Requests whose keys share a partition, with the reply to the last of each. They make eight changes before the first commit.
+const IN_DOUBT: [(&str, &str); 7] = [
+    ("INCR {b}n | INCR {b}n | GET {b}n", "2"),
+    ("MULTI | INCR {b}m | EXEC", "1"),
+    ("MULTI | PING | INCR {b}p | EXEC", "PONG 1"),
+    ("EVAL \"return redis.call('INCR', KEYS[1])\" 1 {b}s", "1"),
+    ("BLPOP {b}jobs 0", "{b}jobs first"),
+    ("INCR {b}d | SELECT 1 | INCR {b}d", "1"),
+    ("RPUSH {b}later job", "1"),
+];
+const SLOT_OF_B: usize = 3300;
+
+fn words(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(all) => Vec::from_iter(all.iter().map(words)).join(" "),
+        Reply::Integer(number) => number.to_string(),
+        other => other.text(),
+    }
+}
+
+/// Replaces a leader that is paused before its clients' writes are committed. `resume` brings back a paused follower.
+fn depose_with_writes_in_doubt(layout: &str, resume: fn(&mut Cluster, usize)) {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", layout));
+    cluster.wait_until_all_lead();
+    let holders = cluster.try_holders(0).unwrap();
+    let leader = holders[SLOT_OF_B * holders.len() / 16384][0];
+    let followers = [1, 2].map(|it| (leader + it) % 3);
+    cluster.set_detection(Detection::Moderate);
+    let mut admin = cluster.client(leader);
+    admin.run("RPUSH {b}jobs first second");
+    let mut worker = sending(&cluster, leader, "BLPOP {b}later 0");
+    wait_until("it waits", || admin.info("blocked_clients") == 1);
+    let before = admin.info("rdb_changes_since_last_save");
+
+    followers.into_iter().for_each(|it| cluster.stop(it));
+    let mut clients = IN_DOUBT.map(|(lines, _)| sending(&cluster, leader, lines));
+    wait_until("they are executed", || {
+        admin.info("rdb_changes_since_last_save") >= before + 8
+    });
+    cluster.stop(leader);
+    for follower in followers {
+        resume(&mut cluster, follower);
+    }
+    let mut reader = cluster.client(followers[0]);
+    wait_until("another node leads", || {
+        !reader.run("SET {b}other 1").is_error("")
+    });
+    cluster.cont(leader);
+
+    for (client, (lines, expected)) in clients.iter_mut().zip(IN_DOUBT) {
+        assert_eq!(words(&last_reply(client, lines)), expected, "{lines}");
+    }
+    assert_eq!(words(&worker.read()), "{b}later job");
+    let counts = reader.run("MGET {b}n {b}m {b}p {b}s {b}d");
+    assert_eq!(words(&counts), "2 1 1 1 1");
+    assert_eq!(words(&reader.run("LRANGE {b}jobs 0 -1")), "second");
+    assert_eq!(reader.run("LLEN {b}later"), Reply::Integer(0));
+}
+
+#[test]
+fn a_deposed_leader_confirms_the_writes_that_its_successor_has() {
+    for layout in ["single", "sharded"] {
+        // The records have waited in their sockets.
+        depose_with_writes_in_doubt(layout, |cluster, follower| cluster.cont(follower));
+    }
+}
+
+#[test]
+fn a_deposed_leader_repeats_the_writes_that_its_successor_lacks() {
+    for layout in ["single", "sharded"] {
+        depose_with_writes_in_doubt(layout, |cluster, follower| {
+            cluster.kill(follower);
+            cluster.spawn_prepared(follower);
+        });
+    }
+}
+
 /// Leaves a majority that elects nobody until the leader is back, since one of them has lost power and may lack writes.
 fn stall_election(cluster: &mut Cluster, [leader, follower, other]: [usize; 3]) {
     cluster.stop(leader);

@@ -9,7 +9,7 @@ use coterie_protocol::{PartitionId, Request};
 
 use super::admission::{Source, admit, permissions};
 use super::batch::Batch;
-use super::commit::conditions::{hold_reply, hold_write};
+use super::commit::conditions::{hold_reply, hold_unlogged};
 use super::delay::Delay;
 use super::forward::{self, batching, scatter};
 use super::local;
@@ -285,7 +285,7 @@ impl<'c> Context<'c> {
         let ((command, request), reply) = (call, start..self.out.len());
         let (session, batch) = (&mut *self.session, &mut *self.batch);
         match here {
-            Some((id, _)) if is_unlogged => hold_write(&mut session.outstanding, *id, reply),
+            Some(here) if is_unlogged => hold_unlogged(session, here, request, reply),
             _ => hold_reply(session, batch, here, (command.spec, request), reply),
         }
         statistics::finish(

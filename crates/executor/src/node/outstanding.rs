@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_protocol::{OwnedRequest, PartitionId};
+use coterie_protocol::{OwnedRequest, PartitionId, RequestList, RequestPlace};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -32,9 +32,11 @@ pub struct Outstanding {
     pub barrier: Barrier,
     /// Size of the writes' records in bytes, which takes time to send.
     pub record_bytes: usize,
-    /// Replies of the writes that wait for the barrier.
-    pub writes: Vec<Range<usize>>,
-    /// Subjects of these writes. Other nodes may not have the changes yet.
+    /// Replies that wait for the barrier.
+    pub held: Vec<HeldReply>,
+    /// Their requests, which are executed again if a failover discards their changes.
+    pub(crate) requests: RequestList,
+    /// Subjects of their writes. Other nodes may not have the changes yet.
     pub changed: Vec<Subject>,
     /// Reads to compare with other replicas.
     pub reads: Vec<Read>,
@@ -79,6 +81,27 @@ pub struct Led {
     pub term: Term,
     /// End of the change's record.
     pub end: LogOffset,
+    /// Whether the connection has made the change, rather than read it.
+    pub is_own: bool,
+}
+
+/// A reply that is wrong unless some changes are committed.
+pub struct HeldReply {
+    /// Its position; `None` if the client does not want it (`CLIENT REPLY`).
+    pub reply: Option<Range<usize>>,
+    /// The indices of those changes in [`Outstanding::led`].
+    pub changes: Range<usize>,
+    pub if_discarded: IfDiscarded,
+}
+
+/// The way on for a request whose changes were discarded.
+pub enum IfDiscarded {
+    /// It is executed again.
+    Repeat(RequestPlace),
+    /// It gets the error of a request without a leader.
+    Refuse,
+    /// Its sender tries again under the same id, since another copy may have been executed.
+    LeaveOpen,
 }
 
 /// Keys that a command concerns.
@@ -202,6 +225,15 @@ impl Outstanding {
             || self.batches.iter().any(|it| !it.written.is_empty())
     }
 
+    /// Holds back a reply that is all of the output, and is based on all changes so far.
+    pub(crate) fn hold_whole(&mut self, out: &[u8]) {
+        self.held.push(HeldReply {
+            reply: Some(0..out.len()),
+            changes: 0..self.led.len(),
+            if_discarded: IfDiscarded::Refuse,
+        });
+    }
+
     /// Keeps the epoch of a request from ending.
     pub fn hold(&mut self, guard: &Arc<EpochGuard>) {
         if !self.guards.iter().any(|held| Arc::ptr_eq(held, guard)) {
@@ -223,12 +255,17 @@ impl Outstanding {
     /// Forgets conditions that are met. Keeps enough memory for a few requests.
     pub fn clear(&mut self) {
         const KEPT: usize = 4;
+        const KEPT_BYTES: usize = 1024;
         debug_assert!(!self.orders_commands());
-        if self.writes.capacity().max(self.led.capacity()) > KEPT {
+        if self.held.capacity().max(self.led.capacity()) > KEPT {
             return drop(self.take());
         }
         (self.barrier, self.record_bytes) = (Barrier::default(), 0);
-        self.writes.clear();
+        self.held.clear();
+        match self.requests.allocated_bytes() > KEPT_BYTES {
+            true => self.requests = RequestList::default(),
+            false => self.requests.clear(),
+        }
         self.changed.clear();
         self.led.clear();
         self.script = None;
@@ -243,10 +280,12 @@ impl Outstanding {
         self.messages.release();
     }
 
-    /// Discards the replies that this node has written from a position on, which the client does not want.
+    /// Discards the last reply, which begins at this position and which the client does not want.
     pub fn withhold_from(&mut self, start: usize) {
         self.reads.retain(|read| read.reply.start < start);
-        self.writes.retain(|reply| reply.start < start);
+        if let Some(last) = self.held.last_mut() {
+            last.reply.take_if(|reply| reply.start >= start);
+        }
     }
 
     /// Returns whether earlier commands must complete first, so that commands on one key keep their order. A read may

@@ -65,7 +65,7 @@ use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
-pub use barrier::{Barrier, Local, Quorum, Terms};
+pub use barrier::{Barrier, Condition, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
 pub use merging::{ReadKey, sync_rounds};
 pub use vouch::Vouched;

@@ -185,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a node that [`prepare_copy`](Self::prepare_copy) added.
+    /// Starts a node that has stopped, or that [`prepare_copy`](Self::prepare_copy) added, and does not wait for it.
     pub fn spawn_prepared(&mut self, index: usize) {
         self.spawn(index, Self::first);
     }

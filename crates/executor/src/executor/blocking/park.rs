@@ -22,6 +22,7 @@ use crate::executor::{CommandError, Deferred, commit, distributed};
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::blocked::{End, Interest, Waiting, Wake};
+use crate::node::outstanding::IfDiscarded;
 use crate::node::turns::Taken;
 use crate::replication::{Operation, Peer};
 
@@ -207,8 +208,14 @@ impl Parked {
     /// Returns the reply for an end of waiting.
     pub async fn tell(&self, end: End) -> Vec<u8> {
         match end {
-            End::Served(mut out, outstanding) => {
+            End::Served(mut out, mut outstanding) => {
                 if !outstanding.is_empty() {
+                    // It outlasts that refusal, and waits anew.
+                    for held in &mut outstanding.held {
+                        if let IfDiscarded::Repeat(_) = held.if_discarded {
+                            held.if_discarded = IfDiscarded::Refuse;
+                        }
+                    }
                     Box::pin(commit::wait(
                         *outstanding,
                         &self.node,

@@ -6,12 +6,13 @@ use coterie_protocol::{OwnedRequest, PartitionId, Request};
 
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
+use crate::executor::forward::batching;
 use crate::executor::routing::router::Levels;
 use crate::executor::routing::subject_of;
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags};
 use crate::node::Node;
-use crate::node::outstanding::{Led, Outstanding, Read, Subject};
+use crate::node::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
 use crate::replication::{Replication, Routes};
 use crate::wal::LogOffset;
 
@@ -174,6 +175,7 @@ pub(crate) fn await_commit(
         partition,
         term,
         end,
+        is_own: record.is_some(),
     });
 }
 
@@ -193,53 +195,86 @@ pub(crate) fn hold_reply(
     if is_final && session.outstanding.barrier.conditions().is_empty() {
         return;
     }
+    // A request that has added no change of its own depends at most on the previous one's.
+    let led = &session.outstanding.led;
+    let is_based_on_last = led.last().is_some_and(|it| it.partition == *partition);
+    let changes = led.len() - usize::from(is_based_on_last)..led.len();
     if is_final && levels.term.is_some() {
-        return hold_write(&mut session.outstanding, *partition, reply);
+        return hold_write(session, (*partition, changes), request, reply);
     }
     // It may be executed again.
     session.writes_elsewhere |= !is_final && spec.flags.may_write();
     let subject = subject_of(spec, request, *partition);
-    note_outstanding(session, batch, subject, request, reply);
+    note_outstanding(session, batch, (subject, changes), request, reply);
 }
 
-/// Holds back a leader's reply until the changes that it may depend on are committed.
+/// Holds back the reply to a request whose record has yet to be appended.
 #[inline(always)]
-pub(crate) fn hold_write(
-    outstanding: &mut Outstanding,
-    partition: PartitionId,
+pub(crate) fn hold_unlogged(
+    session: &mut Session,
+    (partition, levels): &(PartitionId, Levels),
+    request: Request<'_>,
     reply: Range<usize>,
 ) {
-    outstanding.writes.push(reply);
+    let next = session.outstanding.led.len();
+    let changes = next..next + usize::from(levels.term.is_some());
+    hold_write(session, (*partition, changes), request, reply);
+}
+
+#[inline(always)]
+fn hold_write(
+    session: &mut Session,
+    (partition, changes): (PartitionId, Range<usize>),
+    request: Request<'_>,
+    reply: Range<usize>,
+) {
+    hold(session, changes, request, reply);
     // The key would only matter once the partition has another leader, and is not worth its hash.
-    outstanding.changed.push(Subject {
+    session.outstanding.changed.push(Subject {
         partition,
         key: None,
+    });
+}
+
+/// Holds back a reply until the changes that it may depend on are committed.
+#[inline(always)]
+fn hold(session: &mut Session, changes: Range<usize>, request: Request<'_>, reply: Range<usize>) {
+    let if_discarded = if session.request.operation.is_some() {
+        IfDiscarded::LeaveOpen
+    } else if session.origin.forwarded || request.bytes_max() > batching::BYTES_MAX {
+        IfDiscarded::Refuse
+    } else {
+        IfDiscarded::Repeat(session.outstanding.requests.push(request))
+    };
+    session.outstanding.held.push(HeldReply {
+        reply: Some(reply),
+        changes,
+        if_discarded,
     });
 }
 
 fn note_outstanding(
     session: &mut Session,
     batch: &mut Batch,
-    subject: Subject,
+    (subject, changes): (Subject, Range<usize>),
     request: Request<'_>,
     reply: Range<usize>,
 ) {
     let term = batch.unsure.take();
+    if batch.seen.is_empty() && term.is_none() {
+        hold(session, changes, request, reply);
+        return session.outstanding.changed.push(subject);
+    }
     if term.is_some() && !session.outstanding.barrier.conditions().is_empty() {
         // It may have seen a change that is not committed yet.
-        session.outstanding.writes.push(reply.clone());
+        hold(session, changes, request, reply.clone());
     }
-    if !batch.seen.is_empty() || term.is_some() {
-        session.outstanding.reads.push(Read {
-            reply,
-            subject,
-            request: OwnedRequest::from(request),
-            keys: std::mem::take(&mut batch.seen),
-            term,
-            operation: session.request.operation.clone(),
-        });
-    } else {
-        session.outstanding.writes.push(reply);
-        session.outstanding.changed.push(subject);
-    }
+    session.outstanding.reads.push(Read {
+        reply,
+        subject,
+        request: OwnedRequest::from(request),
+        keys: std::mem::take(&mut batch.seen),
+        term,
+        operation: session.request.operation.clone(),
+    });
 }

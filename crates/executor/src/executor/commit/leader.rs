@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::executor::forward::linearizable::execute_again;
+use crate::executor::forward::linearizable::{REPLACED_WITHIN, execute_again};
+use crate::executor::reply::Edit;
 use crate::executor::session::Origin;
 use crate::node::Node;
 use crate::node::outstanding::{Led, Outstanding, Read};
@@ -39,17 +40,15 @@ pub(crate) async fn are_settled(replication: &Replication, all: &[Led], deadline
     true
 }
 
-/// Makes sure that this node led when it read. Reads for which it did not are executed again.
-pub(crate) async fn confirm_reads(
-    node: &Arc<Node>,
+/// Returns the reads for which this node can't make sure that it led.
+pub(super) async fn unconfirmed(
     replication: &Arc<Replication>,
-    origin: &Origin,
     reads: Vec<Read>,
     deadline: Instant,
-) -> Vec<(std::ops::Range<usize>, Vec<u8>)> {
+) -> Vec<Read> {
     // Replicas give no leases while a large value keeps them silent.
     let deadline = deadline + replication.peers.own().overtime();
-    let mut edits = Vec::new();
+    let mut unconfirmed = Vec::new();
     for read in reads {
         let partition = read.subject.partition;
         let is_sure = match read.term {
@@ -57,10 +56,29 @@ pub(crate) async fn confirm_reads(
             None => false,
         };
         if !is_sure {
-            let request = (&read.request, read.operation);
-            let reply = Box::pin(execute_again(node, origin, request, deadline)).await;
-            edits.push((read.reply, reply.bytes));
+            unconfirmed.push(read);
         }
     }
-    edits
+    unconfirmed
+}
+
+/// Executes reads again, unless their replies are among the corrections already.
+pub(super) async fn repeat_reads(
+    node: &Arc<Node>,
+    origin: &Origin,
+    mut reads: Vec<Read>,
+    mut deadline: Instant,
+    edits: &mut Vec<Edit>,
+) {
+    let find = |read: &Read| edits.binary_search_by_key(&read.reply.start, |it| it.0.start);
+    reads.retain(|read| find(read).is_err());
+    if !origin.forwarded && origin.tries == 0 {
+        // The wait for the lease may have used up all of their time.
+        deadline = deadline.max(Instant::now() + REPLACED_WITHIN);
+    }
+    for read in reads {
+        let request = (&read.request, read.operation);
+        let reply = execute_again(node, origin, request, deadline).await;
+        edits.push((read.reply, reply.bytes));
+    }
 }

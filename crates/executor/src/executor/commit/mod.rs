@@ -4,6 +4,7 @@
 
 pub(crate) mod conditions;
 mod forwarded;
+mod in_doubt;
 pub mod leader;
 mod read_repair;
 mod remainder;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::forward::batching;
 use super::forward::time_limit::time_limit;
-use super::reply::{Edit, Replies, WRITE_UNKNOWN, apply, error};
+use super::reply::{Edit, Replies, apply};
 use super::session::{Origin, Session};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
@@ -152,11 +153,11 @@ async fn complete(
     let bytes = outstanding.record_bytes + collector.request_bytes;
     let deadline = origin.deadline;
     let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
-    let mut edits = Vec::new();
+    let (mut edits, mut unconfirmed) = (Vec::new(), Vec::new());
     if !outstanding.reads.is_empty() {
         let reads = std::mem::take(&mut outstanding.reads).into_iter();
         let (led, merged): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
-        edits = leader::confirm_reads(node, replication, origin, led, deadline).await;
+        unconfirmed = leader::unconfirmed(replication, led, deadline).await;
         if !merged.is_empty() {
             Box::pin(verify(
                 node,
@@ -180,7 +181,13 @@ async fn complete(
     }
     // A finished collector frees its ids before the other waits.
     let (answered, paused) = (collector.answered, next.map(|at| (collector, at)));
-    await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+    let mut corrected = await_replicas(outstanding, (node, replication), origin, deadline).await;
+    if !unconfirmed.is_empty() {
+        // Only now, since they must see the earlier writes, which may just have been repeated.
+        let repeated = leader::repeat_reads(node, origin, unconfirmed, deadline, &mut corrected);
+        Box::pin(repeated).await;
+    }
+    edits.append(&mut corrected);
     time_replicas(outstanding, node);
     let awaits_others = outstanding.messages.are_awaited || outstanding.woken.is_some();
     outstanding.messages.complete(node, answered).await;
@@ -200,18 +207,15 @@ async fn complete(
 /// Like [`wait`], for the usual replies of a leader, which wait for nothing but replicas.
 pub async fn wait_for_quorum(
     outstanding: &mut Outstanding,
-    node: &Node,
+    node: &Arc<Node>,
     origin: &Origin,
     out: &mut Vec<u8>,
 ) {
     if let Some(replication) = node.replication()
         && !leader::is_committed(replication, outstanding)
     {
-        let (deadline, mut edits) = (
-            Instant::now() + time_limit(node, outstanding.record_bytes),
-            Vec::new(),
-        );
-        await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+        let deadline = Instant::now() + time_limit(node, outstanding.record_bytes);
+        let edits = await_replicas(outstanding, (node, replication), origin, deadline).await;
         apply(edits, out);
         outstanding.messages.complete(node, 0).await;
     }
@@ -239,13 +243,13 @@ fn time_replicas(outstanding: &mut Outstanding, node: &Node) {
     }
 }
 
-/// Replaces the replies of writes with errors unless replicas acknowledge them in time.
+/// Waits for replicas, and returns the corrections of the held replies unless they acknowledge in time.
 async fn await_replicas(
     outstanding: &mut Outstanding,
-    (replication, origin): (&Replication, &Origin),
+    (node, replication): (&Arc<Node>, &Replication),
+    origin: &Origin,
     mut deadline: Instant,
-    edits: &mut Vec<Edit>,
-) {
+) -> Vec<Edit> {
     let wait = |deadline| replication.waiters.wait(&outstanding.barrier, deadline);
     let mut acknowledged = wait(deadline).await;
     if acknowledged.is_err()
@@ -261,12 +265,8 @@ async fn await_replicas(
         deadline = replication.postponed_commit(usual);
         acknowledged = wait(deadline).await;
     }
-    let is_acknowledged =
-        acknowledged.is_ok() && leader::are_settled(replication, &outstanding.led, deadline).await;
-    if !is_acknowledged {
-        edits.retain(|(at, _)| at.is_empty() || !outstanding.writes.contains(at));
-        for reply in &outstanding.writes {
-            edits.push((reply.clone(), error(origin.resp, WRITE_UNKNOWN)));
-        }
+    if acknowledged.is_ok() && leader::are_settled(replication, &outstanding.led, deadline).await {
+        return Vec::new();
     }
+    Box::pin(in_doubt::resolve((node, replication), origin, outstanding)).await
 }

@@ -69,7 +69,7 @@ impl Walked {
     /// Returns the reply once that is committed, or else an error.
     pub async fn confirm(&self, mut reply: Vec<u8>) -> Vec<u8> {
         let mut seen = self.seen.lock().take();
-        seen.writes.push(0..reply.len());
+        seen.hold_whole(&reply);
         super::wait_for_quorum(&mut seen, &self.node, &self.origin, &mut reply).await;
         reply
     }
@@ -78,7 +78,7 @@ impl Walked {
     pub async fn settle(&self, reply: &mut Vec<u8>) {
         let mut seen = self.seen.lock().take();
         if !seen.is_empty() {
-            seen.writes.push(0..reply.len());
+            seen.hold_whole(reply);
             Box::pin(super::wait(seen, &self.node, &self.origin, reply)).await;
         }
     }

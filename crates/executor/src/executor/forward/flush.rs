@@ -132,7 +132,7 @@ async fn flush(
         }
     }
     ReplyWriter::new(&mut out, origin.resp).ok();
-    outstanding.writes.push(0..out.len());
+    outstanding.hold_whole(&out);
     commit::wait(outstanding, node, origin, &mut out).await;
     out
 }

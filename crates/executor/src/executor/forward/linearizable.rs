@@ -23,11 +23,11 @@ use crate::store::Half;
 use crate::transport::CallError;
 
 /// Additional time for a request whose leader was lost: another one has to be found first.
-const REPLACED_WITHIN: Duration = Duration::from_millis(500);
+pub(crate) const REPLACED_WITHIN: Duration = Duration::from_millis(500);
 /// Time for which retries go on regardless of their deadline while a majority is in reach, and is changing its leader.
-const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+pub(crate) const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// Interval at which a forwarded request checks whether its leader is still there.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// Waits for the reply to a request that the leader executes. If that one is lost, or leads no more, has another execute it:
 /// exactly once, since the record of a write notes by which request it was made. A final reply renews the `deadline`

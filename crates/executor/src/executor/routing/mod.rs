@@ -18,7 +18,7 @@ use super::batch::Batch;
 use super::delay::{Delay, LEADER_WAITS_MAX};
 use super::forward::batching;
 use super::reply::{self, Status};
-use super::session::Session;
+use super::session::{Session, multi};
 use super::spec::{Categories, CommandSpec, Flags, Handler};
 use super::{CommandError, distributed};
 use crate::node::Node;
@@ -148,6 +148,12 @@ fn route_in_cluster(
         // Transaction commands route the commands of the transaction themselves.
         Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
         _ if session.outstanding.orders_commands() && may_affect_requests(spec) => {
+            return Ok(Routed::Later(Delay::EarlierReplies));
+        }
+        // A request whose changes are discarded is executed again, with the connection's settings of then.
+        _ if !session.outstanding.led.is_empty()
+            && multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION) =>
+        {
             return Ok(Routed::Later(Delay::EarlierReplies));
         }
         // A publisher that outran a link would lose messages, and starve the replication that shares the link.

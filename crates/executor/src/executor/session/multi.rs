@@ -263,6 +263,11 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
     is_plain.then(|| encode_unit(&session.watched, &queue.commands))
 }
 
+/// Returns the [`UNIT`] of one command, in which that does not block.
+pub(crate) fn unit_of(command: &'static Command, request: OwnedRequest) -> OwnedRequest {
+    encode_unit(&[], &[Queued { command, request }])
+}
+
 fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
     // A key without a fingerprint is not watched, since its `WATCH` has failed.
     let watched = watched

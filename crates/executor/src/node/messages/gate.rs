@@ -70,6 +70,7 @@ impl Gate {
                     partition,
                     term,
                     end,
+                    is_own: is_logged,
                 });
                 let leaders = &replication.ordered.leaders;
                 gate.needs_lease =
@@ -129,14 +130,8 @@ impl Gate {
     }
 
     async fn wait_as_leader(&self, replication: &Replication, led: Led, deadline: Instant) -> bool {
-        let (
-            Led {
-                partition,
-                term,
-                end,
-            },
-            leaders,
-        ) = (led, &replication.ordered.leaders);
+        let (partition, term, end) = (led.partition, led.term, led.end);
+        let leaders = &replication.ordered.leaders;
         let acknowledged = || {
             replication
                 .waiters

@@ -12,6 +12,7 @@
 //! | `elections` | finds a leader for partitions without one |
 //! | `prepare` | syncs logs and lets followers catch up ahead of an election |
 //! | `starts` | begins the terms that this node has won |
+//! | `term_ends` | which changes of a former leader the later terms have kept |
 //! | `changes` | tells the audit log of changes of leader |
 //! | `group` | one leader for all partitions |
 //! | `lacking` | in which partitions a peer does not count |
@@ -59,6 +60,7 @@ pub(super) mod read_index;
 mod resync;
 mod send;
 mod starts;
+pub mod term_ends;
 mod votes;
 pub mod wire;
 
@@ -99,6 +101,7 @@ pub struct Ordered {
     /// The leader of each partition.
     pub leaders: Leaders,
     elections: Elections,
+    term_ends: term_ends::TermEnds,
     changes: changes::LeaderChanges,
     /// The last grouped term that this node has dissolved.
     dissolved: AtomicU64,
@@ -123,6 +126,7 @@ impl Ordered {
         Ordered {
             leaders: Leaders::new(partitions),
             elections: Elections::default(),
+            term_ends: Default::default(),
             changes: Default::default(),
             dissolved: AtomicU64::new(0),
             leases: Leases::new(lease_limit::recover(directory)),
