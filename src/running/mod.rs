@@ -30,6 +30,7 @@ use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::configured::Configured;
 use coterie_executor::node::metadata_history;
 use coterie_executor::node::{Node, Phase, tiering, uses_counted};
+use coterie_feeds::redis_replication::inbound::plan::check_followed;
 use coterie_feeds::redis_replication::{self, outbound};
 use coterie_feeds::regions::control;
 use coterie_feeds::regions::link::note_restored;
@@ -184,10 +185,9 @@ impl Prepared {
         // Only now does a new member know the cluster version.
         let checked = commands::check_database_rules(&node, configured.users.values())
             .map_err(NodeError::Users)
-            .and_then(|()| {
-                Ok(replicaof.map_or(Ok(()), |it| {
-                    redis_replication::inbound::plan::check_followed(&node, &it)
-                })?)
+            .and_then(|()| match &replicaof {
+                Some(source) => Ok(check_followed(&node, source)?),
+                None => Ok(()),
             });
         if let Err(refusal) = checked {
             if let Some(cluster) = &cluster {
