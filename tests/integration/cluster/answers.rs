@@ -67,7 +67,7 @@ fn forwarded_requests_wait_for_the_end_of_a_pause() {
 
 /// Requests whose keys share a partition, with the reply to the last of each. They make eight changes before the first commit.
 const IN_DOUBT: [(&str, &str); 7] = [
-    ("INCR {b}n | INCR {b}n | GET {b}n", "2"),
+    ("INCR {b}n | INCR {b}n | PUBLISH news n | GET {b}n", "2"),
     ("MULTI | INCR {b}m | EXEC", "1"),
     ("MULTI | PING | INCR {b}p | EXEC", "PONG 1"),
     ("EVAL \"return redis.call('INCR', KEYS[1])\" 1 {b}s", "1"),
@@ -86,7 +86,11 @@ fn words(reply: &Reply) -> String {
 }
 
 /// Replaces a leader that is paused before its clients' writes are committed. `resume` brings back a paused follower.
-fn depose_with_writes_in_doubt(layout: &str, resume: fn(&mut Cluster, usize)) {
+/// Returns a subscriber of the message that follows a write.
+fn depose_with_writes_in_doubt(
+    layout: &str,
+    resume: fn(&mut Cluster, usize),
+) -> (Cluster, Connection) {
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", layout));
     cluster.wait_until_all_lead();
     let holders = cluster.try_holders(0).unwrap();
@@ -97,6 +101,8 @@ fn depose_with_writes_in_doubt(layout: &str, resume: fn(&mut Cluster, usize)) {
     admin.run("RPUSH {b}jobs first second");
     let mut worker = sending(&cluster, leader, "BLPOP {b}later 0");
     wait_until("it waits", || admin.info("blocked_clients") == 1);
+    let mut subscriber = cluster.client(leader);
+    subscriber.run("SUBSCRIBE news");
     let before = admin.info("rdb_changes_since_last_save");
 
     followers.into_iter().for_each(|it| cluster.stop(it));
@@ -122,6 +128,8 @@ fn depose_with_writes_in_doubt(layout: &str, resume: fn(&mut Cluster, usize)) {
     assert_eq!(words(&counts), "2 1 1 1 1");
     assert_eq!(words(&reader.run("LRANGE {b}jobs 0 -1")), "second");
     assert_eq!(reader.run("LLEN {b}later"), Reply::Integer(0));
+    admin.run("PUBLISH news end");
+    (cluster, subscriber)
 }
 
 #[test]
@@ -135,10 +143,13 @@ fn a_deposed_leader_confirms_the_writes_that_its_successor_has() {
 #[test]
 fn a_deposed_leader_repeats_the_writes_that_its_successor_lacks() {
     for layout in ["single", "sharded"] {
-        depose_with_writes_in_doubt(layout, |cluster, follower| {
-            cluster.kill(follower);
-            cluster.spawn_prepared(follower);
-        });
+        let (_cluster, mut subscriber) =
+            depose_with_writes_in_doubt(layout, |cluster, follower| {
+                cluster.kill(follower);
+                cluster.spawn_prepared(follower);
+            });
+        let messages = [(); 2].map(|()| words(&subscriber.read()));
+        assert_eq!(messages, ["message news n", "message news end"]);
     }
 }
 

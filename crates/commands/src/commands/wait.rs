@@ -2,6 +2,7 @@
 //! all writes are on Redis replicas.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use coterie_protocol::text::parse_i64;
 use tokio::time::{Instant, timeout_at};
 
 use crate::executor::forward::ask_others;
+use crate::executor::session::Session;
 use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
@@ -138,10 +140,15 @@ fn wait_for_disks(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> 
     }))
 }
 
+fn has_written_elsewhere(session: &Session) -> bool {
+    session.writes_elsewhere || session.origin.client.had_writes_in_doubt.load(Relaxed)
+}
+
 /// Has other nodes answer the same question, if they have written for the connection.
 fn elsewhere(call: &Control<'_, '_>) -> Vec<BoxFuture<'static, Result<Bytes, CallError>>> {
     let session = &call.session;
-    match session.writes_elsewhere && !session.origin.forwarded && call.transaction.is_none() {
+    match has_written_elsewhere(session) && !session.origin.forwarded && call.transaction.is_none()
+    {
         true => ask_others(call.node, session, call.request),
         false => Vec::new(),
     }
@@ -170,7 +177,7 @@ fn integer(reply: &[u8]) -> Option<usize> {
 
 /// Returns the log offset that other nodes must have reached.
 fn written(call: &Control<'_, '_>) -> LogOffset {
-    if call.session.origin.forwarded || call.session.writes_elsewhere {
+    if call.session.origin.forwarded || has_written_elsewhere(call.session) {
         // The client's session does not know where its writes are in this log.
         return call.node.engine.log().appended();
     }

@@ -403,7 +403,7 @@ parameters! {
         /// COTERIE.POLICY SET DEFAULT.
         sloppy_quorum: bool = "no", Kind::Bool, AtStart;
         /// Milliseconds to wait for replicas before a request fails with NOQUORUM, plus 100 ms per MiB in transit. A
-        /// forwarded request to a strict database is retried for another 500 ms. Keep this below your clients' timeout
+        /// request to a linearizable database is given another 500 ms. Keep this below your clients' timeout
         /// (500 ms in some libraries), or they never see the error.
         write_timeout_ms: u32 = "400", integer(1, 3_600_000), ClusterWide;
         /// Milliseconds that a node may be silent before its partitions fail over. Keep it above the longest pause

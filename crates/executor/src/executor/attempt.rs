@@ -9,7 +9,7 @@ use coterie_protocol::{PartitionId, Request};
 
 use super::admission::{Source, admit, permissions};
 use super::batch::Batch;
-use super::commit::conditions::{hold_reply, hold_unlogged};
+use super::commit::conditions::{hold_publication, hold_reply, hold_unlogged};
 use super::delay::Delay;
 use super::forward::{self, batching, scatter};
 use super::local;
@@ -236,6 +236,9 @@ impl<'c> Context<'c> {
         }
         if spec.flags.contains(Flags::ADMIN) {
             self.batch.refresh_settings(node);
+        }
+        if here.is_none() && spec.flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE) {
+            hold_publication(self.session, request, start..self.out.len());
         }
         self.finish(call, here, start, false);
         self.end_command(start);

@@ -50,6 +50,8 @@ pub struct Client {
     pub traffic: Traffic,
     /// Whether a message that it has published may still be on its way to subscribers.
     pub(crate) has_published: AtomicBool,
+    /// Whether another leader may have some of its writes, which this node's log then tells nothing about.
+    pub had_writes_in_doubt: AtomicBool,
     /// Whether a follower has passed its last query of an index on.
     pub(crate) has_queried_leader: AtomicBool,
     /// Until when its requests don't wait for a leader, in nanoseconds.
@@ -184,6 +186,7 @@ impl Client {
             buffers: Buffers::default(),
             traffic: Traffic::default(),
             has_published: AtomicBool::new(false),
+            had_writes_in_doubt: AtomicBool::new(false),
             has_queried_leader: AtomicBool::new(false),
             impatient_until_ns: AtomicU64::new(0),
             is_native: AtomicBool::new(false),

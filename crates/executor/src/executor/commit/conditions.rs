@@ -208,6 +208,16 @@ pub(crate) fn hold_reply(
     note_outstanding(session, batch, (subject, changes), request, reply);
 }
 
+/// Holds back the reply to a `PUBLISH` whose message is dropped with the connection's last change, and so is repeated with it.
+pub(crate) fn hold_publication(session: &mut Session, request: Request<'_>, reply: Range<usize>) {
+    let outstanding = &session.outstanding;
+    if let Some(last) = outstanding.led.len().checked_sub(1)
+        && !outstanding.has_forwarded_writes()
+    {
+        hold(session, last..last + 1, request, reply);
+    }
+}
+
 /// Holds back the reply to a request whose record has yet to be appended.
 #[inline(always)]
 pub(crate) fn hold_unlogged(

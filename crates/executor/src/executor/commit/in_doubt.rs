@@ -1,22 +1,23 @@
-//! Answers a leader's own clients when their commit has not come in time (R23).
+//! Answers a leader's own clients when their commit has not come in time (R24).
 //!
 //! Their requests have no ids, which would cost each write a record of its reply. The next leader tells instead which changes it has.
 //! Their replies stand, and the other requests are executed again.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{OwnedRequest, Request};
+use coterie_protocol::{Frame, OwnedRequest, Request};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::executor::forward::linearizable::{
-    ELECTED_WITHIN, LOOK_EVERY, REPLACED_WITHIN, execute_again,
+    ELECTED_WITHIN, LOOK_EVERY, REPLACED_WITHIN, execute_again, renew,
 };
-use crate::executor::forward::time_limit::{request_bytes, time_limit};
-use crate::executor::reply::{Edit, WRITE_UNKNOWN, error};
+use crate::executor::forward::time_limit::time_limit;
+use crate::executor::reply::{Edit, Reply, WRITE_UNKNOWN, error};
 use crate::executor::routing::leader::partition_of;
 use crate::executor::session::{Origin, multi};
-use crate::executor::spec::Flags;
+use crate::executor::spec::{Categories, CommandSpec, Flags};
 use crate::executor::{CommandError, table};
 use crate::node::Node;
 use crate::node::outstanding::{IfDiscarded, Led, Outstanding};
@@ -44,6 +45,7 @@ pub(super) async fn resolve(
     // Another node's request and a retry have ids, and their senders try again.
     let is_first = !origin.forwarded && origin.tries == 0;
     let verdicts = if is_first && outstanding.barrier.conditions().iter().all(is_usual) {
+        origin.client.had_writes_in_doubt.store(true, Relaxed);
         let fates = fates(replication, &outstanding.led).await;
         let changes = outstanding.held.iter().map(|it| it.changes.clone());
         verdicts(&Vec::from_iter(outstanding.led.iter().zip(fates)), changes)
@@ -52,6 +54,7 @@ pub(super) async fn resolve(
     };
     // The next leader may need their epoch to end.
     outstanding.release();
+    let mut deadline = Instant::now() + time_limit(node, outstanding.record_bytes);
     let mut edits = Vec::new();
     for (held, verdict) in std::mem::take(&mut outstanding.held)
         .into_iter()
@@ -65,7 +68,8 @@ pub(super) async fn resolve(
             (Verdict::Overtaken, _) | (_, IfDiscarded::Refuse) => refusal(origin),
             (Verdict::Void, IfDiscarded::Repeat(place)) => {
                 let request = outstanding.requests.get(&place);
-                (repeat(node, origin, request).await).unwrap_or_else(|| refusal(origin))
+                let reply = repeat(node, origin, request, &mut deadline).await;
+                reply.unwrap_or_else(|| refusal(origin))
             }
         };
         edits.extend(held.reply.map(|at| (at, reply)));
@@ -151,25 +155,40 @@ fn verdicts(
     replies.map(decide).collect()
 }
 
-/// Executes a request again. `None` if it needs more than its words for that.
-async fn repeat(node: &Arc<Node>, origin: &Origin, request: Request<'_>) -> Option<Vec<u8>> {
+/// Executes a request again. `None` if that is not possible. Progress renews the deadline of the pipeline.
+async fn repeat(
+    node: &Arc<Node>,
+    origin: &Origin,
+    request: Request<'_>,
+    deadline: &mut Instant,
+) -> Option<Vec<u8>> {
     let (command, mut owned) = (table::find(request).ok()?, OwnedRequest::from(request));
     let spec = command.spec;
-    partition_of(node, &owned)?;
-    if spec.flags.contains(Flags::TWO_PHASE) {
+    // The others need the state of their session.
+    let is_whole = partition_of(node, &owned).is_some() || spec.flags.contains(Flags::PUBSUB);
+    if !is_whole || spec.flags.contains(Flags::TWO_PHASE) {
         return None;
     }
     // Nobody would notice that its client has left, so it must not wait for data.
-    let blocks = spec.flags.contains(Flags::BLOCKING);
+    let blocks = may_block(spec, request);
     if blocks {
         owned = multi::unit_of(command, owned);
     }
-    let deadline = Instant::now() + time_limit(node, request_bytes(request));
-    let reply = execute_again(node, origin, (&owned, None), deadline)
-        .await
-        .bytes;
-    let element = reply.strip_prefix(b"*1\r\n").filter(|_| blocks);
-    Some(element.map(<[u8]>::to_vec).unwrap_or(reply))
+    let reply = execute_again(node, origin, (&owned, None), *deadline).await;
+    if reply.is_final() {
+        renew(node, deadline);
+    }
+    match reply.bytes.strip_prefix(b"*1\r\n").filter(|_| blocks) {
+        // A null would pass for the end of its timeout.
+        Some(element) => (Reply::new(element).value() != Frame::Null).then(|| element.into()),
+        None => Some(reply.bytes),
+    }
+}
+
+fn may_block(spec: &CommandSpec, request: Request<'_>) -> bool {
+    let has_option = || request.iter().any(|it| it.eq_ignore_ascii_case(b"block"));
+    spec.flags.contains(Flags::BLOCKING)
+        && (!spec.categories.contains(Categories::STREAM) || has_option())
 }
 
 #[cfg(test)]

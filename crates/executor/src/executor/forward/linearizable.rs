@@ -127,7 +127,7 @@ pub(super) async fn retry_unless_final(
 }
 
 /// Gives the rest of a pipeline a whole time limit, since it has made progress.
-pub(super) fn renew(node: &Node, deadline: &mut Instant) {
+pub(crate) fn renew(node: &Node, deadline: &mut Instant) {
     *deadline = (*deadline).max(Instant::now() + time_limit(node, 0));
 }
 

@@ -150,9 +150,10 @@ fn route_in_cluster(
         _ if session.outstanding.orders_commands() && may_affect_requests(spec) => {
             return Ok(Routed::Later(Delay::EarlierReplies));
         }
-        // A request whose changes are discarded is executed again, with the connection's settings of then.
+        // A write whose changes are discarded is executed again: with the same settings, and before a `WAIT` asks for it.
         _ if !session.outstanding.led.is_empty()
-            && multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION) =>
+            && (matches!(spec.handler, Handler::Deferred(_))
+                || multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION)) =>
         {
             return Ok(Routed::Later(Delay::EarlierReplies));
         }

@@ -35,6 +35,11 @@ impl Gate {
         }
     }
 
+    /// Keeps it closed if a change may be lost.
+    pub fn behind(self, led: Option<Led>) -> Self {
+        Gate { led, ..self }
+    }
+
     /// Returns the conditions for a report whose partitions are still locked.
     pub fn of(node: &Node, report: &Report) -> Self {
         let mut gate = Gate::new(Barrier::default());
@@ -96,12 +101,7 @@ impl Gate {
 
     /// Returns whether there is nothing to wait for.
     pub fn is_open(&self, node: &Node) -> bool {
-        let is_settled = |(led, replication): (Led, &std::sync::Arc<Replication>)| {
-            (replication.ordered.leaders).is_settled(led.partition, led.term, led.end)
-        };
-        !self.needs_lease
-            && is_reached(node, &self.barrier)
-            && self.led.zip(node.replication()).is_none_or(is_settled)
+        !self.needs_lease && is_reached(node, &self.barrier) && is_settled(node, self.led)
     }
 
     /// Waits for the commit. Returns `false` if the change may be lost.
@@ -172,4 +172,10 @@ pub(super) fn is_reached(node: &Node, barrier: &Barrier) -> bool {
             node.replication()
                 .is_none_or(|replication| replication.waiters.is_met(it))
         })
+}
+
+/// Returns whether the acknowledgements of a change count, if there is one.
+pub(super) fn is_settled(node: &Node, led: Option<Led>) -> bool {
+    (led.zip(node.replication()))
+        .is_none_or(|(led, it)| (it.ordered.leaders).is_settled(led.partition, led.term, led.end))
 }

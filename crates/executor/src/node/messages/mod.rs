@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use super::Node;
 use crate::engine::{Notice, Report};
 use crate::lock::{Mutex, place};
+use crate::node::outstanding::Led;
 use crate::replication::Barrier;
 use crate::replication::peers::NodeSet;
 pub use failover::follow_up_expiries;
@@ -243,18 +244,21 @@ impl Node {
 
     /// Sends a message to all subscribers of a channel, on every node. Returns the number of deliveries on this node.
     pub fn publish(&self, shard: bool, channel: &[u8], message: &[u8]) -> usize {
-        self.publish_after(&Barrier::default(), shard, channel, message)
+        self.publish_after((&Barrier::default(), None), shard, channel, message)
     }
 
-    /// The same once the publisher's earlier writes on this node are committed, or have failed.
+    /// The same once the publisher's earlier writes on this node are committed. It is dropped if the last of them may be lost.
     fn publish_after(
         &self,
-        writes: &Barrier,
+        (writes, last): (&Barrier, Option<Led>),
         shard: bool,
         channel: &[u8],
         message: &[u8],
     ) -> usize {
-        if self.messages.is_empty() && gate::is_reached(self, writes) {
+        if self.messages.is_empty()
+            && gate::is_reached(self, writes)
+            && gate::is_settled(self, last)
+        {
             return self.publish_now(shard, channel, message);
         }
         if !self.may_be_heard(shard, channel) {
@@ -265,7 +269,8 @@ impl Node {
             channel: channel.into(),
             message: message.into(),
         };
-        (self.messages).push(Report::new(0, vec![notice]), Gate::new(writes.clone()));
+        let gate = Gate::new(writes.clone()).behind(last);
+        self.messages.push(Report::new(0, vec![notice]), gate);
         self.pubsub.receivers(shard, channel)
     }
 }

@@ -126,7 +126,8 @@ impl Node {
             outstanding.messages.held.push((earlier, notice));
             self.pubsub.receivers(shard, channel)
         } else {
-            self.publish_after(&outstanding.barrier, shard, channel, message)
+            let writes = (&outstanding.barrier, outstanding.led.last().copied());
+            self.publish_after(writes, shard, channel, message)
         };
         let elsewhere = self.remote_receivers(shard, channel);
         if here + elsewhere > 0 {

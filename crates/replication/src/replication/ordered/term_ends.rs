@@ -1,4 +1,4 @@
-//! Tells a former leader which of its last changes the later terms have kept (R23).
+//! Tells a former leader which of its last changes the later terms have kept (R24).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
