@@ -114,6 +114,7 @@ fn depose_with_writes_in_doubt(
     for follower in followers {
         resume(&mut cluster, follower);
     }
+    cluster.wait_until_ready(followers[0]).unwrap();
     let mut reader = cluster.client(followers[0]);
     wait_until("another node leads", || {
         !reader.run("SET {b}other 1").is_error("")
