@@ -91,7 +91,8 @@ fn depose_with_writes_in_doubt(
     layout: &str,
     resume: fn(&mut Cluster, usize),
 ) -> (Cluster, Connection) {
-    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", layout));
+    let setup = Setup::new(3, Link::Loopback).flag("write-timeout-ms", "20000");
+    let mut cluster = Cluster::start(setup.flag("layout", layout));
     cluster.wait_until_all_lead();
     let holders = cluster.try_holders(0).unwrap();
     let leader = holders[SLOT_OF_B * holders.len() / 16384][0];
@@ -110,6 +111,8 @@ fn depose_with_writes_in_doubt(
     wait_until("they are executed", || {
         admin.info("rdb_changes_since_last_save") >= before + 8
     });
+    // From then on, no acknowledgement counts.
+    wait_until("it has stepped down", || admin.info("led_partitions") == 0);
     cluster.stop(leader);
     for follower in followers {
         resume(&mut cluster, follower);
