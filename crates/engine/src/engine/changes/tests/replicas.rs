@@ -258,6 +258,8 @@ fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_repli
             assert_eq!(is_rewound, Ok(true));
         }
         if takes_checkpoint {
+            // As on a full disk.
+            engine.give_up_old_copies(engine.log().appended());
             checkpoint(&engine);
         }
         for id in BOTH {
