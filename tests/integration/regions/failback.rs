@@ -29,7 +29,7 @@ fn restart(side: &mut Cluster) {
 }
 
 /// Promotes a standby that lacks the last writes of its primary, and starts the primary again.
-fn fail_over(old: &mut Cluster, new: &mut Cluster, unsent: impl FnOnce(&Cluster)) {
+pub(super) fn fail_over(old: &mut Cluster, new: &mut Cluster, unsent: impl FnOnce(&Cluster)) {
     caught_up(old);
     kill(new);
     unsent(old);

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use coterie_harness::{Cluster, wait_until};
+use coterie_harness::{Cluster, Connection, wait_until};
 
+use super::failback::fail_over;
 use super::{assert_same, caught_up, client, follow, setup, side, wait_for_error};
 
 const KEYS: usize = 40;
@@ -43,6 +44,11 @@ fn outrun(primary: &Cluster, standby: &mut Cluster, command: &[&str]) {
     (0..standby.len()).for_each(|node| standby.terminate(node));
     writer.expect_ok("CONFIG SET change-log-size 0");
     writer.run("DEL old");
+    fill(&mut writer, command);
+    writer.expect_ok("CONFIG SET change-log-size 1gb");
+}
+
+fn fill(writer: &mut Connection, command: &[&str]) {
     let value = Vec::from_iter((0..1_000_000).map(|_| rand::random::<u8>()));
     for number in 0..KEYS {
         let key = format!("key:{number}");
@@ -51,7 +57,17 @@ fn outrun(primary: &Cluster, standby: &mut Cluster, command: &[&str]) {
         words.push(&value);
         assert!(!writer.call(&words).is_error(""));
     }
-    writer.expect_ok("CONFIG SET change-log-size 1gb");
+}
+
+/// Returns a server that others reach through a [`relay`], with its address and limit.
+fn behind_a_relay() -> (Cluster, String, Arc<AtomicU64>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, mut server) = (listener.local_addr().unwrap(), side(1));
+    server.terminate(0);
+    *server.setup_mut() = setup(1).flag("cluster-announce-port", &address.port().to_string());
+    server.restart(0);
+    let limit = relay(listener, server.address(0));
+    (server, address.to_string(), limit)
 }
 
 fn restart(standby: &mut Cluster) {
@@ -79,14 +95,8 @@ fn wait_until_files_are_gone(standby: &Cluster) {
 
 #[test]
 fn the_old_copy_is_promoted_if_the_primary_is_lost_during_the_new_one() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let (mut primary, mut standby) = (side(1), side(1));
-    primary.terminate(0);
-    *primary.setup_mut() = setup(1).flag("cluster-announce-port", &address.port().to_string());
-    primary.restart(0);
-    let limit = relay(listener, primary.address(0));
-    standby.operate(0, &["region", "follow", &address.to_string()]);
+    let ((mut primary, address, limit), mut standby) = (behind_a_relay(), side(1));
+    standby.operate(0, &["region", "follow", &address]);
     outrun(&primary, &mut standby, &["SET"]);
     limit.store(4_000_000, Relaxed);
     standby.restart(0);
@@ -103,6 +113,24 @@ fn the_old_copy_is_promoted_if_the_primary_is_lost_during_the_new_one() {
     assert_eq!(client(&standby).run("KEYS *").items().len(), 1);
     assert_eq!(client(&standby).run("GET old").text(), "1");
     wait_until_files_are_gone(&standby);
+}
+
+#[test]
+fn an_old_primary_keeps_its_data_if_the_new_one_is_lost_during_the_failback() {
+    let (mut old, (mut new, address, limit)) = (side(1), behind_a_relay());
+    follow(&new, &old);
+    fail_over(&mut old, &mut new, |it| client(it).expect_ok("SET old 1"));
+    fill(&mut client(&new), &["SET"]);
+    limit.store(20_000_000, Relaxed);
+    let (host, port) = address.split_once(':').unwrap();
+    client(&old).expect_ok(&format!("COTERIE.REGION FOLLOW {host} {port}"));
+    wait_for_error(&old, "closed");
+
+    new.kill(0);
+    old.operate(0, &["region", "unlink"]);
+    assert_eq!(client(&old).run("KEYS *").items().len(), 1);
+    assert_eq!(client(&old).run("GET old").text(), "1");
+    wait_until_files_are_gone(&old);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::leaders::{FIRST, Leaders, merging};
 use super::message::{Blob, Message, Part, Round};
 use super::sequencer::{Sequencer, Step};
 use super::staging::{self, Header, Loading, Staging};
-use crate::changes::{Batch, Cursor};
+use crate::changes::{Batch, Copied, Cursor};
 use crate::node::Node;
 use crate::regions::link::pairing;
 use crate::staged_copy::{Reader, StagingError};
@@ -39,6 +39,8 @@ pub struct Applier {
     /// Present while a new copy arrives, and then while it replaces the complete one.
     staging: Option<Staging>,
     loading: Option<Loading>,
+    /// Whether it has the data of a former primary, which is a whole copy too.
+    awaits_rewind: bool,
     largest_bytes: usize,
     stored_until_ms: u64,
     /// The time of the last complete copy before the claim.
@@ -67,6 +69,7 @@ impl Applier {
         let cursor = progress
             .cursor
             .unwrap_or_else(|| Cursor::new(0, layout.count()));
+        let awaits_rewind = (cursor.iter()).any(|(_, it)| it.snapshot == Some(Copied::NAMED));
         Ok(Applier {
             leaders,
             token,
@@ -76,6 +79,7 @@ impl Applier {
             applied: cursor,
             staging: None,
             loading: None,
+            awaits_rewind,
             largest_bytes: 0,
             stored_until_ms: progress.applied_until_ms,
             complete_until_ms: progress.complete_until_ms,
@@ -141,7 +145,8 @@ impl Applier {
         }
         let batch = self.gather();
         let resets = batch.dropped().count();
-        match self.staging.is_some() || self.is_complete && batch.resets {
+        let is_whole = self.is_complete || self.awaits_rewind;
+        match self.staging.is_some() || is_whole && batch.resets {
             true => Box::pin(self.stage(batch)).await?,
             false => self.execute(batch).await?,
         }
@@ -167,6 +172,7 @@ impl Applier {
         staging.push(node, batch).await?;
         if completes {
             self.loading = Some(staging.finish(node).await?);
+            self.awaits_rewind = false;
             tracing::info!(
                 "the new copy from the primary region is whole, and replaces the old one"
             );
