@@ -143,7 +143,14 @@ fn a_failback_waits_for_its_file_and_goes_on_after_a_crash() {
         write(east, "SET key:0 unsent; SET own 1")
     });
     for number in 0..64 {
-        write(&west, &format!("SETRANGE key:{number} 100000 x"));
+        write(&west, &format!("SETRANGE key:{number} 1000 x"));
+    }
+    // The size of hashes in memory is not known in advance, so their load begins.
+    for number in 0..40 {
+        write(
+            &west,
+            &format!("HSET hash:{number} f {}", "x".repeat(100_000)),
+        );
     }
     let obstacle = east.dir(0).join("unsent");
     fs::write(&obstacle, "").unwrap();

@@ -127,7 +127,7 @@ fn an_old_primary_keeps_its_data_if_the_new_one_is_lost_during_the_failback() {
     wait_for_error(&old, "closed");
 
     new.kill(0);
-    old.operate(0, &["region", "unlink"]);
+    old.operate(0, &["region", "unlink", "--force"]);
     assert_eq!(client(&old).run("KEYS *").items().len(), 1);
     assert_eq!(client(&old).run("GET old").text(), "1");
     wait_until_files_are_gone(&old);
