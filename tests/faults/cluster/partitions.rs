@@ -82,7 +82,9 @@ fn an_export_reaches_a_leader_through_a_relay() {
 
 #[test]
 fn relayed_requests_wait_for_the_end_of_a_pause() {
-    let cluster = Cluster::start(Setup::new(3, Link::Network).flag("layout", "single"));
+    // Otherwise the pause would reach the relay, which would hold the requests itself.
+    let setup = Setup::new(3, Link::Network).flag("cluster-enabled", "yes");
+    let cluster = Cluster::start(setup.flag("layout", "single"));
     let leader = cluster.only_leader();
     let follower = (leader + 1) % 3;
     cluster
