@@ -82,8 +82,7 @@ fn an_export_reaches_a_leader_through_a_relay() {
 
 #[test]
 fn relayed_requests_wait_for_the_end_of_a_pause() {
-    // Otherwise the pause would reach the relay, which would hold the requests itself.
-    let setup = Setup::new(3, Link::Network).flag("cluster-enabled", "yes");
+    let setup = Setup::new(3, Link::Network).flag("write-timeout-ms", "400");
     let cluster = Cluster::start(setup.flag("layout", "single"));
     let leader = cluster.only_leader();
     let follower = (leader + 1) % 3;

@@ -33,6 +33,7 @@ fn last_reply(client: &mut Connection, lines: &str) -> Reply {
 fn forwarded_requests_wait_for_the_end_of_a_pause() {
     let (cluster, [leader, follower, _]) = three_nodes();
     cluster.set_detection(Detection::Moderate);
+    (cluster.client(follower)).expect_ok("CONFIG SET write-timeout-ms 400");
     let large = format!("APPEND large {}", "x".repeat(600_000));
     let requests = [
         "INCR n",
