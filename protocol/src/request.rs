@@ -10,7 +10,7 @@
 //! length line.
 
 mod arguments;
-mod inline;
+pub(crate) mod inline;
 
 pub use arguments::{OwnedRequest, Request, RequestList, RequestPlace};
 

@@ -1,4 +1,4 @@
-//! Numbers as text, and glob patterns, by the rules of Redis.
+//! Numbers as text, quoted words and glob patterns, by the rules of Redis.
 //!
 //! Values, arguments and stream ids arrive as text. Which texts are numbers, and how a number is written, is visible in
 //! replies, so both follow Redis.
@@ -6,6 +6,7 @@
 mod float;
 pub mod glob;
 
+pub use crate::request::inline::{is_space, split_quoted};
 pub use float::{DoubleFormat, format_double, parse_f64};
 
 /// Parses a signed integer: an optional minus and decimal digits without leading zeros. No plus, no spaces, no `-0`.

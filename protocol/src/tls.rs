@@ -7,7 +7,8 @@ use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+    CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature,
+    verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -17,12 +18,8 @@ use rustls::{
 };
 
 /// Returns the cryptography of all connections.
-#[allow(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange, but builds without cmake"
-)]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 /// Begins the settings of a client that accepts any certificate of these CAs.

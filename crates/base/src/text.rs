@@ -1,27 +1,44 @@
-//! Text files as people and editors write them: byte-order marks, UTF-16, line ends, quoted words.
+//! Text files as people and editors write them: byte-order marks, line ends, quoted words.
 
 use std::borrow::Cow;
 
-/// Error for a text that starts like UTF-16 but is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the file starts like UTF-16 text, but is invalid. Save it as UTF-8")]
-pub struct NotUtf16;
+pub use coterie_protocol::text::{is_space, split_quoted};
+use encoding_rs::Encoding;
 
-/// Normalizes the text of a file: removes a byte-order mark, and converts UTF-16 to UTF-8 and the line ends of old Macs
-/// (CR) to LF. Line ends of Windows (CRLF) stay, as every reader here accepts them. So do bytes that are not UTF-8.
+/// Error for a text whose encoding can't be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreadable {
+    #[error("the text is not the {0} that its byte-order mark announces. Save it as UTF-8")]
+    Malformed(&'static str),
+    #[error(
+        "the text has zero bytes, like UTF-32, or UTF-16 without a byte-order mark. Save it as UTF-8"
+    )]
+    Unmarked,
+}
+
+/// Converts a text that has a byte-order mark to UTF-8. Any other stays as it is, since Redis takes bytes.
 ///
 /// # Errors
-/// The text starts like UTF-16 but is invalid.
-pub fn plain(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotUtf16> {
-    let text = match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
-        [0xff, 0xfe, text @ ..] => Cow::Owned(from_utf16(text, u16::from_le_bytes)?),
-        [0xfe, 0xff, text @ ..] => Cow::Owned(from_utf16(text, u16::from_be_bytes)?),
-        // UTF-16 without a byte-order mark, recognized by two ASCII characters at the start.
-        [1..=127, 0, 1..=127, 0, ..] => Cow::Owned(from_utf16(bytes, u16::from_le_bytes)?),
-        [0, 1..=127, 0, 1..=127, ..] => Cow::Owned(from_utf16(bytes, u16::from_be_bytes)?),
-        text => Cow::Borrowed(text),
+/// Its encoding can't be read.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Unreadable> {
+    let text: Cow<'_, [u8]> = match Encoding::for_bom(bytes).map(|(it, _)| it.decode(bytes)) {
+        None => bytes.into(),
+        Some((text, _, false)) => text.into_owned().into_bytes().into(),
+        Some((_, encoding, true)) => return Err(Unreadable::Malformed(encoding.name())),
     };
+    match text.iter().take(2).any(|byte| *byte == 0) {
+        true => Err(Unreadable::Unmarked),
+        false => Ok(text),
+    }
+}
+
+/// Decodes the text of a file, and converts the line ends of old Macs (CR) to LF: one comment would otherwise hide all lines.
+/// Line ends of Windows (CRLF) stay, as every reader here accepts them.
+///
+/// # Errors
+/// Its encoding can't be read.
+pub fn plain(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Unreadable> {
+    let text = decode(bytes)?;
     if !text.contains(&b'\r') || text.contains(&b'\n') {
         return Ok(text);
     }
@@ -29,100 +46,10 @@ pub fn plain(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotUtf16> {
     Ok(text.iter().map(unix).collect())
 }
 
-/// Returns the only word of a file, such as a secret, without the white space around it. Without a byte-order mark the
-/// word may be any bytes, and is not converted.
+/// Returns the only word of a file, such as a secret, without the white space around it. It may be any bytes.
 pub fn word(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-    let is_marked = marks.iter().any(|mark| bytes.starts_with(mark));
-    match plain(bytes) {
-        Ok(Cow::Owned(text)) if is_marked => Cow::Owned(text.trim_ascii().to_vec()),
-        Ok(Cow::Borrowed(text)) => Cow::Borrowed(text.trim_ascii()),
-        _ => Cow::Borrowed(bytes.trim_ascii()),
-    }
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, NotUtf16> {
-    let (pairs, []) = bytes.as_chunks::<2>() else {
-        return Err(NotUtf16);
-    };
-    let units = pairs.iter().map(|&pair| unit(pair));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.map(String::into_bytes).map_err(|_| NotUtf16)
-}
-
-/// Whether `isspace` of C is true for this byte.
-pub fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t'..=b'\r')
-}
-
-/// Splits a text at spaces, with the quoting rules of inline requests. `None` if a quote is not closed, or is followed
-/// directly by something other than a space.
-pub fn split_quoted(text: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut words = Vec::new();
-    let mut rest = text;
-    loop {
-        let skipped = rest.iter().take_while(|&&byte| is_space(byte)).count();
-        rest = &rest[skipped..];
-        if rest.is_empty() {
-            return Some(words);
-        }
-        let mut word = Vec::new();
-        rest = split_word(rest, &mut word)?;
-        words.push(word);
-    }
-}
-
-/// Reads one word and returns the rest of the text.
-fn split_word<'t>(mut rest: &'t [u8], word: &mut Vec<u8>) -> Option<&'t [u8]> {
-    while let [byte, after @ ..] = rest {
-        match byte {
-            b'"' | b'\'' => {
-                rest = split_quote(after, *byte, word)?;
-                let is_end = rest.first().is_none_or(|&byte| is_space(byte));
-                return is_end.then_some(rest);
-            }
-            byte if is_space(*byte) => return Some(rest),
-            byte => word.push(*byte),
-        }
-        rest = after;
-    }
-    Some(rest)
-}
-
-/// Reads up to the closing quote and returns the rest of the text.
-fn split_quote<'t>(mut rest: &'t [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'t [u8]> {
-    loop {
-        rest = match rest {
-            [] => return None,
-            [b'\\', b'x', high, low, after @ ..]
-                if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
-            {
-                let digit = |byte: u8| char::from(byte).to_digit(16).unwrap_or_default() as u8;
-                word.push(digit(*high) << 4 | digit(*low));
-                after
-            }
-            [b'\\', escaped, after @ ..] if quote == b'"' => {
-                word.push(match escaped {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => *other,
-                });
-                after
-            }
-            [b'\\', b'\'', after @ ..] if quote == b'\'' => {
-                word.push(b'\'');
-                after
-            }
-            [byte, after @ ..] if *byte == quote => return Some(after),
-            [byte, after @ ..] => {
-                word.push(*byte);
-                after
-            }
-        };
-    }
+    let text = decode(bytes).unwrap_or(bytes.into());
+    text.trim_ascii().to_vec().into()
 }
 
 /// Puts a word in quotes, as [`split_quoted`] reads them, if it would be read differently without them.
@@ -167,16 +94,18 @@ mod tests {
             marked.clone().into_bytes(),
             utf16(&marked, u16::to_le_bytes),
             utf16(&marked, u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
         ] {
             assert_eq!(plain(&saved).unwrap(), text.as_bytes());
         }
         assert_eq!(*plain(b"a\rb\r").unwrap(), *b"a\nb\n");
         assert_eq!(*plain(b"caf\xe9").unwrap(), *b"caf\xe9");
         assert_eq!(*plain(b"").unwrap(), *b"");
-        assert_eq!(plain(b"\xff\xfea"), Err(NotUtf16));
-        assert_eq!(plain(b"\xff\xfe\x00\xd8"), Err(NotUtf16));
+        for cut_short in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8"] {
+            assert_eq!(plain(cut_short), Err(Unreadable::Malformed("UTF-16LE")));
+        }
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(plain(&utf16(text, order)), Err(Unreadable::Unmarked));
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Inline commands: the words of a line, with the quoting rules of Redis.
 
-use super::arguments::Span;
+use super::arguments::{Request, Span};
 use crate::error::ProtocolError;
 
 /// Splits a line into words, and appends their unquoted text to `bytes` and their positions to `spans`.
@@ -27,6 +27,14 @@ pub(super) fn split(
         rest = word(rest, bytes)?;
         spans.push(Span::new(start, bytes.len() - start));
     }
+}
+
+/// Splits a text into words like an inline command. `None` if a quote is not closed, or does not end its word.
+pub fn split_quoted(text: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+    split(text, &mut bytes, &mut spans).ok()?;
+    let words = Request::new(&bytes, &spans).iter();
+    Some(words.map(<[u8]>::to_vec).collect())
 }
 
 /// Reads the word at the start of `rest`; returns the text after it.
@@ -104,7 +112,7 @@ fn closed(rest: &[u8]) -> Result<&[u8], ProtocolError> {
 }
 
 /// `isspace` of the C locale.
-fn is_space(byte: u8) -> bool {
+pub fn is_space(byte: u8) -> bool {
     byte.is_ascii_whitespace() || byte == 0x0b
 }
 

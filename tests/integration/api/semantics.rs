@@ -90,10 +90,11 @@ fn json_may_have_a_byte_order_mark_or_be_utf_16() {
         ("/", "[\"SET\",\"k\",\"Tromsø\"]\r\n"),
     ] {
         let marked = format!("\u{feff}{json}");
-        for body in [utf16(json), utf16(&marked), marked.into_bytes()] {
+        for body in [utf16(&marked), marked.into_bytes()] {
             api.put(path, body).ok();
             assert_eq!(api.post("/getdel/k", "").ok()["result"], "Tromsø");
         }
+        (api.put(path, utf16(json))).expect_error(400, "without a byte-order mark");
     }
     api.put(KEY, "'{value:Oslo}'")
         .expect_error(400, "double quotes");

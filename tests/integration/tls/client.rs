@@ -41,8 +41,7 @@ impl Client {
     ) -> Client {
         let mut trusted = RootCertStore::empty();
         trusted.add(certificate(authority)).expect("an authority");
-        #[allow(deprecated, reason = "the server's own cryptography")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .expect("a version")

@@ -33,7 +33,6 @@ impl Tls {
         write(KEY, made.signing_key.serialize_pem()).context("writing a key")?;
         let mut trusted = RootCertStore::empty();
         trusted.add(made.cert.der().clone())?;
-        #[allow(deprecated, reason = "ring is the cryptography that Coterie has")]
         let client = ClientConfig::builder().with_root_certificates(trusted);
         let client = client.with_no_client_auth().into();
         Ok(Self { files, client })

@@ -172,14 +172,6 @@ pub enum ConfigError {
         /// The largest size in bytes.
         limit: u64,
     },
-    /// The file is no UTF-8 text.
-    #[error("the configuration file {path} is not UTF-8 text: bad byte at offset {offset}. Save it as UTF-8", path = path.display())]
-    NotUtf8 {
-        /// The file's path as it was given.
-        path: PathBuf,
-        /// The offset of the first bad byte, from 0.
-        offset: usize,
-    },
     /// The file is not valid as TOML, YAML or a redis.conf.
     #[error("{place}: {message}")]
     Syntax {

@@ -1,6 +1,5 @@
 //! Reads a file of settings, and detects whether it is TOML, YAML or a redis.conf.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -95,7 +94,7 @@ pub(super) fn read_bytes(file: impl Read) -> std::io::Result<Vec<u8>> {
 
 /// Applies the settings in the bytes of a file; `path` is for error messages.
 pub(super) fn apply(path: &Path, bytes: &[u8], loading: &mut Loading) -> Result<(), ConfigError> {
-    let text = decode(path, bytes).or_else(|error| escaped(bytes).map(Cow::Owned).ok_or(error))?;
+    let text = decode(path, bytes)?;
     match Form::of(path, &text) {
         Form::Yaml => yaml_file::apply(path, &text, &mut loading.config),
         Form::Toml => toml_file::apply(path, &text, &mut loading.config),
@@ -104,10 +103,7 @@ pub(super) fn apply(path: &Path, bytes: &[u8], loading: &mut Loading) -> Result<
 }
 
 /// Decodes the text of a file, and checks its size and encoding.
-pub(super) fn decode<'bytes>(
-    path: &Path,
-    bytes: &'bytes [u8],
-) -> Result<Cow<'bytes, str>, ConfigError> {
+pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<String, ConfigError> {
     if bytes.len() as u64 > SIZE_LIMIT {
         return Err(ConfigError::TooLarge {
             path: path.to_owned(),
@@ -118,49 +114,14 @@ pub(super) fn decode<'bytes>(
         place: place(path, "", 0),
         message: error.to_string(),
     })?;
-    let checked = match plain {
-        Cow::Borrowed(bytes) => str::from_utf8(bytes).map(Cow::Borrowed),
-        Cow::Owned(bytes) => String::from_utf8(bytes)
-            .map(Cow::Owned)
-            .map_err(|error| error.utf8_error()),
-    };
-    checked.map_err(|error| ConfigError::NotUtf8 {
-        path: path.to_owned(),
-        offset: error.valid_up_to(),
-    })
-}
-
-/// Private-use characters that stand for the bytes from 128 on of a legacy encoding.
-const FOREIGN: std::ops::RangeInclusive<u32> = 0xf780..=0xf7ff;
-
-/// Decodes a file in a legacy encoding, if only its comments contain bytes that are not UTF-8.
-/// [`unescaped`] restores these bytes.
-pub(super) fn escaped(bytes: &[u8]) -> Option<String> {
-    let is_readable =
-        |line: &[u8]| line.trim_ascii_start().starts_with(b"#") || str::from_utf8(line).is_ok();
-    let is_small = bytes.len() as u64 <= SIZE_LIMIT;
-    if !is_small || !bytes.split(|&byte| byte == b'\n').all(is_readable) {
-        return None;
-    }
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text += chunk.valid();
-        let foreign = |&byte: &u8| char::from_u32(FOREIGN.start() - 128 + u32::from(byte));
-        text.extend(chunk.invalid().iter().filter_map(foreign));
-    }
-    Some(text)
-}
-
-/// Returns the original bytes of a file whose text was [`escaped`].
-pub(super) fn unescaped(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    for character in text.chars() {
-        match u32::from(character) {
-            foreign if FOREIGN.contains(&foreign) => bytes.push(foreign as u8),
-            _ => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+    String::from_utf8(plain.into_owned()).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let valid = String::from_utf8_lossy(valid);
+        ConfigError::Syntax {
+            place: place(path, &valid, valid.len()),
+            message: "this character is not UTF-8. Save the file as UTF-8".to_owned(),
         }
-    }
-    bytes
+    })
 }
 
 /// Returns an error message for a line with a non-ASCII space, as in texts copied from web pages;

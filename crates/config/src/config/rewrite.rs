@@ -1,6 +1,5 @@
 //! `CONFIG REWRITE`: writes the running settings to the file they were loaded from, and keeps its comments and order.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
@@ -33,17 +32,14 @@ pub(super) fn rewrite(config: &Config) -> Result<(), RewriteError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error.into()),
     };
-    let decoded = file::decode(&path, &old);
-    let is_utf8 = decoded.is_ok();
-    let old = decoded.or_else(|error| file::escaped(&old).map(Cow::Owned).ok_or(error))?;
+    let old = file::decode(&path, &old)?;
     let new = match Form::of(&path, &old) {
         Form::Yaml => yaml_file::rewritten(config, &path, &old)?,
         Form::Toml => rewritten(config, &path, &old)?,
         Form::RedisConf => redis_conf::rewritten(config, &path, &old)?,
     };
     if new != old {
-        let unescaped = (!is_utf8).then(|| file::unescaped(&new));
-        replace(&path, unescaped.as_deref().unwrap_or(new.as_bytes()))?;
+        replace(&path, new.as_bytes())?;
     }
     Ok(())
 }

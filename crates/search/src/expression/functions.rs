@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use chrono::{DateTime, Datelike, Utc};
+use jiff::ZonedDateTime;
 use memchr::memmem;
 
 use super::time;
@@ -22,8 +22,8 @@ pub(crate) struct Function {
 enum Body {
     /// The result is NaN for anything but a number.
     Math(fn(f64) -> f64),
-    /// The result is null for anything but a time from 1970 on.
-    Date(fn(DateTime<Utc>) -> i64),
+    /// The result is null for anything but a time from 1970 to 9999.
+    Date(fn(&ZonedDateTime) -> i64),
     General(RangeInclusive<usize>, fn(&Arguments<'_>) -> Result<Value>),
 }
 
@@ -34,7 +34,7 @@ const fn math(name: &'static str, body: fn(f64) -> f64) -> Function {
     }
 }
 
-const fn date(name: &'static str, body: fn(DateTime<Utc>) -> i64) -> Function {
+const fn date(name: &'static str, body: fn(&ZonedDateTime) -> i64) -> Function {
     Function {
         name,
         body: Body::Date(body),
@@ -60,19 +60,19 @@ static FUNCTIONS: [Function; 30] = [
     math("log", f64::ln),
     math("log2", f64::log2),
     math("sqrt", f64::sqrt),
-    date("minute", |time| time.timestamp() / 60 * 60),
-    date("hour", |time| time.timestamp() / 3600 * 3600),
-    date("day", |time| time.timestamp() / 86_400 * 86_400),
+    date("minute", |time| start_of(60, time)),
+    date("hour", |time| start_of(3600, time)),
+    date("day", |time| start_of(86_400, time)),
     date("month", |time| {
-        (time.timestamp() / 86_400 - i64::from(time.day0())) * 86_400
+        start_of(86_400, time) - i64::from(time.day() - 1) * 86_400
     }),
     date("year", |time| time.year().into()),
     date("dayofweek", |time| {
-        time.weekday().num_days_from_sunday().into()
+        time.weekday().to_sunday_zero_offset().into()
     }),
     date("dayofmonth", |time| time.day().into()),
-    date("dayofyear", |time| time.ordinal0().into()),
-    date("monthofyear", |time| time.month0().into()),
+    date("dayofyear", |time| (time.day_of_year() - 1).into()),
+    date("monthofyear", |time| (time.month() - 1).into()),
     general("timefmt", 1..=2, |arguments| {
         let format = arguments.text_or(1, b"%FT%TZ")?;
         Ok(arguments.values[0]
@@ -116,6 +116,11 @@ static FUNCTIONS: [Function; 30] = [
     general("matched_terms", 0..=1, matched_terms),
 ];
 
+/// Rounds a time down to a multiple of some seconds.
+fn start_of(seconds: i64, time: &ZonedDateTime) -> i64 {
+    time.timestamp().as_second() / seconds * seconds
+}
+
 impl Function {
     pub(super) fn named(name: &str) -> Option<&'static Function> {
         FUNCTIONS.iter().find(|function| function.name == name)
@@ -136,7 +141,7 @@ impl Function {
                     .to_number()
                     .filter(|seconds| *seconds >= 0.0)
                     .and_then(time::at);
-                Ok(time.map_or(Value::Null, |time| Value::Number(body(time) as f64)))
+                Ok(time.map_or(Value::Null, |time| Value::Number(body(&time) as f64)))
             }
             Body::General(_, body) => body(&Arguments {
                 function: self.name,

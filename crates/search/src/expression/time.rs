@@ -1,52 +1,88 @@
 //! Formats and parses times in UTC, with the formats of `strftime`.
 
-use std::fmt::Write;
-
-use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
-use chrono::{DateTime, NaiveDate, Utc};
+use jiff::civil::Date;
+use jiff::fmt::strtime::{self, BrokenDownTime};
+use jiff::tz::{Offset, TimeZone};
+use jiff::{Timestamp, ZonedDateTime};
 
 const FORMAT_BYTES_MAX: usize = 1024;
 
-pub(super) fn at(seconds: f64) -> Option<DateTime<Utc>> {
-    DateTime::from_timestamp(seconds as i64, 0).filter(|_| seconds.is_finite())
+/// Returns `None` beyond the year 9999.
+pub(super) fn at(seconds: f64) -> Option<ZonedDateTime> {
+    let time = Timestamp::from_second(seconds as i64).ok();
+    Some(
+        time.filter(|_| seconds.is_finite())?
+            .to_zoned_datetime(TimeZone::UTC),
+    )
 }
 
 pub(super) fn format(seconds: f64, format: &[u8]) -> Option<String> {
-    let format = str::from_utf8(format)
-        .ok()
-        .filter(|format| (1..=FORMAT_BYTES_MAX).contains(&format.len()))?;
-    let mut text = String::new();
-    write!(text, "{}", at(seconds)?.format(format)).ok()?;
-    Some(text)
+    let format = Some(format).filter(|it| (1..=FORMAT_BYTES_MAX).contains(&it.len()))?;
+    strtime::format(in_c_locale(format), &at(seconds)?).ok()
 }
 
 /// Returns the seconds since 1970. Parts that the format lacks are as in a zeroed `struct tm`.
 pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<i64> {
-    let mut parsed = Parsed::new();
-    parse_and_remainder(
-        &mut parsed,
-        str::from_utf8(text).ok()?,
-        StrftimeItems::new(str::from_utf8(format).ok()?),
-    )
-    .ok()?;
-    if let Some(seconds) = parsed.timestamp() {
-        return Some(seconds);
+    let (parsed, _) = BrokenDownTime::parse_prefix(in_c_locale(format), text).ok()?;
+    if let Some(time) = parsed.timestamp() {
+        return Some(time.as_second());
     }
-    let date = parsed.to_naive_date().ok().or_else(|| {
-        let first = NaiveDate::from_ymd_opt(
-            parsed.year().unwrap_or(1900),
-            parsed.month().unwrap_or(1),
-            1,
-        )?;
-        first
-            .pred_opt()?
-            .checked_add_days(chrono::Days::new(parsed.day().unwrap_or(0).into()))
-    })?;
-    let hour = 12 * parsed.hour_div_12().unwrap_or(0) + parsed.hour_mod_12().unwrap_or(0);
-    let time = date.and_hms_opt(
-        hour,
-        parsed.minute().unwrap_or(0),
-        parsed.second().unwrap_or(0).min(59),
-    )?;
-    Some(time.and_utc().timestamp())
+    let (date, days) = match parsed.to_date() {
+        Ok(date) => (date, 0),
+        Err(_) => {
+            let first = Date::new(
+                parsed.year().unwrap_or(1900),
+                parsed.month().unwrap_or(1),
+                1,
+            );
+            (first.ok()?, i64::from(parsed.day().unwrap_or(0)) - 1)
+        }
+    };
+    let [hour, minute, second] =
+        [parsed.hour(), parsed.minute(), parsed.second()].map(|it| it.unwrap_or(0));
+    let time = Offset::UTC.to_timestamp(date.at(hour, minute, second, 0));
+    Some(time.ok()?.as_second() + days * 86_400)
+}
+
+/// Spells out the conversions that depend on a locale.
+fn in_c_locale(format: &[u8]) -> Vec<u8> {
+    let (mut plain, mut bytes) = (Vec::with_capacity(format.len()), format.iter());
+    while let Some(&byte) = bytes.next() {
+        match (byte == b'%').then(|| bytes.next()).flatten() {
+            Some(b'c') => plain.extend(b"%a %b %e %T %Y"),
+            Some(b'r') => plain.extend(b"%I:%M:%S %p"),
+            Some(b'x') => plain.extend(b"%D"),
+            Some(b'X') => plain.extend(b"%T"),
+            other => plain.extend([&byte].into_iter().chain(other)),
+        }
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEAP_DAY: i64 = 1_709_211_905;
+
+    #[test]
+    fn formats_are_those_of_the_c_locale() {
+        for (form, text) in [
+            ("%c", "Thu Feb 29 13:05:05 2024"),
+            ("%x %X", "02/29/24 13:05:05"),
+            ("%F %r %%c", "2024-02-29 01:05:05 PM %c"),
+            ("%Y %j %T %z", "2024 060 13:05:05 +0000"),
+            ("%s", "1709211905"),
+        ] {
+            let shown = format(LEAP_DAY as f64, form.as_bytes());
+            assert_eq!(shown.as_deref(), Some(text));
+            assert_eq!(parse(text.as_bytes(), form.as_bytes()), Some(LEAP_DAY));
+        }
+    }
+
+    #[test]
+    fn missing_and_excess_days_count_from_the_start_of_the_month() {
+        assert_eq!(parse(b"1970-02 and more", b"%Y-%m"), Some(30 * 86_400));
+        assert_eq!(parse(b"1970-02-30", b"%F"), Some(60 * 86_400));
+    }
 }

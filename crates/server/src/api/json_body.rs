@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 128;
 /// Turns the UTF-8 of a body into its content.
 pub type Parser<T> = fn(&[u8]) -> Result<T, ApiError>;
 
-/// Reads a body, whatever its declared type. It may have a byte-order mark or be UTF-16, as PowerShell writes it.
+/// Reads a body, whatever its declared type. With a byte-order mark, it may be UTF-16, as PowerShell writes it.
 pub async fn read<T: Send + 'static>(
     connection: &Arc<Connection>,
     headers: &HeaderMap,
@@ -28,14 +28,8 @@ pub async fn read<T: Send + 'static>(
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, ApiError> {
-    match bytes {
-        [b'{' | b'[', 1..=255, ..] => Ok(Cow::Borrowed(bytes)),
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Err(ApiError::invalid(
-            "The body looks like UTF-32. Save it as UTF-8.",
-        )),
-        _ => text::plain(bytes)
-            .map_err(|_| ApiError::invalid("The body is not valid UTF-16. Save it as UTF-8.")),
-    }
+    text::decode(bytes)
+        .map_err(|error| ApiError::invalid(format!("The body can't be read: {error}.")))
 }
 
 /// Parses JSON in UTF-8.

@@ -2,14 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use chrono::{DateTime, SecondsFormat};
+use jiff::Timestamp;
 
 /// Reads a time of RFC 3339, or Unix milliseconds.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
     let written = || {
-        DateTime::parse_from_rfc3339(text)
+        text.parse::<Timestamp>()
             .ok()?
-            .timestamp_millis()
+            .as_millisecond()
             .try_into()
             .ok()
     };
@@ -36,13 +36,9 @@ pub fn parse_duration(text: &str) -> Result<u64, &'static str> {
 
 /// Returns Unix milliseconds as a time in UTC.
 pub fn show(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms)
-        .ok()
-        .and_then(DateTime::from_timestamp_millis);
-    time.map_or_else(
-        || time_ms.to_string(),
-        |it| it.to_rfc3339_opts(SecondsFormat::Millis, true),
-    )
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|it| Timestamp::from_millisecond(it).ok());
+    time.map_or_else(|| time_ms.to_string(), |it| format!("{it:.3}"))
 }
 
 /// Returns ranges of times, in their order, with those joined that overlap.

@@ -118,7 +118,7 @@ fn errors_in_the_file_have_their_place() {
     }
     assert_eq!(
         from_file(b"port = 1\nx\xff = 1").unwrap_err(),
-        "the configuration file coterie.toml is not UTF-8 text: bad byte at offset 10. Save it as UTF-8"
+        "coterie.toml:2:2: this character is not UTF-8. Save the file as UTF-8"
     );
 
     let unquoted = from_file("timeout = 1\nport = x").unwrap_err();
@@ -252,15 +252,6 @@ fn rewrite_replaces_the_file_that_was_loaded() {
         0o640
     );
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 2);
-
-    // A comment in a legacy encoding stays as it is.
-    let old = directory.path().join("redis.conf");
-    std::fs::write(&old, b"# caf\xe9 \xc3\xa9\ntimeout 1\n").unwrap();
-    let config = load(&old.display().to_string(), &[]).unwrap();
-    let changed = set(&config, &[("timeout", "2")]).unwrap();
-    changed.rewrite().unwrap();
-    let written = std::fs::read(&old).unwrap();
-    assert_eq!(written, b"# caf\xe9 \xc3\xa9\ntimeout 2\n");
 
     let error = Config::default().rewrite().unwrap_err();
     assert_eq!(

@@ -271,7 +271,6 @@ fn files_are_read_as_editors_save_them() {
         for saved in [
             marked.clone().into_bytes(),
             utf16(&marked),
-            utf16(text),
             text.replace('\n', "\r\n").into(),
             text.replace('\n', "\r").into(),
             text.replace(' ', "\t").into(),
@@ -280,9 +279,14 @@ fn files_are_read_as_editors_save_them() {
             assert_eq!((config.port, config.timeout), (7000, 5), "{saved:?}");
         }
     }
-    // Bytes of a legacy encoding are an error only outside of comments.
-    assert_eq!(from_file(b"port 1\n # caf\xe9\r\nhz 5").unwrap().hz, 5);
-    assert!(from_file(b"port 1\nzone caf\xe9").is_err());
+    for (saved, cause) in [
+        (b"port 1\n # caf\xe9\r\nhz 5".to_vec(), "not UTF-8"),
+        (b"port 1\nzone caf\xe9".to_vec(), "not UTF-8"),
+        (utf16("port 1"), "UTF-16 without a byte-order mark"),
+    ] {
+        let error = from_file(saved).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
     for text in ["port\u{a0}7000", "port\u{a0}= 7000"] {
         let error = from_file(text).unwrap_err();
         assert!(error.contains("U+00A0"), "{error}");
