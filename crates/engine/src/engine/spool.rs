@@ -1,10 +1,9 @@
 //! The last resort for parts of a copy that have no room in memory: they wait in a temporary file.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use coterie_base::lock::Mutex;
@@ -104,20 +103,10 @@ impl Spool {
 
 /// Creates a file for about this many bytes, unless the WAL may need the space.
 pub(super) fn create(engine: &Engine, bytes: usize) -> io::Result<File> {
-    static COUNT: AtomicU64 = AtomicU64::new(0);
     if engine.log.headroom()? / 2 < bytes as u64 {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let name = format!("spool-{}", COUNT.fetch_add(1, Relaxed));
-    let (path, mut options) = (engine.checkpoints.directory.join(name), File::options());
-    let file = options
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&path)?;
-    fs::remove_file(path)?;
-    Ok(file)
+    tempfile::tempfile_in(&engine.checkpoints.directory)
 }
 
 fn unavailable(error: io::Error) -> ReadError {

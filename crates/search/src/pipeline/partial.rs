@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coterie_base::working_memory::{MemoryPool, Reservation};
+use coterie_types::codec::{self, Writer};
 
 use super::{HashCopy, Row, RowQueue};
 use crate::error::{Error, Result};
@@ -48,25 +49,24 @@ impl Partial {
             None if self.is_complete => &[COMPLETE],
             None => &[PARTIAL],
         };
-        form.iter()
-            .for_each(|&number| push_number(&mut out, number));
+        form.iter().for_each(|&number| out.put_number(number));
         for number in [
             self.total,
             self.skipped as u64,
             self.rows.rows().len() as u64,
         ] {
-            push_number(&mut out, number);
+            out.put_number(number);
         }
         for row in self.rows {
             grow(memory, &mut out, HEADER_BYTES + row.memory())?;
             for number in [row.branch as u64, row.version, row.values.len() as u64] {
-                push_number(&mut out, number);
+                out.put_number(number);
             }
             [&row.rank]
                 .into_iter()
                 .chain(&row.values)
                 .for_each(|value| push_value(&mut out, value.as_ref()));
-            push_bytes(&mut out, &row.hash.0);
+            out.put_bytes(&row.hash.0);
         }
         Ok(out)
     }
@@ -103,30 +103,17 @@ pub(super) fn unpack(value: &Value) -> Result<impl Iterator<Item = u64>> {
     }
 }
 
-fn push_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-pub(super) fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    push_number(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
 fn push_value(out: &mut Vec<u8>, value: Option<&Value>) {
     match value {
-        None => push_number(out, ABSENT),
-        Some(Value::Null) => push_number(out, NULL),
+        None => out.put_number(ABSENT),
+        Some(Value::Null) => out.put_number(NULL),
         Some(Value::Number(number)) => {
-            push_number(out, NUMBER);
+            out.put_number(NUMBER);
             out.extend(number.to_le_bytes());
         }
         Some(Value::Text(text)) => {
-            push_number(out, TEXT);
-            push_bytes(out, text);
+            out.put_number(TEXT);
+            out.put_bytes(text);
         }
         Some(Value::List(items)) => push_items(out, LIST, items),
         Some(Value::Map(items)) => push_items(out, MAP, items),
@@ -134,8 +121,8 @@ fn push_value(out: &mut Vec<u8>, value: Option<&Value>) {
 }
 
 fn push_items(out: &mut Vec<u8>, kind: u64, items: &[Value]) {
-    push_number(out, kind);
-    push_number(out, items.len() as u64);
+    out.put_number(kind);
+    out.put_number(items.len() as u64);
     items.iter().for_each(|item| push_value(out, Some(item)));
 }
 
@@ -143,15 +130,10 @@ pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn number(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = *self.0.split_off_first()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some(number);
-            }
-        }
-        None
+        let mut rest = codec::Reader(self.0);
+        let number = rest.number().ok();
+        self.0 = rest.0;
+        number
     }
 
     fn size(&mut self) -> Option<usize> {

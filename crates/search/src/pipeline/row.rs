@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use coterie_types::codec::Writer;
 
 use super::partial;
 use crate::error::Result;
@@ -50,8 +51,8 @@ pub(super) struct HashCopy(pub Vec<u8>);
 impl HashCopy {
     pub fn push(&mut self, name: &[u8], value: &[u8], meter: &Meter<'_>) -> Result<()> {
         meter.grow(&mut self.0, 16 + name.len() + value.len())?;
-        partial::push_bytes(&mut self.0, name);
-        partial::push_bytes(&mut self.0, value);
+        self.0.put_bytes(name);
+        self.0.put_bytes(value);
         Ok(())
     }
 

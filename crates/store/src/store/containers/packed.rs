@@ -86,21 +86,10 @@ impl Varint {
 /// Reads a varint from the front of `bytes` and advances past it; `None` if it is cut short.
 #[inline]
 fn varint(bytes: &mut &[u8]) -> Option<usize> {
-    let (&first, rest) = bytes.split_first()?;
-    *bytes = rest;
-    if first < 0x80 {
-        return Some(first.into());
-    }
-    let mut number = usize::from(first & 0x7f);
-    for shift in (7..usize::BITS).step_by(7) {
-        let (&byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        number |= usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
+    let mut rest = coterie_types::codec::Reader(bytes);
+    let number = rest.number().ok();
+    *bytes = rest.0;
+    number
 }
 
 /// Read-only view of a packed collection in borrowed bytes.

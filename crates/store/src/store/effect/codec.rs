@@ -46,6 +46,7 @@
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_types::codec::Writer;
 
 use super::{Effect, MovedFrom};
 
@@ -69,13 +70,13 @@ impl Effect<'_> {
             }
             Effect::PutPadded { key, offset, bytes } => {
                 out.push(10);
-                put_varint(out, offset);
+                out.put_number(offset);
                 put_bytes(out, key);
                 put_bytes(out, bytes);
             }
             Effect::Splice { key, offset, bytes } => {
                 out.push(3);
-                put_varint(out, offset);
+                out.put_number(offset);
                 put_bytes(out, key);
                 put_bytes(out, bytes);
             }
@@ -152,7 +153,7 @@ impl Effect<'_> {
             Effect::Rename { key, within, from } => {
                 out.push(32);
                 put_bytes(out, key);
-                put_varint(out, within.0.into());
+                out.put_number(within.0.into());
                 put_bytes(out, from);
             }
             Effect::RangeDelete {
@@ -195,7 +196,7 @@ impl Effect<'_> {
                 out.push(13);
                 put_stamp(out, base);
                 out.extend_from_slice(&total.to_le_bytes());
-                put_varint(out, zigzag(delta));
+                out.put_number(zigzag(delta));
                 put_bytes(out, key);
             }
             Effect::HashCount {
@@ -208,7 +209,7 @@ impl Effect<'_> {
                 out.push(14);
                 put_stamp(out, base);
                 out.extend_from_slice(&total.to_le_bytes());
-                put_varint(out, zigzag(delta));
+                out.put_number(zigzag(delta));
                 put_bytes(out, key);
                 put_bytes(out, field);
             }
@@ -237,16 +238,16 @@ impl Effect<'_> {
             } => {
                 out.push(21);
                 out.push(u8::from(kind.again) | u8::from(kind.many) << 1);
-                put_varint(out, id.origin.0.into());
-                put_varint(out, id.number);
-                put_varint(out, settled);
+                out.put_number(id.origin.0.into());
+                out.put_number(id.number);
+                out.put_number(settled);
                 put_bytes(out, key);
                 put_bytes(out, reply);
             }
             Effect::Clear => out.push(7),
             Effect::Swap { with } => {
                 out.push(8);
-                put_varint(out, with.0.into());
+                out.put_number(with.0.into());
             }
         }
     }
@@ -258,7 +259,7 @@ pub(super) const DATABASE: u8 = 9;
 /// Appends a marker that sets the database of all following effects.
 pub fn encode_database(database: DatabaseId, out: &mut Vec<u8>) {
     out.push(DATABASE);
-    put_varint(out, database.0.into());
+    out.put_number(database.0.into());
 }
 
 pub(super) const MOVED_FROM: u8 = 33;
@@ -266,9 +267,9 @@ pub(super) const MOVED_FROM: u8 = 33;
 impl MovedFrom<'_> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(MOVED_FROM);
-        put_varint(out, self.database.0.into());
+        out.put_number(self.database.0.into());
         put_bytes(out, self.key);
-        put_varint(out, self.effects as u64);
+        out.put_number(self.effects as u64);
     }
 }
 
@@ -280,7 +281,7 @@ pub(super) const SKIP: u8 = 36;
 pub fn encode_skip(versions: u64, out: &mut Vec<u8>) {
     if versions > 0 {
         out.push(SKIP);
-        put_varint(out, versions);
+        out.put_number(versions);
     }
 }
 
@@ -299,14 +300,6 @@ pub fn encode_expiry(version: Version, out: &mut Vec<u8>) {
     encode_stamp(Stamp::new(version, EXPIRY), out);
 }
 
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
 /// Maps signed numbers near zero to small unsigned ones.
 fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
@@ -314,16 +307,16 @@ fn zigzag(value: i64) -> u64 {
 
 /// Appends an actor. Payloads of replicated records begin with the actor that made them.
 pub fn encode_actor(actor: Actor, out: &mut Vec<u8>) {
-    put_varint(out, actor.0.into());
+    out.put_number(actor.0.into());
 }
 
 fn put_stamp(out: &mut Vec<u8>, stamp: Stamp) {
     out.extend_from_slice(&stamp.version.to_bits().to_le_bytes());
-    put_varint(out, stamp.actor.0.into());
+    out.put_number(stamp.actor.0.into());
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
+    out.put_number(bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
@@ -332,6 +325,6 @@ impl Effect<'_> {
     pub fn announce_value(encoded: &mut Vec<u8>, bytes: usize) {
         let length = encoded.pop();
         assert_eq!(length, Some(0));
-        put_varint(encoded, bytes as u64);
+        encoded.put_number(bytes as u64);
     }
 }

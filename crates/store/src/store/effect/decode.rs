@@ -1,6 +1,7 @@
 //! Reads the effects of a payload. `codec.rs` describes their encoding.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_types::codec::Reader;
 
 use super::codec::{DATABASE, EXPIRY, MOVED_FROM, SKIP};
 use super::{
@@ -327,19 +328,10 @@ impl<'a> Effects<'a> {
     }
 
     fn varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let low = u64::from(byte & 0x7f);
-            if shift == 63 && low > 1 {
-                return None;
-            }
-            value |= low << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        let mut rest = Reader(self.payload.get(self.at..)?);
+        let number = rest.number().ok()?;
+        self.at = self.payload.len() - rest.0.len();
+        Some(number)
     }
 
     /// Reads an offset in a string. No string has a TiB, and the end of the change must not overflow.

@@ -10,7 +10,8 @@
 //! A front-coded text is a varint and a suffix. The varint's low four bits count the bytes that the text shares with the previous
 //! element's, and the others are the length of the suffix.
 
-use super::codec::put_varint;
+use coterie_types::codec::Writer;
+
 use super::{Effect, Kind};
 use crate::store::blocks::varint;
 
@@ -185,7 +186,7 @@ fn put_text(text: &[u8], previous: &mut Prefix, out: &mut Vec<u8>) {
     let equal = (prefix.bytes ^ previous.bytes).trailing_zeros() as usize / 8;
     let shared = equal.min(prefix.len).min(previous.len);
     *previous = prefix;
-    put_varint(out, ((text.len() - shared) << SHARED_BITS | shared) as u64);
+    out.put_number(((text.len() - shared) << SHARED_BITS | shared) as u64);
     if text.len() > prefix.len {
         return out.extend_from_slice(&text[shared..]);
     }
