@@ -4,6 +4,7 @@
 //! the comparison of a read, the reply to a forwarded request) are awaited once for all of them, before the replies are
 //! sent.
 
+use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -24,6 +25,20 @@ use crate::store::Half;
 use crate::topology::BoxFuture;
 use crate::transport::CallError;
 use crate::wal::LogOffset;
+
+/// Memory of a write in the lists, besides its request.
+const ENTRY_BYTES: usize = size_of::<(HeldReply, Subject, Led)>();
+/// Memory of the lists that a connection keeps for itself.
+const KEPT_BYTES: usize = 1024;
+/// Limits of the lists that a thread keeps for its connections.
+const SPARE_BYTES_MAX: usize = 16 * 1024;
+const SPARES_MAX: usize = 64;
+
+type Lists = (Vec<HeldReply>, RequestList, Vec<Subject>, Vec<Led>);
+
+thread_local! {
+    static SPARE_LISTS: RefCell<Vec<Lists>> = const { RefCell::new(Vec::new()) };
+}
 
 /// Writes, reads and forwarded requests whose replies can't be sent yet. Positions are in the connection's output.
 #[derive(Default)]
@@ -252,22 +267,35 @@ impl Outstanding {
         taken
     }
 
+    /// Takes the lists of an earlier pipeline of this thread, if it has none yet. Growing them would add 5% to each write.
+    #[inline]
+    pub(crate) fn reuse_lists(&mut self) {
+        if self.led.capacity() == 0
+            && self.held.capacity() == 0
+            && let Some(lists) = SPARE_LISTS.with_borrow_mut(Vec::pop)
+        {
+            (self.held, self.requests, self.changed, self.led) = lists;
+        }
+    }
+
     /// Forgets conditions that are met. Keeps enough memory for a few requests.
     pub fn clear(&mut self) {
-        const KEPT: usize = 4;
-        const KEPT_BYTES: usize = 1024;
         debug_assert!(!self.orders_commands());
-        if self.held.capacity().max(self.led.capacity()) > KEPT {
-            return drop(self.take());
-        }
-        (self.barrier, self.record_bytes) = (Barrier::default(), 0);
         self.held.clear();
-        match self.requests.allocated_bytes() > KEPT_BYTES {
-            true => self.requests = RequestList::default(),
-            false => self.requests.clear(),
-        }
+        self.requests.clear();
         self.changed.clear();
         self.led.clear();
+        let count = self.held.capacity().max(self.led.capacity());
+        let bytes = count * ENTRY_BYTES + self.requests.allocated_bytes();
+        if bytes > KEPT_BYTES {
+            let it = self.take();
+            return SPARE_LISTS.with_borrow_mut(|spares| {
+                if bytes <= SPARE_BYTES_MAX && spares.len() < SPARES_MAX {
+                    spares.push((it.held, it.requests, it.changed, it.led));
+                }
+            });
+        }
+        (self.barrier, self.record_bytes) = (Barrier::default(), 0);
         self.script = None;
         self.has_linked_read = false;
         self.release();

@@ -171,6 +171,7 @@ pub(crate) fn await_commit(
         return leaders.committed(partition, end);
     }
     quorums.for_each(|quorum| outstanding.barrier.add_ordered(quorum, end, partition));
+    outstanding.reuse_lists();
     outstanding.led.push(Led {
         partition,
         term,
