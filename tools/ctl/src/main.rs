@@ -134,8 +134,6 @@ enum Error {
     Export(#[from] export::ExportError),
     #[error(transparent)]
     Local(#[from] local::LocalError),
-    #[error(transparent)]
-    Upgrade(#[from] upgrade::UpgradeError),
     #[error("value files: {0}")]
     Values(io::Error),
     #[error("writing the output: {0}")]

@@ -9,7 +9,6 @@ use serde_json::json;
 
 use crate::Error;
 use crate::client::{Client, Target};
-use crate::cluster::info::Info;
 use crate::cluster::topology::{field, text};
 use crate::output::{Question, escaped, write_json};
 
@@ -22,12 +21,6 @@ pub enum Command {
     Status(Question),
     /// Makes the upgrade permanent
     Finalize(Target),
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum UpgradeError {
-    #[error("this node runs 0.1.11 or earlier. Upgrade it first")]
-    OlderNode,
 }
 
 pub fn run(command: &Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
@@ -45,11 +38,7 @@ pub fn run(command: &Command, output: &mut dyn Write) -> Result<ExitCode, Error>
 }
 
 fn connect(target: &Target) -> Result<Client, Error> {
-    let mut client = Client::connect_within(target, PATIENCE)?;
-    match Info::ask_server(&mut client)?.get("coterie_cluster_version") {
-        Some(_) => Ok(client),
-        None => Err(UpgradeError::OlderNode.into()),
-    }
+    Ok(Client::connect_within(target, PATIENCE)?)
 }
 
 fn status(client: &mut Client, is_json: bool, output: &mut dyn Write) -> Result<(), Error> {

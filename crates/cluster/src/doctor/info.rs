@@ -94,18 +94,12 @@ impl Info {
         self.text(name).parse().unwrap_or(0)
     }
 
-    /// Returns the number of partitions that can't be read through the node, and of those that can't be written. Nodes
-    /// of earlier versions report slots instead.
+    /// Returns the number of partitions that can't be read through the node, and of those that can't be written.
     pub fn failing(&self, partitions: usize) -> [usize; 2] {
-        if self.0.contains_key("coterie_partitions_unreadable") {
-            ["unreadable", "unwritable"].map(|it| {
-                self.number(&format!("coterie_partitions_{it}"))
-                    .min(partitions)
-            })
-        } else {
-            let slots_each = SLOTS / partitions.max(1);
-            [self.number("cluster_slots_fail") / slots_each.max(1); 2]
-        }
+        ["unreadable", "unwritable"].map(|it| {
+            self.number(&format!("coterie_partitions_{it}"))
+                .min(partitions)
+        })
     }
 
     /// Returns how many bytes of this node's log another node has not replicated yet; `None` if that is unknown.

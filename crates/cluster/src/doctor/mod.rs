@@ -1,6 +1,6 @@
 //! Finds what is wrong with a cluster from the reports of its nodes, for `coterie-ctl doctor` and the console.
 //!
-//! The checks have no I/O. They read replies to ordinary commands, so that they also work on nodes of earlier versions.
+//! The checks have no I/O. They read replies to ordinary commands, so that they also work on nodes of the last release.
 
 mod access;
 mod backups;

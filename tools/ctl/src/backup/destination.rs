@@ -11,7 +11,7 @@ use coterie_store::store::Entry;
 use super::error::BackupError;
 use super::leaders::{Leaders, is_passing};
 use super::memory::Memory;
-use super::nodes::{Fields, call, is_unavailable};
+use super::nodes::{Fields, call, is_denied};
 use crate::client::{Client, ClientError, Target};
 use crate::cluster::progress::Progress;
 use crate::cluster::topology::{integer, list, text};
@@ -29,8 +29,6 @@ const WAITING_BYTES: usize = 64 << 20;
 
 /// The beginning of the error of a database that takes module values only in one piece.
 const TAKES_NO_PARTS: &str = "ERR An eventually consistent database";
-/// The same for a server of an earlier version, which takes only lists and streams in parts.
-const NOT_CONTINUED: &str = "ERR the payload does not continue";
 
 /// The answer to `COTERIE.BACKUP DIGEST`.
 pub struct Found {
@@ -133,17 +131,9 @@ pub struct Destination {
 impl Destination {
     pub fn find(target: &Target) -> Result<Destination, ClientError> {
         let leaders = Leaders::find(target)?;
-        // A server that does not tell its settings takes only one argument.
-        let argument_bytes = leaders
-            .cluster
-            .settings
-            .as_ref()
-            .map_or(usize::MAX, |settings| {
-                let own = settings
-                    .get("proto-max-bulk-len")
-                    .and_then(|it| it.parse().ok());
-                own.unwrap_or_else(|| Config::default().proto_max_bulk_len as usize)
-            });
+        let own = leaders.cluster.settings.get("proto-max-bulk-len");
+        let argument_bytes = (own.and_then(|it| it.parse().ok()))
+            .unwrap_or_else(|| Config::default().proto_max_bulk_len as usize);
         Ok(Destination {
             leaders,
             waiting: BTreeMap::new(),
@@ -161,9 +151,9 @@ impl Destination {
         })
     }
 
-    /// Returns the cluster-wide settings that were not at their defaults; `None` for a server of an earlier version.
-    pub fn settings(&self) -> Option<&BTreeMap<String, String>> {
-        self.leaders.cluster.settings.as_ref()
+    /// Returns the cluster-wide settings that were not at their defaults.
+    pub fn settings(&self) -> &BTreeMap<String, String> {
+        &self.leaders.cluster.settings
     }
 
     pub fn memory(&mut self) -> Memory {
@@ -307,9 +297,7 @@ impl Destination {
     /// Lets clients in, and then removes the mark, without which the command could not be repeated.
     pub fn finish(&mut self) -> Result<(), BackupError> {
         match self.set_loading("OFF")? {
-            Err(error) if !is_unavailable(&error, "loading") => {
-                Err(ClientError::Refused(error).into())
-            }
+            Err(error) if !is_denied(&error, "loading") => Err(ClientError::Refused(error).into()),
             _ => self.with_mark(&["DEL", UNFINISHED_RESTORE]).map(drop),
         }
     }
@@ -353,8 +341,7 @@ impl Destination {
     ) -> Result<(), BackupError> {
         match self.add_parts(database, entry, self.part_bytes, progress) {
             Err(BackupError::Key { error, .. })
-                if is_unavailable(&error, "append")
-                    || error.starts_with(NOT_CONTINUED) && !entry.has_cold_shelves()
+                if is_denied(&error, "append")
                     || entry.module_tag().is_some() && error.starts_with(TAKES_NO_PARTS) =>
             {
                 self.add_parts(database, entry, usize::MAX, progress)

@@ -17,7 +17,7 @@ pub fn with_headroom<T>(target: &Target, work: impl FnOnce() -> T) -> T {
     };
     let mut lease = move |time: Duration| {
         for mut node in cluster.nodes() {
-            // An earlier version refuses it. If keys then don't fit, the restore says so.
+            // The user may lack the permission. If keys then don't fit, the restore says so.
             let _ = node
                 .client
                 .call(&["COTERIE.BACKUP", "HEADROOM", &time.as_secs().to_string()]);

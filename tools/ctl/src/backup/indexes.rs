@@ -11,11 +11,7 @@ use crate::output::escaped;
 
 /// Returns the encoded catalog and lexicon, which is nothing if both are empty.
 pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
-    match bytes_of(client, &["COTERIE.BACKUP", "INDEXES"]) {
-        // Earlier versions have no indexes.
-        Err(ClientError::Refused(error)) if error.starts_with("ERR unknown") => Ok(Vec::new()),
-        answer => answer,
-    }
+    bytes_of(client, &["COTERIE.BACKUP", "INDEXES"])
 }
 
 pub fn decode(bytes: &[u8]) -> Option<SearchMetadata> {

@@ -426,7 +426,7 @@ impl<'a> Run<'a> {
             Err(error) => return Err(error),
         }
         let cursors = match node.cursors() {
-            // The server is of an earlier version.
+            // The permissions of the user may be older than the subcommand.
             Err(ClientError::Refused(_)) => return Ok(Vec::new()),
             cursors => cursors?,
         };

@@ -40,7 +40,7 @@ impl Memory {
             };
             Some(Limited {
                 address: node.target.address.clone(),
-                used: node.state.used?,
+                used: node.state.used,
                 capacity: node.state.capacity?,
                 partitions: (0..usize::from(cluster.partitions.count()))
                     .filter(holds)
@@ -48,7 +48,7 @@ impl Memory {
             })
         };
         Memory {
-            evicted: nodes.iter().filter_map(|it| it.state.evicted).sum(),
+            evicted: nodes.iter().map(|it| it.state.evicted).sum(),
             limited: nodes.iter().filter_map(limited).collect(),
         }
     }

@@ -11,7 +11,7 @@ use crate::client::{Client, ClientError, Target};
 use crate::cluster::survey::target_of;
 use crate::cluster::topology::{Topology, field, integer, list, text};
 
-/// Time limit for each answer. An older node copies a whole partition for some of them.
+/// Time limit for each answer.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 /// Time for which a partition may be without a leader that answers.
 const AVAILABLE_WITHIN: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ pub fn bytes_of(client: &mut Client, words: &[&str]) -> Result<Vec<u8>, ClientEr
     }
 }
 
-/// Asks for the topology with the permissions of a backup, or else as earlier servers offer it.
+/// Asks for the topology with the permissions of a backup, or else with those of an operator.
 pub fn topology_frame(client: &mut Client) -> Result<Frame, ClientError> {
     match client.call(&["COTERIE.BACKUP", "TOPOLOGY"]) {
         Err(ClientError::Refused(_)) => client.call(&["COTERIE.TOPOLOGY"]),
@@ -100,11 +100,9 @@ pub fn ask<T>(
     read(Fields(&answer)).ok_or_else(|| client.unexpected())
 }
 
-/// Whether an error means that a subcommand is newer than the server, or than the user's list of permitted ones.
-pub fn is_unavailable(error: &str, subcommand: &str) -> bool {
-    let is_denied =
-        error.starts_with("NOPERM") && error.contains(&format!("'coterie.backup|{subcommand}'"));
-    is_denied || error.starts_with("ERR unknown subcommand")
+/// Whether an error means that a subcommand is newer than the user's list of permitted ones.
+pub fn is_denied(error: &str, subcommand: &str) -> bool {
+    error.starts_with("NOPERM") && error.contains(&format!("'coterie.backup|{subcommand}'"))
 }
 
 /// Hands the bytes that the last subcommand has prepared to `take`, in chunks.
@@ -134,15 +132,15 @@ pub struct State {
     /// Whether the node leads the partition with the mark of a restore, and has that.
     pub is_restoring: bool,
     pub led: Vec<u16>,
-    /// Number of evicted keys. Earlier servers tell neither this nor their settings.
-    pub evicted: Option<u64>,
+    /// Number of evicted keys.
+    pub evicted: u64,
     /// Bytes of keys and indexes, and how many fit if `maxmemory` limits them.
-    pub used: Option<u64>,
+    pub used: u64,
     pub capacity: Option<u64>,
     /// Size of the largest request.
-    pub request_bytes: Option<u64>,
+    pub request_bytes: u64,
     /// The cluster-wide settings that are not at their defaults.
-    pub settings: Option<BTreeMap<String, String>>,
+    pub settings: BTreeMap<String, String>,
 }
 
 impl State {
@@ -158,11 +156,11 @@ impl State {
                 end: fields.number("end")?,
                 is_restoring: fields.number("restoring")? != 0,
                 led: fields.partitions("led").filter(is_known)?,
-                evicted: fields.number("evicted"),
-                used: fields.number("used"),
+                evicted: fields.number("evicted")?,
+                used: fields.number("used")?,
                 capacity: fields.number("capacity"),
-                request_bytes: fields.number("request"),
-                settings: fields.pairs("settings"),
+                request_bytes: fields.number("request")?,
+                settings: fields.pairs("settings")?,
             })
         })
     }
@@ -186,7 +184,7 @@ pub struct Cluster {
     pub databases: u32,
     pub topology: Topology,
     /// [`State::settings`] of the given node.
-    pub settings: Option<BTreeMap<String, String>>,
+    pub settings: BTreeMap<String, String>,
     /// Time of the first failure since the last progress.
     failing_since: Option<Instant>,
     /// The last thing that failed.
@@ -194,7 +192,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Asks the given node. A wrong password, missing rights and a server that is too old show here.
+    /// Asks the given node. A wrong password and missing rights show here.
     pub fn find(target: &Target) -> Result<Cluster, ClientError> {
         let mut client = Client::connect(target)?;
         let state = State::ask(&mut client)?;

@@ -37,7 +37,7 @@ impl LargeValue {
 
 /// Returns whether nodes like these may refuse any of the values, and names those.
 pub fn warn(mut values: Vec<LargeValue>, policies: &[Policy], nodes: &[Node]) -> bool {
-    let limits = nodes.iter().filter_map(|it| it.state.request_bytes);
+    let limits = nodes.iter().map(|it| it.state.request_bytes);
     let limit = limits.fold(rdb::BYTES_MAX as u64, u64::min);
     values.retain(|it| it.bytes > limit && policies::merges(policies, it.database));
     for value in &values {

@@ -35,7 +35,7 @@ impl Plan {
         replaces: bool,
     ) -> Plan {
         let (mut plan, mut saved) = (Plan::default(), saved.clone());
-        for name in destination.settings().into_iter().flat_map(BTreeMap::keys) {
+        for name in destination.settings().keys() {
             match default_of(name) {
                 _ if saved.contains_key(name) => {}
                 Some(value) => _ = saved.insert(name.clone(), value),
@@ -45,23 +45,18 @@ impl Plan {
             }
         }
         for (name, value) in saved {
-            match destination.settings().map(|it| it.get(&name)) {
-                None => plan.outcome.note(
-                    KIND,
-                    name,
-                    Err("the target is too old to tell its own".to_owned()),
-                ),
-                Some(Some(own)) if *own == value => {}
-                Some(Some(own)) if !replaces => {
+            match destination.settings().get(&name) {
+                Some(own) if *own == value => {}
+                Some(own) if !replaces => {
                     let reason = format!(
                         "the target keeps its own {own:?}, and the backup has {value:?}, which --replace-settings restores"
                     );
                     plan.outcome.skip(KIND, name, &reason);
                 }
-                Some(_) if destination.is_single_server() && FOR_CLUSTERS.contains(&&name[..]) => {
+                _ if destination.is_single_server() && FOR_CLUSTERS.contains(&&name[..]) => {
                     plan.outcome.skip(KIND, name, "the target is no cluster");
                 }
-                Some(_) => _ = plan.settings.insert(name, value),
+                _ => _ = plan.settings.insert(name, value),
             }
         }
         plan

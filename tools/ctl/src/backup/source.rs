@@ -10,7 +10,7 @@ use super::error::BackupError;
 use super::files::Spool;
 use super::generation::{Origin, Part, file_name};
 use super::log::Cursor;
-use super::nodes::{Fields, Node, State, ask, fetch, is_unavailable};
+use super::nodes::{Fields, Node, State, ask, fetch, is_denied};
 use super::pending::Pending;
 use crate::client::ClientError;
 
@@ -66,7 +66,7 @@ pub struct Source<'a> {
     /// The partitions that it is asked for.
     pub partitions: Vec<u16>,
     drafts: BTreeMap<u16, Draft>,
-    /// By partition; empty if the server is too old to tell them.
+    /// By partition; empty if the user may not ask for them.
     cursors: Vec<Cursor>,
     /// Offset up to which all drafts have the log.
     position: u64,
@@ -186,9 +186,7 @@ impl<'a> Source<'a> {
         let client = &mut self.node.client;
         let mut ask_with = |word| ask(client, &[word, &partition.to_string()], BasePart::read);
         let answer = match ask_with("SNAPSHOT") {
-            Err(ClientError::Refused(error)) if is_unavailable(&error, "snapshot") => {
-                ask_with("BASE")
-            }
+            Err(ClientError::Refused(error)) if is_denied(&error, "snapshot") => ask_with("BASE"),
             answer => answer,
         };
         match answer {

@@ -170,14 +170,11 @@ impl Chosen<'_> {
         allows_eviction: bool,
     ) -> Result<(), BackupError> {
         let memory = destination.memory();
-        let Some(settings) = destination.settings() else {
-            eprintln!("The target is too old to tell whether its maxmemory has room for the keys.");
-            return Ok(());
-        };
         if !memory.is_limited() {
             return Ok(());
         }
-        let policy = settings
+        let policy = destination
+            .settings()
             .get("maxmemory-policy")
             .cloned()
             .unwrap_or_default();

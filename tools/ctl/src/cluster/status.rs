@@ -327,12 +327,6 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_an_earlier_version_tells_of_slots() {
-        let info = Info::read("cluster_state:fail\r\ncluster_slots_fail:8192\r\n");
-        assert_eq!(info.failing(256), [128, 128]);
-    }
-
-    #[test]
     fn a_node_is_as_far_behind_as_from_the_one_furthest_ahead() {
         let answers = vec![info(0, 0, 70), info(0, 4, -1), None];
         let mut out = Vec::new();
