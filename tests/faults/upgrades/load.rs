@@ -50,12 +50,24 @@ pub struct Load(Arc<Shared>, Vec<JoinHandle<()>>);
 
 impl Load {
     pub fn start(cluster: &Cluster) -> Load {
-        let shared = Arc::new(Shared::default());
-        let writers = Vec::from_iter((0..cluster.len()).map(|node| {
-            let (shared, door) = (shared.clone(), cluster.door(node));
+        let mut load = Load(Arc::default(), Vec::new());
+        load.resume(cluster);
+        load
+    }
+
+    pub fn resume(&mut self, cluster: &Cluster) {
+        self.0.has_ended.store(false, Relaxed);
+        self.1.extend((0..cluster.len()).map(|node| {
+            let (shared, door) = (self.0.clone(), cluster.door(node));
             thread::spawn(move || keep_writing(&shared, &door))
         }));
-        Load(shared, writers)
+    }
+
+    pub fn pause(&mut self) {
+        self.0.has_ended.store(true, Relaxed);
+        for writer in self.1.drain(..) {
+            assert!(writer.join().is_ok() || thread::panicking());
+        }
     }
 
     /// Waits until every case has been written once more.
@@ -88,10 +100,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.0.has_ended.store(true, Relaxed);
-        for writer in self.1.drain(..) {
-            assert!(writer.join().is_ok() || thread::panicking());
-        }
+        self.pause();
     }
 }
 

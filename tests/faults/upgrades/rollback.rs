@@ -1,16 +1,13 @@
 //! An upgrade from the last release can be rolled back until it is finalized.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
 use coterie_harness::{Cluster, Connection, Link, Options, Program, Server, Setup, wait_until};
 
 use super::load::Load;
-use super::{format_of, joining, mixed_pair, older, server_in, upgrade, wait_for};
+use super::{format_of, joining, last_release, mixed_pair, older, upgrade, wait_for};
 
-const LAST_RELEASE: &str = "COTERIE_TEST_LAST_RELEASE";
-const FORMAT_11: &str = "COTERIE_TEST_FORMAT_11";
 const FINALIZED: &str = concat!("coterie_cluster_version:", env!("CARGO_PKG_VERSION"));
 
 /// Restarts one node after the other with a program; `None` for this version.
@@ -28,7 +25,7 @@ fn roll(cluster: &mut Cluster, load: &Load, program: Option<String>) {
 }
 
 /// Changes everything that is stored outside the partitions.
-fn change_metadata(cluster: &Cluster, name: &str) {
+pub(super) fn change_metadata(cluster: &Cluster, name: &str) {
     let mut client = cluster.client(0);
     let library =
         format!("#!lua name={name}\nredis.register_function('{name}', function() return 7 end)");
@@ -40,16 +37,9 @@ fn change_metadata(cluster: &Cluster, name: &str) {
     client.expect_ok(&format!("ACL SETUSER {name} on >secret ~* +@all -@admin"));
     client.expect_ok(&format!("CONFIG SET lua-time-limit {}000", name.len()));
     assert!(!client.run("COTERIE.BACKUP DONE 1700000000000").is_error(""));
-    // 0.1.11 would ignore this file without a word if it had a checksum.
-    if cluster.len() == 1 {
-        assert_eq!(
-            fs::read(cluster.dir(0).join("last-backup")).unwrap(),
-            b"1700000000000"
-        );
-    }
 }
 
-fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
+pub(super) fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
     load.check(&mut cluster.client(cluster.len() - 1));
     for node in 0..cluster.len() {
         let mut client = cluster.client(node);
@@ -67,13 +57,7 @@ fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
                 client.run(&format!("FT.SEARCH {name} found")).items().len() == 3
             });
         }
-        // Edits of passwords must take effect during a hold too, so 0.1.11 meets this entry, and ignores it.
-        let log = String::from_iter(
-            cluster
-                .log(node)
-                .lines()
-                .filter(|it| !it.contains("'file-history'")),
-        );
+        let log = cluster.log(node);
         assert!(
             !log.contains("this version can't") && !log.contains("damaged"),
             "{log}"
@@ -81,8 +65,8 @@ fn check(cluster: &Cluster, load: &Load, names: &[&str]) {
     }
 }
 
-fn upgrade_roll_back_and_finalize(mut setup: Setup, variable: &str) {
-    let old = Some(server_in(variable));
+fn upgrade_roll_back_and_finalize(mut setup: Setup) {
+    let old = Some(last_release());
     setup.executable = old.clone();
     let mut cluster = Cluster::start(setup);
     let (load, last) = (Load::start(&cluster), cluster.len() - 1);
@@ -126,48 +110,12 @@ fn upgrade_roll_back_and_finalize(mut setup: Setup, variable: &str) {
 
 #[test]
 fn three_nodes_go_back_to_the_last_release_under_load() {
-    upgrade_roll_back_and_finalize(Setup::new(3, Link::Loopback), LAST_RELEASE);
+    upgrade_roll_back_and_finalize(Setup::new(3, Link::Loopback));
 }
 
 #[test]
-fn a_sharded_cluster_is_upgraded_in_place_and_merges_its_replica_sets_on_request() {
-    let mut setup = Setup::new(6, Link::Loopback)
-        .sharded()
-        .flag("partitions", "32");
-    setup.executable = Some(server_in(FORMAT_11));
-    let mut cluster = Cluster::start(setup);
-    let holders = |cluster: &Cluster| {
-        Vec::from_iter(
-            cluster
-                .try_holders(0)
-                .unwrap()
-                .into_iter()
-                .map(BTreeSet::from_iter),
-        )
-    };
-    let (before, load) = (holders(&cluster), Load::start(&cluster));
-    roll(&mut cluster, &load, None);
-    cluster.operate(0, &["upgrade", "finalize"]);
-    load.advance();
-    cluster.wait_until_settled(6);
-    assert_eq!(holders(&cluster), before);
-    // Version 0.1.11 places partitions by the random ids of the nodes, and now and then makes few sets.
-    let is_scattered = BTreeSet::from_iter(&before).len() > 6;
-    let status = cluster.operate(0, &["cluster", "status"]);
-    assert_eq!(status.contains("would merge"), is_scattered, "{status}");
-
-    cluster.operate(0, &["cluster", "layout", "sharded"]);
-    cluster.wait_until_settled(6);
-    assert!(BTreeSet::from_iter(holders(&cluster)).len() <= 6);
-    load.advance();
-    load.check(&mut cluster.client(5));
-    drop(load);
-    cluster.wait_until_replicas_agree(6);
-}
-
-#[test]
-fn a_lone_node_goes_back_to_data_format_11_under_load() {
-    upgrade_roll_back_and_finalize(Setup::new(1, Link::Loopback), FORMAT_11);
+fn a_lone_node_goes_back_to_the_last_release_under_load() {
+    upgrade_roll_back_and_finalize(Setup::new(1, Link::Loopback));
 }
 
 #[test]
@@ -175,7 +123,7 @@ fn the_later_password_wins_during_a_hold_and_across_a_rollback() {
     let release = |is_old: bool, password: &str| {
         let setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
         Setup {
-            executable: is_old.then(|| server_in(FORMAT_11)),
+            executable: is_old.then(last_release),
             ..setup.flag("user", &format!("app on >{password} +@all"))
         }
     };
@@ -211,16 +159,15 @@ fn wait_for_obstacle(server: &Server, text: &str) {
     });
 }
 
-fn follow(standby: &Server, primary: &Server) -> String {
+pub(super) fn follow(standby: &Server, primary: &Server) -> String {
     let line = format!("COTERIE.REGION FOLLOW 127.0.0.1 {}", primary.port());
     standby.connect().run(&line).text()
 }
 
 #[test]
 fn an_upgrade_can_be_finalized_once_all_members_and_the_standby_run_it() {
-    let [mut first, mut standby] = [0; 2].map(|_| Server::start(older(LAST_RELEASE)));
-    let mut second =
-        Server::start(older(LAST_RELEASE).flag("join", &format!("127.0.0.1:{}", first.port())));
+    let [mut first, mut standby] = [0; 2].map(|_| Server::start(older()));
+    let mut second = Server::start(older().flag("join", &format!("127.0.0.1:{}", first.port())));
     wait_for(&first, "CLUSTER INFO", "cluster_size:2");
     assert_eq!(follow(&standby, &first), "OK");
     let format = format_of(&first);
@@ -253,7 +200,7 @@ fn an_upgrade_can_be_finalized_once_all_members_and_the_standby_run_it() {
 #[test]
 fn an_old_or_held_cluster_does_not_become_the_standby_of_a_finalized_cluster() {
     let new = Server::start(Options::new(Program::Subject).flag("partitions", "4"));
-    let mut old = Server::start(older(LAST_RELEASE));
+    let mut old = Server::start(older());
     let refusal = follow(&old, &new);
     assert!(
         refusal.contains("could not read data of version"),
@@ -289,14 +236,14 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
         let _ = fs::remove_file(&path);
         symlink(program, &path).unwrap();
     };
-    install(server_in(LAST_RELEASE));
-    let mut options = older(LAST_RELEASE);
+    install(last_release());
+    let mut options = older();
     options.executable = Some(path.display().to_string());
     let server = Server::start(options);
     server.connect().expect_ok("ACL SETUSER unsaved on >secret");
     for (program, is_new) in [
         (Program::Subject.path(), true),
-        (server_in(LAST_RELEASE), false),
+        (last_release(), false),
         (Program::Subject.path(), true),
     ] {
         install(program);
@@ -310,7 +257,7 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
     }
     wait_for_obstacle(&server, "held");
     server.connect().expect_ok("COTERIE.UPGRADE FINALIZE");
-    install(server_in(LAST_RELEASE));
+    install(last_release());
     let refusal = server.connect().run("COTERIE.NODE RESTART FORCE").text();
     assert!(
         refusal.contains("can no longer be rolled back"),
@@ -319,56 +266,8 @@ fn a_restart_goes_back_to_the_installed_release_only_until_the_upgrade_is_finali
 }
 
 #[test]
-fn edits_replace_earlier_commands_during_a_hold_and_leave_no_new_override() {
-    let release = |is_old: bool, password: &str, limit: &str| {
-        let mut setup = Setup::new(2, Link::Loopback).flag("partitions", "4");
-        setup.executable = is_old.then(|| server_in(FORMAT_11));
-        setup
-            .flag("user", &format!("app on >{password} +@all"))
-            .flag("lua-time-limit", limit)
-    };
-    let mut cluster = Cluster::start(release(true, "first", "1000"));
-    cluster
-        .client(0)
-        .expect_ok("ACL SETUSER app resetpass >leaked -flushall");
-    for (is_old, configured, in_force, limit) in [
-        (false, "first", "leaked", "1000"),
-        (false, "new", "new", "2000"),
-        (true, "new", "new", "1000"),
-    ] {
-        *cluster.setup_mut() = release(is_old, configured, limit);
-        for node in 0..2 {
-            cluster.terminate(node);
-            cluster.restart(node);
-            cluster.wait_until_healthy(node);
-        }
-        for node in 0..2 {
-            let mut client = cluster.client(node);
-            wait_until("a majority", || client.run("ACL SETUSER other").is_ok());
-            // Even without a file, this waits until the node has reported its flags.
-            assert!(client.run("CONFIG REWRITE").is_error("ERR"));
-            for word in ["first", "leaked", "new"] {
-                let reply = client.run(&format!("AUTH app {word}"));
-                assert_eq!(reply.is_ok(), word == in_force, "{word}");
-            }
-            assert!(client.run("FLUSHALL").is_error("NOPERM"));
-            assert_eq!(
-                client.run("CONFIG GET lua-time-limit").items()[1].text(),
-                limit
-            );
-        }
-        let said = String::from_utf8(cluster.ctl(0, &["doctor"]).stdout).unwrap();
-        assert_eq!(
-            said.contains("user app passwords"),
-            configured != in_force,
-            "{said}"
-        );
-    }
-}
-
-#[test]
 fn an_upgraded_cluster_keeps_what_it_announces_also_when_it_is_sharded() {
-    let (first, mut second) = mixed_pair(LAST_RELEASE);
+    let (first, mut second) = mixed_pair();
     upgrade(&mut second);
     let third = Server::start(joining(
         Options::new(Program::Subject).flag("partitions", "4"),

@@ -167,6 +167,13 @@ impl Cluster {
         index
     }
 
+    /// Adds a node without starting it, with an empty data directory.
+    pub fn prepare_empty(&mut self) -> usize {
+        let index = self.new_node();
+        fs::create_dir_all(self.dir(index)).expect("the data directory");
+        index
+    }
+
     /// Adds a node without starting it, with a copy of the data directory of another node, which must be stopped.
     pub fn prepare_copy(&mut self, of: usize) -> usize {
         assert!(!self.is_running(of), "a running node changes its directory");

@@ -4,24 +4,15 @@ use super::Cluster;
 use crate::error::Result;
 
 impl Cluster<'_> {
-    /// Returns whether all nodes know layouts. Earlier versions also lack transactions across partitions.
-    fn has_layouts(&self) -> bool {
-        self.nodes
-            .keys()
-            .all(|node| self.ask(*node, "COTERIE.LAYOUT HELP").is_ok())
-    }
-
     /// Returns whether transactions may span partitions, which they can't in an eventually consistent database.
     pub fn spans_partitions(&self) -> bool {
         let policy = self.ask(self.members()[0], "COTERIE.POLICY GET 0");
-        self.has_layouts() && !policy.is_ok_and(|it| it.contains("consistency available"))
+        !policy.is_ok_and(|it| it.contains("consistency available"))
     }
 
     /// Returns whether the options leave the layout to the seed.
     pub fn may_change_layout(&self) -> bool {
-        self.options.nodes > 1
-            && self.options.set.iter().all(|(name, _)| name != "layout")
-            && self.has_layouts()
+        self.options.nodes > 1 && self.options.set.iter().all(|(name, _)| name != "layout")
     }
 
     pub fn has_one_leader(&self) -> bool {

@@ -40,10 +40,10 @@ const SETTINGS: [(&str, &str); 8] = [
     ("checkpoint-log-size", "4mb"),
 ];
 
-/// The shortest timeout lets faults cause more failovers. An older server has it by default, and may not know the setting.
+/// The shortest timeout lets faults cause more failovers.
 const TIMEOUT: (&str, &str) = ("failure-timeout-ms", "160");
 
-/// Further settings with `COTERIE_TEST_COLD=1`, which an older server does not know.
+/// Further settings with `COTERIE_TEST_COLD=1`.
 const COLD: [(&str, &str); 2] = [("disk-tier", "yes"), ("disk-tier-spill", "always")];
 
 /// Enough for the writes during a fault, and little enough that a long run discards some.
@@ -152,11 +152,9 @@ impl<'r> Cluster<'r> {
         let host = self.network.hosts[node].remote();
         let (address, durability) = (host.address().to_string(), name(&self.options.durability));
         let mut settings = BTreeMap::from(SETTINGS);
-        if self.nodes[&node].program == self.options.server {
-            settings.extend([TIMEOUT]);
-            if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1") {
-                settings.extend(COLD);
-            }
+        settings.extend([TIMEOUT]);
+        if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1") {
+            settings.extend(COLD);
         }
         settings.extend(self.options.watch.then_some(HISTORY));
         settings.extend([("bind", &*address), ("durability", &*durability)]);
