@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::{Capability, Kind, Reason, Refusal};
+use coterie_protocol::internal::{Kind, Reason, Refusal};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, timeout};
@@ -20,8 +20,7 @@ use crate::queue::{Answer, Lost, Queue};
 /// Multiplexed connection to a node: any number of tasks may have calls in progress.
 pub(crate) struct Connection {
     queue: Queue,
-    /// `None` if the node is too old to know request ids.
-    ids: Option<Ids>,
+    ids: Ids,
     /// Number of pings since the last bytes from the node. Ticks rather than a clock, so that a client process that was
     /// suspended itself does not consider the node silent.
     ticks: AtomicU32,
@@ -29,10 +28,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(options: &Options, version: u16) -> Arc<Connection> {
+    pub(crate) fn new(options: &Options) -> Arc<Connection> {
         Arc::new(Connection {
             queue: Queue::new(options.output_limit),
-            ids: (Capability::RequestIds.is_in(version)).then(Ids::default),
+            ids: Ids::default(),
             ticks: AtomicU32::new(0),
             silent: watch::Sender::new(false),
         })
@@ -43,17 +42,9 @@ impl Connection {
         self.queue.call(body).await
     }
 
-    /// Whether the node reads calls with request ids.
-    pub(crate) fn accepts_ids(&self) -> bool {
-        self.ids.is_some()
-    }
-
     /// Returns an unused request id; `None` if the node has none for this database.
     pub(crate) async fn next_id(&self, database: DatabaseId) -> Result<Option<Issued>, Lost> {
-        match &self.ids {
-            Some(ids) => ids.next(&self.queue, database).await,
-            None => Ok(None),
-        }
+        self.ids.next(&self.queue, database).await
     }
 
     /// Whether the connection is open and the node has sent something recently.
@@ -153,7 +144,7 @@ impl Connection {
         options: &Options,
         body: &[u8],
     ) -> Result<Bytes, ConnectError> {
-        let connection = Connection::new(options, opened.version);
+        let connection = Connection::new(options);
         let answer = async {
             let answer = connection.call(body).await.ok()?;
             answer.await.ok()?.ok()
@@ -198,7 +189,7 @@ mod tests {
         node.write_all(&reply[..reply.len() - 1]).await.unwrap();
         drop(node);
 
-        let connection = Connection::new(&Options::new([""; 0]), Capability::RequestIds.since());
+        let connection = Connection::new(&Options::new([""; 0]));
         connection.ticks.store(9, Relaxed);
         connection.silent.send_replace(true);
         connection.read(&mut FrameReader::new(Box::new(read))).await;

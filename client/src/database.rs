@@ -321,12 +321,7 @@ impl Group {
     /// Gives the writes their request ids, as far as the node has any. Fails if the commands can't be sent to it.
     async fn identify(&self, part: &mut [Pending]) -> Result<(), &'static str> {
         for pending in part {
-            if !self.connection.accepts_ids() {
-                pending.give_up_id();
-                if pending.is_in_doubt {
-                    return Err("the node is too old to recognize a write that is sent again");
-                }
-            } else if pending.wants_id && pending.id.is_none() {
+            if pending.wants_id && pending.id.is_none() {
                 let id = self.connection.next_id(self.head.database).await;
                 if let Some((id, block)) = id.map_err(|_| "the connection broke")? {
                     (pending.id, pending.block) = (Some(id), block);

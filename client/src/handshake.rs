@@ -9,7 +9,8 @@ use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Side, Transcript,
 };
 use coterie_protocol::internal::{
-    Frame, Kind, NEWEST_VERSION, OLDEST_VERSION, PREAMBLE, Reason, Refusal, frame,
+    Frame, Kind, NEWEST_VERSION, OLDEST_SERVER_VERSION, OLDEST_VERSION, PREAMBLE, Reason, Refusal,
+    frame,
 };
 use futures_util::StreamExt;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -31,8 +32,6 @@ pub(crate) struct Opened {
     pub(crate) writer: Writer,
     /// The node at the other end.
     pub(crate) node: NodeId,
-    /// Version of the internal protocol.
-    pub(crate) version: u16,
 }
 
 /// The receiving half of a connection.
@@ -66,6 +65,21 @@ impl FrameReader {
 
 pub(crate) fn garbage(detail: impl Into<String>) -> ConnectError {
     ConnectError::Refusing(Refusal::new(Reason::Garbage, detail))
+}
+
+/// Checks the version of the internal protocol that a server has chosen.
+pub(crate) fn check_version(version: u16) -> Result<(), ConnectError> {
+    let detail = match version {
+        OLDEST_SERVER_VERSION..=NEWEST_VERSION => return Ok(()),
+        ..OLDEST_SERVER_VERSION => {
+            "the server runs a version before 0.1.15: upgrade it first".to_owned()
+        }
+        _ => format!("version {version} of the internal protocol is not supported"),
+    };
+    Err(ConnectError::Refusing(Refusal::new(
+        Reason::Version,
+        detail,
+    )))
 }
 
 /// Connects to a node and performs the handshake.
@@ -112,13 +126,7 @@ async fn shake(stream: TcpStream, options: &Options) -> Result<Opened, ConnectEr
     let version = Challenge::decode(&challenge)
         .ok_or(ConnectError::Malformed)?
         .version;
-    if !(OLDEST_VERSION..=NEWEST_VERSION).contains(&version) {
-        let detail = format!("version {version} of the internal protocol is not supported");
-        return Err(ConnectError::Refusing(Refusal::new(
-            Reason::Version,
-            detail,
-        )));
-    }
+    check_version(version)?;
     let transcript = Transcript {
         hello: &hello,
         challenge: &challenge,
@@ -142,7 +150,6 @@ async fn shake(stream: TcpStream, options: &Options) -> Result<Opened, ConnectEr
         reader,
         writer: Box::new(writer),
         node: who.node,
-        version,
     })
 }
 

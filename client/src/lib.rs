@@ -34,7 +34,7 @@
 //! [`Error::Unknown`], and is never sent again. These have none:
 //!
 //! - commands without keys, such as `FLUSHALL`, and commands that may block, such as `BLPOP`;
-//! - writes to a single server, to an eventually consistent database, or through a node too old to issue ids;
+//! - writes to a single server, or to an eventually consistent database;
 //! - writes of a user, unless the nodes have a cluster secret of at least 16 bytes, with which they sign the ids.
 //!
 //! Nodes issue ids in blocks. That costs one more round trip for 512 writes, and for the first write after 250 ms.

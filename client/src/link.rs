@@ -92,7 +92,7 @@ async fn maintain(
             }
             Ok(opened) => {
                 pause = Backoff::new(&options);
-                let connection = Connection::new(&options, opened.version);
+                let connection = Connection::new(&options);
                 let connected = Connected(&state);
                 *lock(&state.connection) = Some(connection.clone());
                 *lock(&state.error) = None;

@@ -3,13 +3,13 @@
 use std::{fmt, io};
 
 use coterie_protocol::internal::login::{SWITCH, read_welcome};
-use coterie_protocol::internal::{Reason, Refusal};
+use coterie_protocol::internal::{NEWEST_VERSION, Reason, Refusal};
 use coterie_protocol::remote;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::error::ConnectError;
-use crate::handshake::{FrameReader, Opened, Reader, Writer, garbage};
+use crate::handshake::{FrameReader, Opened, Reader, Writer, check_version, garbage};
 use crate::options::Options;
 
 /// Longest reply during the login, in bytes.
@@ -49,12 +49,12 @@ pub(crate) async fn log_in(stream: TcpStream, options: &Options) -> Result<Opene
     }
     let welcome = ask(&mut reader, &mut writer, &[SWITCH.as_bytes()]).await?;
     let (version, node) = read_welcome(&welcome).ok_or(ConnectError::Malformed)?;
+    check_version(version.min(NEWEST_VERSION))?;
     let reader = FrameReader::new(Box::new(reader));
     Ok(Opened {
         reader,
         writer,
         node,
-        version,
     })
 }
 

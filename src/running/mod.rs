@@ -182,18 +182,13 @@ impl Prepared {
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let start = |report| cluster::start(&node, report);
         let cluster = http::while_starting(&node, &http_listeners, start)??;
-        // Only now does a new member know the cluster version.
-        let checked = commands::check_database_rules(&node, configured.users.values())
-            .map_err(NodeError::Users)
-            .and_then(|()| match &replicaof {
-                Some(source) => Ok(check_followed(&node, source)?),
-                None => Ok(()),
-            });
-        if let Err(refusal) = checked {
+        if let Some(source) = &replicaof
+            && let Err(refusal) = check_followed(&node, source)
+        {
             if let Some(cluster) = &cluster {
                 let _ = cluster::wait(cluster.stop());
             }
-            return Err(refusal);
+            return Err(refusal.into());
         }
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();

@@ -6,7 +6,6 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
 use coterie_cluster::topology;
-use coterie_commands::commands::check_database_rules;
 use coterie_commands::commands::config::unsaved::Unsaved;
 use coterie_commands::import::FirstStart;
 use coterie_config::config::doors::{self, Door};
@@ -68,7 +67,6 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let now = node.config.load_full();
     let files = reread(&now)?;
     let (next, _) = checked_settings(&files, &Unsaved::of(node, Some(&files)))?;
-    check_database_rules(node, files.users.values()).map_err(NodeError::Users)?;
     check_data(node, &now, &next)?;
     node.engine.check_fit(&next, 0)?;
     check_cluster(node, &now, &next)?;

@@ -28,7 +28,7 @@ pub const BEGINNING: Ms = 1_800_000_000_000;
 const IDLE: Ms = 4;
 
 thread_local! {
-    /// The version of the clusters in this thread's run, as far as their protocol allows it.
+    /// The version of the clusters in this thread's run.
     pub static CLUSTER_VERSION: Cell<ClusterVersion> = const { Cell::new(ClusterVersion::NEWEST) };
 }
 
@@ -233,11 +233,9 @@ impl Machine {
         ));
         let _inside = process.runtime.enter();
         let (engine, version) = (&process.node.engine, CLUSTER_VERSION.get());
-        if version.protocol() <= network.newest_version {
-            engine
-                .raise_cluster_version(version)
-                .expect("there is space");
-        }
+        engine
+            .raise_cluster_version(version)
+            .expect("there is space");
         self.on_start.iter().for_each(|hook| hook(process));
     }
 

@@ -9,7 +9,6 @@ use std::task::{Context, Poll, Waker};
 use coterie_base::lock::Mutex;
 use coterie_base::seams::{TcpStream, random_range};
 use coterie_cluster::transport::simulated::Wires;
-use coterie_protocol::internal::NEWEST_VERSION;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Ms, one_in};
@@ -73,7 +72,6 @@ pub struct Packet {
 pub struct Plug {
     machine: usize,
     packets: mpsc::Sender<Packet>,
-    pub newest_version: u16,
 }
 
 impl Plug {
@@ -251,8 +249,6 @@ pub struct Network {
     sent: mpsc::Receiver<Packet>,
     /// Number of datagrams and writes to connections so far.
     pub packet_count: usize,
-    /// The newest version of the internal protocol that starting nodes offer.
-    pub newest_version: u16,
 }
 
 impl Network {
@@ -267,7 +263,6 @@ impl Network {
             plugs,
             sent,
             packet_count: 0,
-            newest_version: NEWEST_VERSION,
         }
     }
 
@@ -275,7 +270,6 @@ impl Network {
         Plug {
             machine,
             packets: self.plugs.clone(),
-            newest_version: self.newest_version,
         }
     }
 

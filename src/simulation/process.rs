@@ -146,7 +146,6 @@ fn transport(node: &Arc<Node>, view: &ClusterView, plug: Plug) -> Arc<Transport>
     let address = topology.members[&view.own].internal;
     let mut options = Options::new(address, topology.cluster, view.own, layout);
     options.clock = node.clock().clone();
-    options.versions = *options.versions.start()..=plug.newest_version;
     options.broken_after = Duration::from_secs(2);
     let dispatch = Dispatch {
         node: Arc::downgrade(node),

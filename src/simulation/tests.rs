@@ -28,6 +28,7 @@ use std::sync::Once;
 use std::thread;
 
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::seams::FastPath;
 use coterie_base::seams::simulated::{self, Flaw};
 use coterie_base::seams::unit_tests::quick_or_full;
 
@@ -47,7 +48,7 @@ const SEARCHED_SEEDS: u64 = 10_000;
 /// The minimum of `failure-timeout-ms`.
 const SHORTEST_TIMEOUT: Ms = 160;
 
-/// One run in this many writes the oldest format, as before an upgrade is finalized.
+/// One run in this many writes the oldest format, as before an upgrade is finalized, and commits transactions as it does large ones.
 const OLD_FORMAT_EVERY: u64 = 3;
 
 /// One run in this many has a single fault.
@@ -127,6 +128,7 @@ fn simulate(
         simulated::begin(seed, flaw);
         if seed % OLD_FORMAT_EVERY == OLD_FORMAT_EVERY - 1 {
             CLUSTER_VERSION.set(ClusterVersion::OLDEST_WRITTEN);
+            simulated::close(FastPath::ParallelCommit);
         }
         let result = panic::catch_unwind(scenario);
         PANIC.take().map_or_else(|| result.expect("no panic"), Err)

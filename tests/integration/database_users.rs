@@ -1,7 +1,5 @@
 //! Users that are limited to databases reach no other, at any port. `tests/scripts/valkey/acl_databases.txt` has the rules.
 
-use std::fs;
-
 use coterie_client::{Client, Commands as _};
 use coterie_grpc::{CoterieClient, GetRequest, WatchRequest, message};
 use coterie_harness::{
@@ -270,47 +268,6 @@ fn the_console_keeps_the_limit() {
     assert!(denied.contains("\"flushall\"") && !denied.contains("\"get\""));
     let everywhere = ada.post("/api/node-command", &json!({"command": ["SLOWLOG", "GET"]}));
     assert_eq!(everywhere.status, 403);
-}
-
-#[test]
-fn no_such_user_exists_until_the_upgrade_is_finalized() {
-    const PENDING: &str = "Finalize the upgrade first";
-    const LIMITED: &str = "user ada on >word ~* +@all db=1\n";
-    let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let users = files.path().join("users.acl");
-    fs::write(data.path().join("HOLD-UPGRADE"), "").unwrap();
-    fs::write(&users, LIMITED).unwrap();
-    let options = Options::new(Program::Subject)
-        .dir(data.path())
-        .flag("aclfile", users.to_str().unwrap())
-        .flag("reload-aclfile", "yes");
-    let said = Server::try_start(options.clone()).map(drop).unwrap_err();
-    assert!(said.contains(PENDING), "{said}");
-
-    fs::write(&users, "user ada on >word ~* +@all alldbs\n").unwrap();
-    let mut server = Server::start(options);
-    let mut admin = server.connect();
-    fs::write(&users, LIMITED).unwrap();
-    wait_until("the edit is refused", || {
-        server.log_tail().contains(PENDING)
-    });
-    for line in [
-        "ACL LOAD",
-        "ACL SETUSER ada resetdbs",
-        "ACL SETUSER other (db=1)",
-        "COTERIE.NODE RESTART FORCE",
-    ] {
-        let reply = admin.run(line);
-        assert!(reply.text().contains(PENDING), "{line}: {reply}");
-    }
-    assert!(!admin.run("ACL LIST").to_string().contains("db"));
-
-    admin.expect_ok("COTERIE.UPGRADE FINALIZE");
-    admin.expect_ok("ACL LOAD");
-    admin.expect_ok("ACL SAVE");
-    server.kill();
-    server.restart();
-    assert_refused(&mut log_in(server.connect()), "GET k");
 }
 
 #[test]

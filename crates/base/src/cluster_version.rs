@@ -2,29 +2,12 @@
 
 use std::fmt;
 
-use coterie_protocol::internal::Capability;
+use coterie_protocol::internal::{Capability, OLDEST_SERVER_VERSION};
 
 use crate::redis_version::RedisVersion;
 
-/// For each data format from 1: the protocol that its programs speak, and the version of Redis that they report.
-const FORMATS: &[(u16, &str)] = &[
-    (1, "7.0.15"),
-    (1, "7.0.15"),
-    (2, "7.0.15"),
-    (5, "8.2.3"),
-    (7, "8.2.3"),
-    (8, "8.2.3"),
-    (9, "8.2.3"),
-    (10, "8.2.3"),
-    (11, "8.2.3"),
-    (12, "8.2.3"),
-    (14, "8.8.0"),
-    (15, "8.8.0"),
-    (16, "8.8.0"),
-    (18, "8.8.0"),
-    (19, "8.8.0"),
-    (20, "8.8.0"),
-];
+/// The protocol of each version from [`ClusterVersion::OLDEST_WRITTEN`] on.
+const PROTOCOLS: &[u16] = &[OLDEST_SERVER_VERSION, 20];
 
 /// A version of Coterie that this build knows. Version 0.1.N has data format N.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,9 +15,9 @@ pub struct ClusterVersion(u32);
 
 impl ClusterVersion {
     /// The version of this build.
-    pub const NEWEST: Self = Self(FORMATS.len() as u32);
+    pub const NEWEST: Self = Self(Self::OLDEST_WRITTEN.0 + PROTOCOLS.len() as u32 - 1);
     /// The oldest version for which this build can write. The first start converts older data to it.
-    pub const OLDEST_WRITTEN: Self = Self(11);
+    pub const OLDEST_WRITTEN: Self = Self(15);
 
     /// Returns the version of a data format; `None` if this build does not know it.
     pub fn of_format(format: u32) -> Option<Self> {
@@ -43,18 +26,13 @@ impl ClusterVersion {
             .then_some(Self(format))
     }
 
-    /// Returns the newest version that a program with this protocol supports.
-    pub fn of_protocol(protocol: u16) -> Option<Self> {
-        Self::of_format(FORMATS.partition_point(|it| it.0 <= protocol) as u32)
-    }
-
     pub const fn format(self) -> u32 {
         self.0
     }
 
-    /// Returns the oldest protocol of a program that reads this version's data.
+    /// Returns the oldest protocol of a program that reads this version's data, as this build writes it.
     pub fn protocol(self) -> u16 {
-        FORMATS[self.0 as usize - 1].0
+        PROTOCOLS[self.0.saturating_sub(Self::OLDEST_WRITTEN.0) as usize]
     }
 
     /// Returns whether a cluster of this version may store data that needs a capability.
@@ -64,7 +42,12 @@ impl ClusterVersion {
 
     /// Returns this version's default of `redis-version`.
     pub fn redis_version(self) -> RedisVersion {
-        RedisVersion::parse(FORMATS[self.0 as usize - 1].1).expect("the table has valid versions")
+        let text = match self.0 {
+            ..=3 => "7.0.15",
+            4..=10 => "8.2.3",
+            11.. => "8.8.0",
+        };
+        RedisVersion::parse(text).expect("the versions are valid")
     }
 }
 
@@ -84,21 +67,12 @@ mod tests {
     /// Nodes know each other's version only by the protocol.
     #[test]
     fn each_written_format_has_a_protocol_of_its_own() {
-        for format in ClusterVersion::OLDEST_WRITTEN.0..=ClusterVersion::NEWEST.0 {
-            let version = ClusterVersion(format);
-            assert_eq!(
-                ClusterVersion::of_protocol(version.protocol()),
-                Some(version)
-            );
-        }
+        assert!(PROTOCOLS.is_sorted_by(|one, next| one < next));
     }
 
     #[test]
-    fn the_last_row_describes_this_build() {
-        assert_eq!(
-            ClusterVersion::of_protocol(NEWEST_VERSION),
-            Some(ClusterVersion::NEWEST)
-        );
+    fn the_newest_version_describes_this_build() {
+        assert_eq!(ClusterVersion::NEWEST.protocol(), NEWEST_VERSION);
         assert_eq!(
             ClusterVersion::NEWEST.redis_version().to_string(),
             REDIS_VERSION

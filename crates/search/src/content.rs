@@ -77,10 +77,6 @@ impl Selector {
         })
     }
 
-    pub fn is_extended(&self) -> bool {
-        self.path.as_ref().is_some_and(Path::is_extended)
-    }
-
     pub fn is_singular(&self) -> bool {
         self.path.as_ref().is_none_or(Path::is_singular)
     }

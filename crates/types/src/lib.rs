@@ -19,7 +19,6 @@ use std::sync::{Arc, OnceLock};
 
 pub use coterie_base::allocator::{defragment, size_class};
 pub use coterie_base::defragment_fields;
-use coterie_protocol::internal::Capability;
 
 use chunks::Chunks;
 use codec::Writer;
@@ -81,12 +80,6 @@ pub trait DataType: Sync {
     /// Returns whether eventually consistent databases take its writes, of which the last one then wins as a whole.
     fn may_be_eventual(&self) -> bool {
         false
-    }
-
-    /// Returns what the cluster version must have for its values to be stored, if the type is later than module values.
-    #[doc(hidden)]
-    fn capability(&self) -> Option<Capability> {
-        None
     }
 }
 

@@ -1,4 +1,4 @@
-//! Subscriber counts, fences and expiries: more frames of service `PubSub`, from [`DELIVERY_VERSION`] on. They share
+//! Subscriber counts, fences and expiries: more frames of service `PubSub`. They share
 //! the [`envelope`](super::envelope) and the order of the [other frames](super::pubsub).
 //!
 //! | kind | what | fields |
@@ -15,8 +15,6 @@
 use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};
 use crate::{DatabaseId, PartitionId};
-
-pub use super::released::delivery_versions::*;
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

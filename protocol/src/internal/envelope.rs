@@ -1,4 +1,4 @@
-//! Numbers and routes around [pub/sub frames](super::pubsub), from [`DETOUR_VERSION`](super::DETOUR_VERSION) on.
+//! Numbers and routes around [pub/sub frames](super::pubsub).
 //!
 //! | kind | what | fields |
 //! | --- | --- | --- |

@@ -47,7 +47,6 @@ pub mod handshake;
 pub mod login;
 pub mod pubsub;
 pub mod refusal;
-mod released;
 pub mod request_id;
 mod secret;
 pub mod unit;
@@ -56,14 +55,16 @@ pub mod unit;
 pub use capability::Capability;
 pub use frame::{Frame, FrameError, Kind, Scan};
 pub use refusal::{Reason, Refusal};
-pub use released::versions::*;
 pub use secret::Secret;
 
 /// The first bytes that either side sends on a TCP connection.
 pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 
-/// The oldest version of the internal protocol that this build speaks.
+/// The oldest version with which a handshake gets as far as the introductions. Released native clients need it, and an
+/// outdated node can then be told how to upgrade.
 pub const OLDEST_VERSION: u16 = 1;
+/// The oldest version that a node or a native client accepts of a server: that of 0.1.15.
+pub const OLDEST_SERVER_VERSION: u16 = 19;
 /// The newest version of the internal protocol that this build speaks.
 pub const NEWEST_VERSION: u16 = 20;
 

@@ -103,8 +103,8 @@ pub mod topology {
         Life, Liveness, MAX_MEMBERS, MAX_REPLICAS, MAX_VOTERS, Member, MemberState, Move, Options,
         Placement, Policy, Progress, ProposeError, Quorum, RaftTransport, RecoveryPlan, Refusal,
         Remains, Salvage, Soundness, Stage, StartError, Status, Step, Survivors, SyncSummary,
-        Timing, Topic, Topology, TopologyHandle, TransportError, Wait, answer_to_outdated,
-        choose_voters, decode_answer, directory, encode_answer, joins_others,
+        Timing, Topic, Topology, TopologyHandle, TransportError, Wait, choose_voters,
+        decode_answer, directory, encode_answer, joins_others,
     };
 
     pub mod assignment {

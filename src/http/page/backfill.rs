@@ -7,7 +7,6 @@ use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
 
 use super::events::{self, Event};
@@ -22,7 +21,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// The time since which a member's history is complete.
-const SINCE: Endpoint<(), u64> = Endpoint::new("console since", Capability::TypedCalls);
+const SINCE: Endpoint<(), u64> = Endpoint::new("console since");
 const EVENTS: Endpoint<(), Vec<Event>> = large_json_reply("console events");
 /// Those of a member, or of the cluster.
 const GRAPHS: Endpoint<Option<NodeId>, Export> = large_json_reply("console graphs");
@@ -64,7 +63,7 @@ pub async fn backfill(node: &Node) {
     }
 }
 
-/// Returns the longest history. Members without an HTTP port and those of earlier versions decline.
+/// Returns the longest history. Members without an HTTP port  decline.
 async fn oldest(node: &Node, view: &ClusterView, others: &[NodeId]) -> Option<(u64, NodeId)> {
     let ages = others.iter().map(|id| async move {
         let since_ms = ask(node, view, *id, &SINCE, &(), async { None }).await;

@@ -10,7 +10,6 @@ use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError, Endpoi
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,7 +39,7 @@ where
     Q: Serialize + DeserializeOwned,
     R: Serialize + DeserializeOwned,
 {
-    json_reply(Endpoint::at(route, None))
+    json_reply(Endpoint::at(route))
 }
 
 pub const fn large_json_reply<Q, R>(name: &'static str) -> Endpoint<Q, R>
@@ -50,13 +49,13 @@ where
 {
     Endpoint {
         has_large_reply: true,
-        ..json_reply(Endpoint::new(name, Capability::TypedCalls))
+        ..json_reply(Endpoint::new(name))
     }
 }
 
 const fn json_reply<Q, R: Serialize + DeserializeOwned>(plain: Endpoint<Q, R>) -> Endpoint<Q, R> {
     Endpoint {
-        encode_reply: |reply, _| serde_json::to_vec(reply).unwrap_or_default(),
+        encode_reply: |reply| serde_json::to_vec(reply).unwrap_or_default(),
         decode_reply: |bytes| serde_json::from_slice(bytes).ok(),
         ..plain
     }

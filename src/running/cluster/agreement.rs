@@ -11,7 +11,6 @@ use coterie_commands::commands::agreement;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
 use coterie_executor::node::metadata_lease::LEASE_NS;
-use coterie_protocol::internal::Capability;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -19,12 +18,11 @@ use super::ClusterNode;
 use super::metadata_lease::Remaining;
 use super::upkeep::Upkeep;
 
-/// Waits until a node has a revision in force. Earlier versions report no leases.
-pub(super) const REVISION: Endpoint<u64, Remaining> = Endpoint {
+/// Waits until a node has a revision in force.
+const REVISION: Endpoint<u64, Remaining> = Endpoint {
     encode_request: |revision| revision.to_le_bytes().to_vec(),
     decode_request: |bytes| bytes.try_into().ok().map(u64::from_le_bytes),
-    decode_reply: released::extended::<1, _>,
-    ..Endpoint::at(released::REVISION, Some(Capability::AgreedEntries))
+    ..Endpoint::at(released::REVISION)
 };
 
 /// Longest time that a node is given to put an agreed revision in force.
@@ -59,7 +57,7 @@ pub(super) async fn follow(upkeep: Upkeep) {
     }
 }
 
-/// Begins the agreement once all members understand it, and adds what commands had changed on this node alone.
+/// Begins the agreement, and adds what commands had changed on this node alone.
 pub(super) async fn begin(upkeep: Upkeep) {
     let cluster = upkeep.cluster;
     if !cluster.is_cluster_of_one() {
@@ -88,15 +86,11 @@ impl ClusterNode {
         self.node().config.load().cluster_size == 1
     }
 
-    /// Proposes what commands have changed on this node alone, if all members understand amendments. The first
-    /// amendment is made even if it is empty: it records that they do. Returns whether nothing is left to propose.
+    /// Proposes what commands have changed on this node alone. The first amendment is made even if it is empty, since it
+    /// ends such changes. Returns whether nothing is left to propose.
     pub(super) async fn share(&self) -> bool {
         let common = self.node().agreed.in_force();
-        // Catching up may bring a member that this node did not know of.
-        let may_begin = async {
-            self.all_understand() && self.catch_up().await.is_ok() && self.all_understand()
-        };
-        if !common.is_begun() && !may_begin.await {
+        if !common.is_begun() && self.catch_up().await.is_err() {
             return false;
         }
         let node = self.node();
@@ -119,11 +113,6 @@ impl ClusterNode {
         }
         let is_current = !common.is_begun() || self.catch_up().await.is_ok();
         is_current && self.amend(amendment).await == Ok(true) && is_all
-    }
-
-    fn all_understand(&self) -> bool {
-        let (wanted, topology) = (Capability::AgreedEntries.since(), self.topology.current());
-        self.replication.older_than(wanted, &topology).is_none()
     }
 
     pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {

@@ -9,11 +9,10 @@ use coterie_base::aside::aside;
 use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
-use coterie_protocol::internal::Capability;
 use coterie_replication::replication::Replication;
 use futures_util::future::join_all;
 
-const EVICT_COLDER: Endpoint<u64, ()> = Endpoint::new("evict colder", Capability::TypedCalls);
+const EVICT_COLDER: Endpoint<u64, ()> = Endpoint::new("evict colder");
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Waiting for the answers keeps calls from piling up at a busy node.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use coterie_commands::commands::config::edits;
 use coterie_executor::node::Node;
-use coterie_protocol::internal::Capability;
 use tokio::time::{Instant, sleep};
 
 use super::upkeep::Upkeep;
@@ -46,9 +45,7 @@ pub(super) async fn keep_reported(upkeep: Upkeep) {
 async fn report(node: &Node) {
     let (mut pause, mut warn_at) = (PAUSE, Some(Instant::now() + READY_WITHIN));
     loop {
-        if node.has_peer_without(Capability::ClusterVersion) {
-            node.file_reports().delays_readiness.store(false, Relaxed);
-        } else if let Err(error) = edits::report(node).await {
+        if let Err(error) = edits::report(node).await {
             if warn_at.take_if(|it| *it < Instant::now()).is_some() {
                 node.file_reports().delays_readiness.store(false, Relaxed);
                 let reason = String::from_utf8_lossy(&error.to_line()).into_owned();

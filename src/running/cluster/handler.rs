@@ -200,7 +200,7 @@ async fn admit(cluster: &ClusterNode, protocol: u16, request: &[u8]) -> Vec<u8> 
     // The directory has the cluster version already while that is being agreed.
     let node = cluster.node();
     let version = aside(move || node.engine.log().format().version).await;
-    if let Some(reason) = outdated(protocol, version.protocol()) {
+    if let Some(reason) = outdated(protocol, Some(version)) {
         return encode_answer(&Err(JoinError::Refused(format!("the node {reason}"))));
     }
     if cluster.topology.current().members.len() == 1 && cluster.topology.would_admit(request) {
@@ -209,6 +209,11 @@ async fn admit(cluster: &ClusterNode, protocol: u16, request: &[u8]) -> Vec<u8> 
         if let Err(error) = cluster.store_first_layout().await {
             return encode_answer(&Err(error));
         }
+    }
+    if cluster.topology.current().version().is_none() && cluster.topology.would_admit(request) {
+        // The node would take this cluster for one whose upgrade to the last release is held.
+        let reason = "its version is not stored yet".to_owned();
+        return encode_answer(&Err(JoinError::Unavailable(reason)));
     }
     cluster.topology.handle_join(request).await
 }

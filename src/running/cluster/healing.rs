@@ -20,11 +20,8 @@ use super::ClusterNode;
 use super::handler::Dispatch;
 use super::upkeep::Upkeep;
 
-/// Asks a node for its room, and whether it is a successor. Version 0.1.10 answers with the room alone.
-const ROOM: Endpoint<(), (Room, bool)> = Endpoint {
-    decode_reply: released::extended::<1, _>,
-    ..Endpoint::at(released::ROOM, None)
-};
+/// Asks a node for its room, and whether it is a successor.
+const ROOM: Endpoint<(), (Room, bool)> = Endpoint::at(released::ROOM);
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);

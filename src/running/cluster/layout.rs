@@ -1,7 +1,7 @@
 //! The upkeep of a cluster's layout.
 //!
-//! The first layout that is stored also records that all members support layouts. A new cluster gets that of its first node's
-//! settings when the second node joins: until then, a server stores no cluster-wide settings. An upgraded cluster is sharded.
+//! A new cluster gets the layout of its first node's settings when the second node joins: until then, a server stores no
+//! cluster-wide settings. A cluster from before layouts is sharded.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use coterie_executor::node::cluster_view::{ClusterView, masters};
 use super::ClusterNode;
 use super::upkeep::Upkeep;
 
-/// Pause between checks whether the last member has been upgraded.
+/// Pause between attempts to store the first layout.
 const PAUSE: Duration = Duration::from_millis(250);
 const NOTE_SLOTS_EVERY: Duration = Duration::from_secs(1);
 
-/// Stores the layout of a cluster that had older members, once it has none.
+/// Stores the layout of a cluster that has none.
 pub(super) async fn store_after_upgrade(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     while !upkeep.topology.current().uses_layouts() {
@@ -30,10 +30,10 @@ pub(super) async fn store_after_upgrade(upkeep: Upkeep) {
 }
 
 impl ClusterNode {
-    /// Returns the layout to store; `None` if there is one already, or a member may not support it.
+    /// Returns the layout to store; `None` if there is one  already.
     fn first_layout(&self) -> Option<Layout> {
         let (topology, config) = (self.topology.current(), self.node().config.load());
-        if topology.uses_layouts() || self.replication.without_layouts(&topology).is_some() {
+        if topology.uses_layouts() {
             return None;
         }
         Some(match config.layout {

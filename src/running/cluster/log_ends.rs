@@ -27,10 +27,14 @@ use super::upkeep::Upkeep;
 /// Tells how far the caller's log is synced.
 const REPORT: Endpoint<u64, ()> = Endpoint {
     is_periodic: true,
-    ..Endpoint::new("log end report", Capability::LogEnds)
+    since: Some(Capability::LogEnds),
+    ..Endpoint::new("log end report")
 };
 /// Returns what the caller has reported last, or zero.
-const RECALL: Endpoint<(), u64> = Endpoint::new("log end recall", Capability::LogEnds);
+const RECALL: Endpoint<(), u64> = Endpoint {
+    since: Some(Capability::LogEnds),
+    ..Endpoint::new("log end recall")
+};
 
 /// Shortest interval of reports, and of writes of the file.
 const REPORTED_EVERY: Duration = Duration::from_secs(1);

@@ -13,10 +13,9 @@ use coterie_base::clock::{self, now_ns};
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::Common;
 use coterie_cluster::transport::Link;
-use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints};
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::metadata_lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -26,16 +25,11 @@ use super::upkeep::Upkeep;
 /// Asks for a lease. The reply is the grantor's revision.
 const LEASE: Endpoint<(), u64> = Endpoint {
     is_periodic: true,
-    ..Endpoint::new("metadata lease", Capability::TypedCalls)
-};
-/// Shows that a node without [`LEASE`] is in reach.
-const PROBE: Endpoint<u64, Remaining> = Endpoint {
-    is_periodic: true,
-    ..super::agreement::REVISION
+    ..Endpoint::new("metadata lease")
 };
 const ENTRIES: Endpoint<(), Common> = Endpoint {
     has_large_reply: true,
-    ..Endpoint::new("metadata entries", Capability::TypedCalls)
+    ..Endpoint::new("metadata entries")
 };
 
 /// For how much longer each member may hold a lease.
@@ -113,18 +107,11 @@ impl ClusterNode {
 #[derive(Clone, Copy)]
 struct Grant {
     asked_ns: u64,
-    /// `None` from an earlier version, which is taken to know nothing new.
-    revision: Option<u64>,
+    revision: u64,
 }
 
 async fn ask(link: &Link, asked_ns: u64) -> Option<Grant> {
-    let revision = match LEASE.call(link, &()).await {
-        Err(EndpointError::Unsupported) => match PROBE.call(link, &0).await {
-            Ok(_) | Err(EndpointError::Unsupported) => None,
-            Err(_) => return None,
-        },
-        revision => Some(revision.ok()?),
-    };
+    let revision = LEASE.call(link, &()).await.ok()?;
     Some(Grant { asked_ns, revision })
 }
 
@@ -192,7 +179,7 @@ impl Renewer {
         for id in topology.members.keys().copied() {
             let exchange = self.members.entry(id).or_default();
             if id == cluster.own {
-                let revision = Some(cluster.latest_common().revision);
+                let revision = cluster.latest_common().revision;
                 exchange.grant = Some(Grant { asked_ns, revision });
                 continue;
             }
@@ -220,7 +207,7 @@ impl Renewer {
             .members
             .iter()
             .filter_map(|(id, it)| Some((*id, it.grant?)));
-        grants.filter(move |(id, grant)| grant.revision > Some(revision) && self.reaches(*id))
+        grants.filter(move |(id, grant)| grant.revision > revision && self.reaches(*id))
     }
 
     fn reaches(&self, id: NodeId) -> bool {
@@ -232,7 +219,7 @@ impl Renewer {
         let (lease, applied) = (&node.agreed.lease, node.agreed.in_force().revision);
         let granted = |id| {
             let grant = self.members.get(&id)?.grant?;
-            (grant.revision <= Some(applied)).then_some(grant.asked_ns)
+            (grant.revision <= applied).then_some(grant.asked_ns)
         };
         if let Some(asked_ns) = self.cluster.of_majority(granted) {
             lease.renew(asked_ns);

@@ -6,11 +6,10 @@ use std::time::Duration;
 use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
-use coterie_protocol::internal::Capability;
 use coterie_replication::replication::Replication;
 use futures_util::future::join_all;
 
-const OVERFULL: Endpoint<(), ()> = Endpoint::new("overfull replica", Capability::TypedCalls);
+const OVERFULL: Endpoint<(), ()> = Endpoint::new("overfull replica");
 /// Time for which one call makes a node refuse.
 const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// Intervals of the checks while the disk is full, and while it has room.

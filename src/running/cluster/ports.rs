@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::upkeep::Upkeep;
 
 /// Earlier versions answer it as a search for members, which does no harm.
-const PORTS: Endpoint<ClientPorts, ()> = Endpoint::at(released::PORTS, None);
+const PORTS: Endpoint<ClientPorts, ()> = Endpoint::at(released::PORTS);
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time after which a silent node no longer holds up the calls to others.
 const ANSWER: Duration = Duration::from_secs(1);

@@ -8,13 +8,12 @@ use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
 use coterie_protocol::Actor;
-use coterie_protocol::internal::Capability;
 use coterie_replication::replication::Replication;
 
 /// Asks a node for the number below which it has the replies to an actor's requests.
 const SETTLED: Endpoint<Actor, u64> = Endpoint {
     is_periodic: true,
-    ..Endpoint::new("settled requests", Capability::CompactRecords)
+    ..Endpoint::new("settled requests")
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +54,7 @@ fn settled_here(replication: &Replication, origin: Actor) -> Option<u64> {
     (replication.actor() == Some(origin)).then(|| replication.operations.settled())
 }
 
-/// Returns `None` for native clients, and for nodes that are down or run an older version.
+/// Returns `None` for native clients, and for nodes that are down.
 async fn settled(replication: &Replication, origin: Actor) -> Option<u64> {
     if let Some(settled) = settled_here(replication, origin) {
         return Some(settled);

@@ -21,7 +21,7 @@ use super::search;
 
 const FILES: Endpoint<(), (NodeId, Salvage)> = Endpoint {
     has_large_reply: true,
-    ..Endpoint::at(released::TOPOLOGY_FILES, None)
+    ..Endpoint::at(released::TOPOLOGY_FILES)
 };
 /// Time after which a damaged node gives up.
 const RESTORE_WITHIN: Duration = Duration::from_secs(30);

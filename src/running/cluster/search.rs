@@ -21,7 +21,7 @@ use super::upkeep::Upkeep;
 type Connected = Vec<(NodeId, SocketAddr)>;
 
 /// Asks a node for those that it is connected to. A starting one names none.
-const MEMBERS: Endpoint<(), Connected> = Endpoint::at(released::MEMBERS, None);
+const MEMBERS: Endpoint<(), Connected> = Endpoint::at(released::MEMBERS);
 
 /// Interval at which the search checks for missing members.
 const PAUSE: Duration = Duration::from_millis(500);

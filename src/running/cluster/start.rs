@@ -472,6 +472,10 @@ impl Begin {
             // The restart reports unreadable files.
             let stored = aside(move || stored_topology(&directory).ok()).await;
             options.timing = stretch::timing(&self.config, stored.as_ref());
+            // A lone node has its version in a file, and no member that could still run the last release.
+            if let Some(stored) = stored.filter(|it| it.members.len() > 1) {
+                self.transport.set_cluster_version(stored.version());
+            }
             let handle = TopologyHandle::restart(options, calls).await?;
             if is_occupied(&self.config, &handle.current()) {
                 handle.shutdown().await;

@@ -6,7 +6,6 @@ use coterie_cluster::topology::{Timing, Topic, Topology, leader_zone};
 use coterie_config::config::Config;
 use coterie_executor::executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
-use coterie_protocol::internal::Capability;
 
 use super::start::with_agreed;
 use super::upkeep::Upkeep;
@@ -20,7 +19,7 @@ pub(super) fn timing(config: &Config, known: Option<&Topology>) -> Timing {
 }
 
 /// Stores this node's `leader-zone` unless the cluster has one. Nodes that each went by their own would pass the leadership
-/// back and forth, and so would older ones.
+/// back and forth.
 pub(super) async fn store_leader_zone(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     let unstored = |node: &Node| {
@@ -33,10 +32,7 @@ pub(super) async fn store_leader_zone(upkeep: Upkeep) {
     };
     let node = upkeep.cluster.node();
     while unstored(&node).is_some() {
-        let replication = &upkeep.replication;
-        let older =
-            replication.older_than(Capability::Regions.since(), &replication.routes().topology);
-        if node.agreed.is_begun() && older.is_none() {
+        if node.agreed.is_begun() {
             let draft = |node: &Node| Ok((unstored(node).unwrap_or_default(), ()));
             let _tried_again = agree_for_node(&node, draft).await;
         }

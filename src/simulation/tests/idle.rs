@@ -1,8 +1,6 @@
 //! An idle cluster is quiet, and fails over as fast as a busy one.
 
-use coterie_protocol::internal::Capability;
-
-use super::{Fault, Ms, SHORTEST_TIMEOUT, World, few_seeds, one_of, simulate, three_nodes};
+use super::{Fault, Ms, SHORTEST_TIMEOUT, World, few_seeds, one_of, simulate};
 
 /// A ping, a pong and a heartbeat, twice a second.
 const PACKETS_PER_LINK: usize = 6;
@@ -22,16 +20,6 @@ fn an_idle_cluster_sends_little_and_keeps_its_leaders() {
         let verdict = simulate(seed, None, || cluster().run_idle(PACKETS_PER_LINK));
         assert_eq!(verdict.err(), None, "seed {seed}");
     }
-}
-
-#[test]
-fn leases_are_renewed_for_older_peers() {
-    let verdict = simulate(0, None, || {
-        three_nodes(SHORTEST_TIMEOUT)
-            .with_version(Capability::IdleLeaders.since() - 1)
-            .run_idle(100)
-    });
-    assert!(verdict.is_err_and(|wrong| wrong.starts_with("noisy")));
 }
 
 #[test]

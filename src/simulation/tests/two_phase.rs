@@ -8,7 +8,7 @@ use super::{
 };
 use crate::simulation::world::two_phase::{HOME, PARTICIPANT, Schedule, Seen};
 
-/// The seeds with which all participants vote at once, and with which the home decides, as before an upgrade is finalized.
+/// The seeds with which all participants vote at once, and with which the home decides, as in a large transaction.
 const PARALLEL: u64 = 0;
 const IN_TURN: u64 = OLD_FORMAT_EVERY - 1;
 
@@ -124,10 +124,9 @@ fn transactions_share_their_packets() {
 
 #[test]
 fn calls_on_the_small_keys_of_a_script_take_no_round_trips() {
-    for (seed, expected) in [(PARALLEL, "11 11 11 true"), (IN_TURN, "11 11 11 false")] {
-        let schedule = Schedule::count_rounds_of_a_script;
-        expect_with((seed, Durability::Everysec), None, schedule, expected);
-    }
+    let schedule = Schedule::count_rounds_of_a_script;
+    let setting = (PARALLEL, Durability::Everysec);
+    expect_with(setting, None, schedule, "11 11 11 true");
 }
 
 #[test]

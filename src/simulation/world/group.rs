@@ -1,8 +1,8 @@
 //! Scenarios in which a replica of a group of four partitions could end up with half of a transaction.
 
+use coterie_base::seams::{FastPath, simulated};
 use coterie_config::config::Layout;
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::Capability;
 
 use super::{Call, Fault, Ms, Process, World};
 
@@ -93,8 +93,8 @@ impl World {
 
     /// Returns the two leaders that have failed, and the partial replica.
     fn leave_partial(&mut self, fate: Partial) -> Result<[usize; 3], String> {
-        // With a later version, it takes a lag of many megabytes.
-        self.network.newest_version = Capability::WholeReplay.since() - 1;
+        // It would otherwise take a lag of many megabytes.
+        simulated::close(FastPath::WholeReplay);
         let [first, second, partial] = self.roles()?;
         self.take_down(partial)?;
         self.append_much(first)?;

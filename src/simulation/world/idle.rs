@@ -6,12 +6,6 @@ use super::{Call, Fault, KEYS, Ms, World, machine_of, one_in, one_of, random_ran
 pub(super) const IDLE_AFTER: Ms = 2200;
 
 impl World {
-    /// Lets the nodes use an earlier version of the internal protocol.
-    pub fn with_version(mut self, version: u16) -> World {
-        self.network.newest_version = version;
-        self
-    }
-
     /// Leaves the cluster alone. It must keep its leaders, and send at most `limit` packets a second on each link.
     pub fn run_idle(mut self, limit: usize) -> Result<Vec<Call>, String> {
         const SECONDS: usize = 2;

@@ -11,7 +11,7 @@ use coterie_protocol::NodeId;
 use coterie_protocol::internal::Service::{self, Common, Execute, Join, Membership, Order};
 use coterie_protocol::internal::execute::{ExecuteHead, execution};
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
-use coterie_protocol::internal::{Capability, Kind, Secret};
+use coterie_protocol::internal::{Kind, OLDEST_SERVER_VERSION, Secret};
 use serde_json::Value;
 
 fn start() -> Cluster {
@@ -22,11 +22,11 @@ fn start() -> Cluster {
     Cluster::start(setup)
 }
 
-/// Plays a node of an earlier version.
+/// Plays a node of the last release.
 struct Earlier(Dialler);
 
 impl Earlier {
-    fn connect(cluster: &Cluster, version: u16) -> (Earlier, Introduction) {
+    fn connect(cluster: &Cluster) -> (Earlier, Introduction) {
         let mut own = Introduction {
             purpose: Purpose::Call,
             node: NodeId([9; 20]),
@@ -36,8 +36,9 @@ impl Earlier {
             ..Introduction::client(1)
         };
         let (address, secret) = (cluster.cluster_address(0), Secret::new("ours"));
-        let shake =
-            |own: &Introduction| Dialler::shake(address, 1..=version, own, &secret).unwrap();
+        let shake = |own: &Introduction| {
+            Dialler::shake(address, 1..=OLDEST_SERVER_VERSION, own, &secret).unwrap()
+        };
         own.cluster = shake(&own).1.cluster;
         let (dialler, host) = shake(&own);
         (Earlier(dialler), host)
@@ -78,7 +79,7 @@ impl Earlier {
 fn released_calls_to_members_keep_their_bytes() {
     let cluster = start();
     cluster.client(0).expect_ok("SET key value");
-    let (mut node, host) = Earlier::connect(&cluster, 14);
+    let (mut node, host) = Earlier::connect(&cluster);
     let id = &host.node.0[..];
     let address = postcard::to_vec(&host.address).unwrap();
     assert_eq!(node.call(Membership, b""), [&[1], id, &address].concat());
@@ -104,7 +105,7 @@ fn released_calls_to_members_keep_their_bytes() {
 #[test]
 fn a_revision_is_told_from_the_names_of_endpoints() {
     let cluster = start();
-    let (mut node, host) = Earlier::connect(&cluster, Capability::TypedCalls.since());
+    let (mut node, host) = Earlier::connect(&cluster);
     node.expect_start(Common, &[0; 8], &[&[1], &host.node.0]);
     node.expect_start(Common, b"metadata lease", &[b"metadata lease"]);
     assert_eq!(node.call(Common, b"a call of a later version"), b"");
@@ -113,7 +114,7 @@ fn a_revision_is_told_from_the_names_of_endpoints() {
 #[test]
 fn released_calls_to_leaders_keep_their_bytes() {
     let cluster = start();
-    let mut node = Earlier::connect(&cluster, 14).0;
+    let mut node = Earlier::connect(&cluster).0;
     let (next, close) = ([0x66, 1, 7], [0x66, 2, 7]);
     assert_eq!(node.call(Order, &next), [1, 4], "no such source");
     assert_eq!(node.call(Order, &close), [2, 0, 0, 0, 0, 0, 0, 0]);
@@ -127,7 +128,7 @@ fn released_calls_to_leaders_keep_their_bytes() {
 }
 
 #[test]
-fn outbound_replication_understands_messages_without_their_later_fields() {
+fn outbound_replication_keeps_its_bytes_and_understands_requests_without_their_later_fields() {
     let endpoint = &SOURCE.endpoint;
     let again = |bytes: &[u8]| endpoint.body(&(endpoint.decode_request)(bytes).unwrap());
     // Whole keys, a piece, and a cut with a copy.
@@ -137,30 +138,27 @@ fn outbound_replication_understands_messages_without_their_later_fields() {
     assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0, 0]);
     assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2]), [7, 1, 1, 9, 1, 1, 2, 0]);
 
-    for known in 0..=4 {
-        let mut bytes = [&[0, 0, 1, b'x', 1, 5, 6, 7], &[1; 4][..known]].concat();
-        let reply = (endpoint.decode_reply)(&bytes.clone().into()).unwrap();
-        bytes.resize(13, 0);
-        assert_eq!((endpoint.encode_reply)(&reply, 14), bytes);
-        let it = reply.unwrap().0;
-        let flags = [
-            it.is_copy_refused,
-            it.is_split,
-            it.has_ambiguous_streams,
-            it.has_arrays,
-        ];
-        assert_eq!(flags, [0, 1, 2, 3].map(|flag| flag < known));
-    }
+    let bytes = [0, 0, 1, b'x', 1, 5, 6, 7, 1, 0, 1, 0, 0];
+    let reply = (endpoint.decode_reply)(&bytes.to_vec().into()).unwrap();
+    assert_eq!((endpoint.encode_reply)(&reply), bytes);
+    let it = reply.unwrap().0;
+    let flags = [
+        it.is_copy_refused,
+        it.is_split,
+        it.has_ambiguous_streams,
+        it.has_arrays,
+    ];
+    assert_eq!(flags, [true, false, true, false]);
 }
 
 #[test]
 fn two_endpoints_can_not_claim_the_same_bytes() {
     static ALL: [Endpoint<(), ()>; 5] = [
-        Endpoint::new("disk usage", Capability::TypedCalls),
-        Endpoint::new("disk usage by key", Capability::TypedCalls),
-        Endpoint::new("memory usage", Capability::TypedCalls),
-        Endpoint::at(released::REVISION, None),
-        Endpoint::at(released::MEMBERS, None),
+        Endpoint::new("disk usage"),
+        Endpoint::new("disk usage by key"),
+        Endpoint::new("memory usage"),
+        Endpoint::at(released::REVISION),
+        Endpoint::at(released::MEMBERS),
     ];
     for (first, second) in (0..5).flat_map(|a| (0..5).map(move |b| (a, b))) {
         let served = catch_unwind(|| {

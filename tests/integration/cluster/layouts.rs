@@ -3,10 +3,7 @@
 use std::sync::mpsc::{TryRecvError, channel};
 
 use coterie_harness::site::Site;
-use coterie_harness::{Cluster, Dialler, Link, Server, Setup, free_port, wait_until};
-use coterie_protocol::NodeId;
-use coterie_protocol::internal::handshake::{Introduction, Purpose};
-use coterie_protocol::internal::{LAYOUT_VERSION, Secret};
+use coterie_harness::{Cluster, Link, Server, Setup, free_port, wait_until};
 use serde_json::{Value, json};
 
 use super::healing::wait_for_row;
@@ -277,36 +274,6 @@ fn a_recovery_keeps_the_layout_and_a_restore_leaves_it() {
     let told = String::from_utf8_lossy(&restored.stderr);
     assert!(told.contains("the target stays sharded"), "{told}");
     assert_eq!(values(&cluster), before);
-}
-
-#[test]
-fn older_nodes_are_kept_out_for_good() {
-    let mut cluster = Cluster::start(setup(1, "single"));
-    let greet = |cluster: &Cluster, who: &Introduction| {
-        let (address, older) = (cluster.cluster_address(0), 1..=LAYOUT_VERSION - 1);
-        Dialler::shake(address, older, who, &Secret::default()).map(|(_, host)| host)
-    };
-    let is_outdated = |cluster: &Cluster| {
-        let host = greet(cluster, &Introduction::client(1)).expect("clients are welcome");
-        let (node, purpose) = (NodeId([7; 20]), Purpose::Link);
-        let greeted = greet(
-            cluster,
-            &Introduction {
-                node,
-                purpose,
-                ..host
-            },
-        );
-        greeted.is_err_and(|it| it.detail.contains("upgrade it first"))
-    };
-    assert!(!is_outdated(&cluster));
-    cluster.add();
-    cluster.wait_until_formed();
-    assert!(is_outdated(&cluster));
-    cluster.client(1).expect_ok("COTERIE.LAYOUT SET sharded");
-    cluster.terminate(0);
-    cluster.restart(0);
-    assert!(is_outdated(&cluster));
 }
 
 #[test]

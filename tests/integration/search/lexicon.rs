@@ -240,24 +240,3 @@ fn a_replica_gets_all_with_its_snapshot_and_then_the_changes() {
         "Returns 5"
     );
 }
-
-#[test]
-fn nothing_is_stored_while_the_node_may_go_back_to_the_previous_version() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("HOLD-UPGRADE"), "").unwrap();
-    let (server, (_other, mut other)) = (Server::start(options().dir(folder.path())), written());
-    let client = &mut server.connect();
-    client.expect_ok("FT.CREATE idx SCHEMA text TEXT");
-    let alter = "FT.ALTER idx SCHEMA ADD name TEXT PHONETIC dm:en";
-    let filtered = "FT.CREATE kept ON JSON SCHEMA $.tags[?!@.hidden].name AS tag TAG";
-    for line in [alter, filtered, DEFINITIONS[1], DEFINITIONS[3], KEYS[2]] {
-        refuses(client, line, "Finalize the upgrade");
-    }
-    let dump = other.run("DUMP titles");
-    let restore = client.call(&[b"RESTORE", &b"titles"[..], b"0", dump.bytes().unwrap()]);
-    assert!(restore.text().contains("Finalize the upgrade"), "{restore}");
-    run(client, &["COTERIE.UPGRADE FINALIZE", "FT.DROPINDEX idx"]);
-    run(client, &[filtered, "FT.DROPINDEX kept"]);
-    write(client);
-    has_all(client);
-}

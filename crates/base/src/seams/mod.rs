@@ -24,7 +24,7 @@ pub use {
 };
 #[cfg(feature = "testing")]
 pub use {
-    simulated::{batch_limit, has_threads, preempt, random_range},
+    simulated::{batch_limit, has_fast_path, has_threads, preempt, random_range},
     socket::{OwnedReadHalf, OwnedWriteHalf, TcpStream},
     unit_tests::is_unit_test,
 };
@@ -33,6 +33,22 @@ pub use {
 #[cfg(not(feature = "testing"))]
 #[inline]
 pub const fn has_threads() -> bool {
+    true
+}
+
+/// A way that a simulation can close, so that small requests take the one for large requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FastPath {
+    /// All participants of a distributed transaction vote at once.
+    ParallelCommit,
+    /// The replica of a group waits for all that it lacks in one batch.
+    WholeReplay,
+}
+
+/// Returns whether a fast path may be taken.
+#[cfg(not(feature = "testing"))]
+#[inline]
+pub const fn has_fast_path(_: FastPath) -> bool {
     true
 }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
-use super::TcpStream;
+use super::{FastPath, TcpStream};
 
 /// A way to break a rule of `docs/internals/leaders.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -185,6 +185,7 @@ type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;
 struct Surroundings {
     chance: Xoshiro256PlusPlus,
     flaw: Option<Flaw>,
+    closed: Vec<FastPath>,
     uptime_ns: u64,
     dialer: Option<Dialer>,
 }
@@ -200,6 +201,7 @@ pub fn begin(seed: u64, flaw: Option<Flaw>) {
     CURRENT.set(Some(Surroundings {
         chance: SeedableRng::seed_from_u64(seed),
         flaw,
+        closed: Vec::new(),
         uptime_ns: 0,
         dialer: None,
     }));
@@ -212,6 +214,15 @@ pub fn has_threads() -> bool {
 
 pub fn is_planted(flaw: Flaw) -> bool {
     with(|it| it.flaw) == Some(Some(flaw))
+}
+
+/// Closes a fast path for the rest of the simulation.
+pub fn close(path: FastPath) {
+    with(|it| it.closed.push(path));
+}
+
+pub fn has_fast_path(path: FastPath) -> bool {
+    with(|it| it.closed.contains(&path)) != Some(true)
 }
 
 /// Returns a random number, which in a simulation follows from the seed.

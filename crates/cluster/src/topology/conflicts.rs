@@ -9,11 +9,6 @@ use crate::store::Databases;
 pub const NAME: &[u8] = b"conflicts";
 
 impl Common {
-    /// Returns whether a database has ever kept siblings. From then on, older nodes are refused.
-    pub fn uses_siblings(&self) -> bool {
-        self.get(Topic::Setting, NAME).is_some()
-    }
-
     /// Returns the databases that keep siblings.
     pub fn sibling_databases(&self) -> Databases {
         let decoded = self.get(Topic::Setting, NAME).and_then(Databases::decode);

@@ -110,12 +110,6 @@ pub fn decode_answer(bytes: &[u8]) -> Result<Joined, JoinError> {
     answer
 }
 
-/// The answer to a node that could not read all records of the members' logs.
-pub fn answer_to_outdated() -> Vec<u8> {
-    let reason = "the node's program is older than the cluster's; upgrade it first";
-    encode_answer(&Err(JoinError::Refused(reason.to_owned())))
-}
-
 pub fn encode_answer(answer: &Result<Joined, JoinError>) -> Vec<u8> {
     encode(answer)
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 
 use super::{Entries, MemberState, Topic, Topology};
 use crate::config::{Layout, Redirect};
@@ -24,13 +23,16 @@ pub const FEW_SETS: &[u8] = b"layout-few-sets";
 /// Name of the entry with which a cluster from before 0.1.16 heeds `cluster-enabled no` in the sharded layout too.
 pub const HIDDEN_SHARDS: &[u8] = b"layout-hidden-shards";
 
+/// The data format of the first version whose clusters have few replica sets from the start.
+const FEW_SETS_FORMAT: u32 = 15;
+
 /// Returns the entries of an amendment that sets the layout.
 pub fn entries(layout: Layout) -> Entries {
     Entries::from([((Topic::Setting, NAME.into()), layout.as_str().into())])
 }
 
 impl Topology {
-    /// Returns whether a layout is stored, which shows that all members support layouts. From then on, older nodes are refused.
+    /// Returns whether a layout is stored.
     pub fn uses_layouts(&self) -> bool {
         self.common.get(Topic::Setting, NAME).is_some()
     }
@@ -67,7 +69,7 @@ impl Topology {
         self.common.get(Topic::Setting, FEW_SETS).is_some()
             || self
                 .finalized()
-                .is_some_and(|it| it.created.has(Capability::FewReplicaSets))
+                .is_some_and(|it| it.created.format() >= FEW_SETS_FORMAT)
     }
 
     fn has_many_sets(&self) -> bool {

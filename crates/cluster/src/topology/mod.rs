@@ -33,7 +33,7 @@ pub use consensus::{
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
 pub use directory::{directory, joins_others};
-pub use join::{ADMITTED_MAX, answer_to_outdated, encode_answer};
+pub use join::{ADMITTED_MAX, encode_answer};
 pub use join::{JOIN_VERSION, JoinError, JoinRequest, Joined, decode_answer};
 pub use moves::waits::Wait;
 pub use plan::Progress;

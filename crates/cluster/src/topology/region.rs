@@ -6,7 +6,7 @@ use super::{Common, Topic};
 pub const NAME: &str = "region";
 
 impl Common {
-    /// Returns the encoded role if the cluster was ever linked. From then on, older nodes are refused.
+    /// Returns the encoded role if the cluster was ever linked.
     pub fn region(&self) -> Option<&[u8]> {
         self.get(Topic::Setting, NAME.as_bytes())
     }

@@ -1,11 +1,10 @@
-//! The cluster version among the agreed entries, and the protocol that it demands of members.
+//! The cluster version among the agreed entries.
 
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_protocol::internal::{Capability, OLDEST_VERSION};
 
 use super::{Topic, Topology};
 
-/// The name of the entry. A cluster has none until it has finalized an upgrade to 0.1.12 or later.
+/// The name of the entry. Versions before 0.1.12 store none, nor does 0.1.15 while an upgrade from them is held.
 pub const NAME: &str = "cluster-version";
 
 /// The outcome of the last upgrade.
@@ -38,16 +37,9 @@ impl Topology {
         Finalized::decode(self.common.get(Topic::Setting, NAME.as_bytes())?)
     }
 
-    /// Returns the protocol below which a member would misread the cluster's data, and is refused.
-    #[doc(hidden)]
-    pub fn required_protocol(&self) -> u16 {
-        match self.finalized() {
-            Some(finalized) => finalized.version.protocol(),
-            // Earlier versions have recorded only the features that they use.
-            None if self.common.region().is_some() => Capability::Regions.since(),
-            None if self.common.uses_siblings() => Capability::Siblings.since(),
-            None if self.uses_layouts() => Capability::Layouts.since(),
-            None => OLDEST_VERSION,
-        }
+    /// Returns the cluster version; `None` if it is older than this build can write, and has yet to be raised.
+    pub fn version(&self) -> Option<ClusterVersion> {
+        let version = self.finalized()?.version;
+        (version >= ClusterVersion::OLDEST_WRITTEN).then_some(version)
     }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coterie_base::strand;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
-use coterie_protocol::internal::{Capability, Refusal, Service};
+use coterie_protocol::internal::{Refusal, Service};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
@@ -115,12 +115,6 @@ impl Link {
     /// Returns the version of the internal protocol in use; 0 while the link is down.
     pub fn protocol_version(&self) -> u16 {
         (self.session.load().as_ref()).map_or(0, |session| session.peer.version)
-    }
-
-    /// Returns whether the link is up, and the peer has a capability.
-    #[doc(hidden)]
-    pub fn supports(&self, capability: Capability) -> bool {
-        capability.is_in(self.protocol_version())
     }
 
     /// Sets whether a failure of the peer has to be noticed quickly even while nothing is sent to it.

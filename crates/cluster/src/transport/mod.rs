@@ -36,12 +36,13 @@ use std::collections::hash_map::Entry;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use crate::lock::{RwLock, place};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::strand::Strand;
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
@@ -137,7 +138,7 @@ pub(crate) struct Shared {
     counts: Counts,
     refusals: Refusals,
     /// Nodes with an older protocol version are refused.
-    required_version: AtomicU16,
+    cluster_version: RwLock<Option<ClusterVersion>>,
     tolerance: Tolerance,
     activity: Arc<Activity>,
 }
@@ -164,7 +165,7 @@ impl Shared {
             traffic: Arc::default(),
             counts: Counts::default(),
             refusals: Refusals::default(),
-            required_version: AtomicU16::new(0),
+            cluster_version: RwLock::new(Some(ClusterVersion::OLDEST_WRITTEN)),
             tolerance: Tolerance::default(),
             activity: Arc::default(),
             options,

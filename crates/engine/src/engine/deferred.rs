@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::seams::Limit;
 use coterie_base::working_memory::{Consumer, Reservation};
@@ -105,14 +104,14 @@ impl LongKey {
         database: DatabaseId,
         block: &mut Vec<u8>,
     ) -> Result<bool, ReadError> {
-        let (key, in_bulk) = (&self.header.key, engine.peers_read_bulk.load(Relaxed));
+        let key = &self.header.key;
         let about = (self.header.version, self.header.access);
         encode_part(about, block, |out| match &mut self.rest {
             Rest::Snapshot(reader) => {
-                reader.encode_next(Origin::Store(&engine.store, database), key, in_bulk, out)
+                reader.encode_next(Origin::Store(&engine.store, database), key, out)
             }
             Rest::Loaded { reader, entry, .. } => {
-                reader.encode_next(Origin::Entry(entry), key, in_bulk, out)
+                reader.encode_next(Origin::Entry(entry), key, out)
             }
             Rest::Spooled(spool) => spool.read_next(out),
         })
@@ -234,7 +233,7 @@ impl Deferred {
             let entry = guard.entry(database, key).expect("a locked key stays");
             let bytes = COPIES * entry.value().len();
             if guard.has_parts(entry) && self.may_split(entry) {
-                match Spool::of(engine, entry, engine.peers_read_bulk.load(Relaxed)) {
+                match Spool::of(engine, entry) {
                     Ok(spool) => self.add_long(entry, Rest::Spooled(spool)),
                     Err(error) => {
                         self.failure = Some(UnreadableKey::of_reader(database, key, error))

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use coterie_disk::wal::LogOffset;
 use coterie_protocol::Version;
-use coterie_protocol::internal::Capability;
 use coterie_store::store::effect::Effects;
 use coterie_store::store::{PREFETCH_KEYS, Partition, PartitionGuard};
 use rayon::ThreadPool;
@@ -223,25 +222,14 @@ impl Engine {
     }
 
     fn log_batch(&self, steps: &[Step<'_>], bytes: usize) -> LogOffset {
-        let encoded = |steps: &[Step<'_>], bytes| {
-            let mut payload = Vec::with_capacity(bytes);
-            steps
-                .iter()
-                .for_each(|it| it.part.encode(it.version(), &mut payload));
-            payload
-        };
-        if self.may_write(Capability::BatchRecords) {
-            let mut header = node_header(BATCH);
-            // The fingerprint of a log relies on the times in its headers.
-            header.version = steps[0].version();
-            return self.log.append(header, &encoded(steps, bytes));
+        let mut payload = Vec::with_capacity(bytes);
+        for step in steps {
+            step.part.encode(step.version(), &mut payload);
         }
-        let records = steps.chunk_by(|one, next| one.part.change.end == next.part.change.end);
-        let ends = records.map(|record| match record {
-            [only] => self.log_followed(&only.part.change, only.version(), only.part.effects),
-            _ => self.log_sections(record[0].part.change.version, &encoded(record, 0)),
-        });
-        ends.max().expect("there are steps")
+        let mut header = node_header(BATCH);
+        // The fingerprint of a log relies on the times in its headers.
+        header.version = steps[0].version();
+        self.log.append(header, &payload)
     }
 }
 

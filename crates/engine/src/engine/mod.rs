@@ -222,14 +222,8 @@ pub struct Engine {
     everywhere: AtomicU64,
     /// The data format of [`Engine::cluster_version`].
     cluster_format: std::sync::atomic::AtomicU32,
-    /// See [`Engine::set_peers_read_bulk`].
-    peers_read_bulk: AtomicBool,
     /// See [`Engine::track_written_keys`].
     tracks_written_keys: AtomicBool,
-    /// See [`Engine::set_peers_read_modules`].
-    peers_read_modules: AtomicBool,
-    /// See [`Engine::set_peers_copy_keys`].
-    peers_copy_keys: AtomicBool,
     /// Shared with each full resynchronization that this node sends.
     fillings: Arc<()>,
     unlogged_locks: key_locks::UnloggedLocks,
@@ -293,16 +287,6 @@ impl Engine {
         self.tracks_written_keys.load(Ordering::Relaxed)
     }
 
-    /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
-    pub fn set_peers_read_bulk(&self, all_do: bool) {
-        self.peers_read_bulk.store(all_do, Ordering::Relaxed);
-    }
-
-    /// The same for the effect of [`Transaction::can_copy`].
-    pub fn set_peers_copy_keys(&self, all_do: bool) {
-        self.peers_copy_keys.store(all_do, Ordering::Relaxed);
-    }
-
     /// Has renames log their values while the result lives. A full resynchronization could have to begin again after each otherwise.
     #[doc(hidden)]
     pub fn announce_filling(&self) -> Arc<()> {
@@ -311,16 +295,6 @@ impl Engine {
 
     fn is_filling_replica(&self) -> bool {
         Arc::strong_count(&self.fillings) > 1
-    }
-
-    /// Sets whether module values may be written: no other node is known to be too old for them.
-    pub fn set_peers_read_modules(&self, all_do: bool) {
-        self.peers_read_modules.store(all_do, Ordering::Relaxed);
-    }
-
-    /// Returns that setting.
-    pub fn peers_read_modules(&self) -> bool {
-        self.peers_read_modules.load(Ordering::Relaxed)
     }
 
     /// Sets the databases that keep concurrent values of a string as siblings.

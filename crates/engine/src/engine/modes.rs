@@ -202,9 +202,7 @@ impl Engine {
         guard.show(Half::Ordered);
         // Later than all that was merged.
         let at = guard.adopt(latest.successor());
-        let time_ms = self
-            .clock_behind(at.millis(), at.millis())
-            .filter(|_| self.can_state_time());
+        let time_ms = self.clock_behind(at.millis(), at.millis());
         let expired_by = time_ms.unwrap_or(at.millis());
         guard.show(Half::Merging);
         let digests = ordered.iter();

@@ -78,13 +78,13 @@ impl Spool {
     }
 
     /// Writes all parts of a locked entry. Blocks.
-    pub(super) fn of(engine: &Engine, entry: &Entry, in_bulk: bool) -> Result<Spool, ReadError> {
+    pub(super) fn of(engine: &Engine, entry: &Entry) -> Result<Spool, ReadError> {
         let mut spool = Spool::new(engine).map_err(unavailable)?;
         let mut reader = ValueReader::of_unchanging(entry, Derived::Omitted);
         let (mut part, mut has_more) = (Vec::new(), true);
         while has_more {
             part.clear();
-            has_more = reader.encode_next(Origin::Entry(entry), entry.key(), in_bulk, &mut part)?;
+            has_more = reader.encode_next(Origin::Entry(entry), entry.key(), &mut part)?;
             spool.push(engine, &part).map_err(unavailable)?;
         }
         Ok(spool)

@@ -28,8 +28,6 @@ pub(super) struct TimeSource {
     latest_ms: AtomicU64,
     /// See [`Engine::set_importing`].
     is_importing: AtomicBool,
-    /// See [`Engine::set_peers_read_times`].
-    peers_read_times: AtomicBool,
 }
 
 impl Default for TimeSource {
@@ -39,7 +37,6 @@ impl Default for TimeSource {
             limit_ms: u64::MAX.into(),
             latest_ms: 0.into(),
             is_importing: false.into(),
-            peers_read_times: true.into(),
         }
     }
 }
@@ -68,11 +65,6 @@ impl Engine {
         self.time.is_importing.store(is_on, Relaxed);
     }
 
-    /// Notes whether other nodes read the [`Timing`] of a change. For those that don't, time has to keep up with versions.
-    pub fn set_peers_read_times(&self, all_do: bool) {
-        self.time.peers_read_times.store(all_do, Relaxed);
-    }
-
     /// Returns the latest time by which a transaction may have found a key expired. The clock may have been set back since.
     pub fn latest_time(&self) -> u64 {
         self.time.latest_ms.load(Relaxed)
@@ -93,16 +85,10 @@ impl Engine {
         now_ms.min(self.time.limit_ms.load(Relaxed))
     }
 
-    /// Returns whether a change may have another time than its version.
-    #[inline]
-    pub(super) fn can_state_time(&self) -> bool {
-        self.time.peers_read_times.load(Relaxed)
-    }
-
     /// Returns what a change of this node states about its time.
     #[inline]
     pub(super) fn timing(&self, version: Version, time_ms: u64) -> Timing {
-        match version.millis() == time_ms || !self.can_state_time() {
+        match version.millis() == time_ms {
             true => Timing::default(),
             false => Timing::of_change(version, time_ms),
         }
@@ -122,9 +108,6 @@ impl Engine {
     fn time_behind_versions(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
         if self.time.is_importing.load(Relaxed) {
             return now_ms;
-        }
-        if guard.is_led() && !self.can_state_time() {
-            return guard.next_version(now_ms).millis();
         }
         if guard.time() > now_ms + AHEAD_MS_MAX {
             self.set_time_back(guard, now_ms);

@@ -185,28 +185,7 @@ impl Call<'_, '_> {
         Ok(())
     }
 
-    /// Fails if a node of the cluster could not read a module value. For commands that are about to write one.
-    pub fn allow_modules(&self) -> CommandResult {
-        match self.node.engine.peers_read_modules() {
-            true => Ok(()),
-            false => Err(CommandError::line(
-                "ERR This data type can be written once all nodes of the cluster are upgraded",
-            )),
-        }
-    }
-
-    /// Like [`Call::allow_modules`], and also fails if a node may still go back to a version without this type.
-    #[doc(hidden)]
-    pub fn allow_format(&self, tag: Tag) -> CommandResult {
-        match tag.data_type().and_then(|it| it.capability()) {
-            Some(capability) if !self.node.may_write(capability) => Err(CommandError::line(
-                "ERR The previous version lacks this data type. Finalize the upgrade first",
-            )),
-            _ => self.allow_modules(),
-        }
-    }
-
-    /// Like [`Call::allow_format`], and also fails if the database could lose a part of such a value in a merge (K6).
+    /// Fails if the database could lose a part of a module value in a merge (K6).
     #[inline]
     pub fn allow_type(&self, tag: Tag) -> CommandResult {
         if self.transaction.is_replicated()
@@ -216,7 +195,7 @@ impl Call<'_, '_> {
                 "ERR An eventually consistent database can't merge this data type. Write it to a linearizable database.",
             ));
         }
-        self.allow_format(tag)
+        Ok(())
     }
 
     /// Locks and loads linked keys, before anything is changed.

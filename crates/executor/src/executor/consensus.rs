@@ -19,7 +19,7 @@ const BEGUN_WITHIN: Duration = Duration::from_secs(2);
 
 /// Refusal of a change in a cluster that has agreed on nothing so far.
 pub const NOT_BEGUN: CommandError = CommandError::line(
-    "TRYAGAIN Cluster-wide settings are not available yet: the nodes are starting, or some run an older version",
+    "TRYAGAIN Cluster-wide settings are not available yet: the nodes are starting",
 );
 
 /// The new values of entries, and the result of the command that makes them.

@@ -42,20 +42,9 @@ const REFUSALS: &[&str] = &[
     "TRYAGAIN This node has not applied",
 ];
 
-/// The same as nodes up to data format 4 word them, during an upgrade.
-const FORMER_REFUSALS: &[&str] = &[
-    "LOADING The copy from the source is not whole",
-    "MISCONF Errors writing to the log",
-    "TRYAGAIN The partition is moving",
-    "TRYAGAIN The request came too late",
-];
-
 /// Returns whether the error that a script's request got is one of the server's.
 pub fn is_refusal(line: &[u8]) -> bool {
-    REFUSALS
-        .iter()
-        .chain(FORMER_REFUSALS)
-        .any(|it| line.starts_with(it.as_bytes()))
+    REFUSALS.iter().any(|it| line.starts_with(it.as_bytes()))
 }
 
 /// Returns whether a request runs a user's code.

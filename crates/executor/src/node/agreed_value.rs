@@ -10,7 +10,6 @@ use std::path::Path;
 use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_disk::wal::{Files, SystemFiles};
-use coterie_protocol::internal::Capability;
 
 use super::Node;
 
@@ -86,9 +85,7 @@ impl<T: Default + PartialEq> AgreedValue<T> {
             return remove_file(node, self.name);
         }
         let (path, mut bytes) = (node.config.load().dir.join(self.name), (self.encode)(value));
-        if !self.predates_checksum || node.may_write(Capability::ClusterVersion) {
-            append_checksum(&mut bytes);
-        }
+        append_checksum(&mut bytes);
         // A value may contain a secret.
         durable::replace(&path, &bytes, Readers::Owner).map(drop)
     }
@@ -109,7 +106,6 @@ impl<T: Default + PartialEq> Registered for AgreedValue<T> {
             Ok(Some(value)) => {
                 // The value may never change again. A full disk must not stop the start.
                 if self.predates_checksum
-                    && node.may_write(Capability::ClusterVersion)
                     && let Err(error) = self.write(node, &value)
                 {
                     tracing::warn!(%error, "could not rewrite the file '{}' with a checksum", self.name);

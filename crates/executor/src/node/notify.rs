@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 use coterie_protocol::{DatabaseId, NodeId};
@@ -74,7 +73,7 @@ impl Node {
     /// Invalidates the keys of a change that this replica has applied, if clients may have read them from it. Other
     /// clients are told by the leader, after the commit.
     pub(super) fn tell_replayed(&self, report: &Report) {
-        if self.engine.store().is_merging() || self.remote.has_outdated() {
+        if self.engine.store().is_merging() {
             self.tell(report);
         } else if self.tracking.has_follower_reads() {
             self.invalidate(report);
@@ -119,9 +118,7 @@ impl Node {
                     key,
                     what: Departure::Key,
                     told_here: true,
-                } if self.others().is_some()
-                    && (report.is_repeated || !self.remote.has_outdated()) =>
-                {
+                } if self.others().is_some() => {
                     self.send_expired((*database, key), deadline, report.is_repeated);
                     continue;
                 }
@@ -236,17 +233,17 @@ impl Node {
             Notice::Read { key } => Some(&**key),
             _ => None,
         });
-        let reads_them = || {
+        let is_connected = || {
             let link = replication
                 .peers
                 .load()
                 .get(reader.node)
                 .and_then(|it| it.link());
-            link.is_some_and(|it| it.supports(Capability::TrackedReads))
+            link.is_some_and(|it| it.is_up())
         };
         for keys in Vec::from_iter(keys).chunks(KEYS_PER_FRAME) {
             let frame = DeliveryFrame::ReadBy(reader.client, keys.to_vec());
-            if !reads_them() || self.send_delivery(1 << reader.node, &frame) == 0 {
+            if !is_connected() || self.send_delivery(1 << reader.node, &frame) == 0 {
                 // The client would never hear of these keys.
                 let is_its = |_: &Interest, peer: &Peer| peer.index == reader.node;
                 return self.remote.send(replication, is_its, &PubSubFrame::Cleared);
@@ -268,7 +265,7 @@ impl Node {
         let is_led = report
             .basis
             .is_some_and(|it| matches!(it.role, Role::Leader(..)));
-        if is_led && !self.remote.has_outdated() {
+        if is_led {
             let mut keys: Vec<_> = changed_keys(report).collect();
             keys.dedup();
             let writer = Writer::from_id(report.client);

@@ -1,7 +1,6 @@
 //! Publishes the events of hashes on the channels that name their fields.
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 
 use crate::node::Node;
@@ -17,18 +16,11 @@ impl Node {
         fields: &Subkeys,
     ) {
         self.publish_subkeys(name, (database, key), fields);
-        let (Some(replication), wanted) = (self.others(), EventClasses::SUBKEY_WAYS.to_wire())
-        else {
+        if self.others().is_none() {
             return;
-        };
-        let mut nodes = self.interested(|it| it.events & wanted != 0);
-        for peer in replication.peers.all().iter() {
-            if peer.link().is_some_and(|it| {
-                (1..Capability::SubkeyEvents.since()).contains(&it.protocol_version())
-            }) {
-                nodes &= !peer.bit();
-            }
         }
+        let wanted = EventClasses::SUBKEY_WAYS.to_wire();
+        let nodes = self.interested(|it| it.events & wanted != 0);
         self.send_delivery(
             nodes,
             &DeliveryFrame::Subkeys {

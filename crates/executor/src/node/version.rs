@@ -47,11 +47,4 @@ impl Node {
     pub fn may_write(&self, capability: Capability) -> bool {
         self.engine.may_write(capability)
     }
-
-    /// Returns whether a connected node lacks a capability.
-    #[doc(hidden)]
-    pub fn has_peer_without(&self, capability: Capability) -> bool {
-        self.others()
-            .is_some_and(|it| it.has_peer_before(capability.since()))
-    }
 }

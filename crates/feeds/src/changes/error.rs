@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 pub enum ChangesError {
     #[error("no change history is kept. Turn it on first, as in CONFIG SET change-log-size 1gb")]
     Disabled,
+    /// Nothing returns it. It keeps the indices of the later variants, which nodes exchange.
     #[error("a node runs an older version without the change feed. Upgrade all nodes first")]
     Outdated,
     #[error("the cursor is damaged. Pass it exactly as it was received, or begin with 'snapshot'")]

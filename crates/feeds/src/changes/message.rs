@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -17,7 +16,7 @@ pub(super) const ENDPOINT: Endpoint<Request, Answer> = Endpoint {
     is_periodic: true,
     encode_reply: encode_answer,
     decode_reply: decode_answer,
-    ..Endpoint::at(released::CHANGES, Some(Capability::Regions))
+    ..Endpoint::at(released::CHANGES)
 };
 
 /// First byte of an answer that has [`Delivery::held_bytes`]. Others begin with the variant of their `Result`.
@@ -110,13 +109,13 @@ pub(super) struct Delivery {
 
 pub(super) type Answer = Result<Delivery, ChangesError>;
 
-fn encode_answer(answer: &Answer, version: u16) -> Vec<u8> {
+fn encode_answer(answer: &Answer) -> Vec<u8> {
     let mut bytes = match answer {
-        Ok(it) if Capability::FeedMemory.is_in(version) => {
+        Ok(it) => {
             let held_bytes = u32::try_from(it.held_bytes).unwrap_or(u32::MAX);
             encode(&(HELD_BYTES, held_bytes, answer))
         }
-        _ => encode(answer),
+        Err(_) => encode(answer),
     };
     if let Ok(delivery) = answer {
         bytes.extend_from_slice(&delivery.items);

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
-
 use super::fetcher::{Fetcher, Update};
 use super::shared::{HEARTBEAT, Member};
 use super::{Batch, ChangesError, Cursor, Feed, Scope, Start, start};
@@ -35,9 +33,6 @@ impl Subscription {
         start: Start,
         heartbeat: Duration,
     ) -> Result<Subscription, ChangesError> {
-        if node.has_peer_without(Capability::Regions) {
-            return Err(ChangesError::Outdated);
-        }
         if !node.engine.keeps_changes() {
             return Err(ChangesError::Disabled);
         }

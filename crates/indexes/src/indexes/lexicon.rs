@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::OwnedRequest;
-use coterie_protocol::internal::Capability;
 use coterie_search::Synonyms;
 
 use super::access::{Permissions, READ};
@@ -16,18 +15,9 @@ use crate::executor::{CommandError, CommandResult, Control, catalog};
 use crate::node::Node;
 use crate::node::indexes::{SearchMetadata, Words};
 
-pub(super) const NOT_UPGRADED: CommandError =
-    CommandError::line("ERR The previous version lacks this feature. Finalize the upgrade first");
-
-/// Fails while a node may go back to a version that would lose synonyms, dictionaries, phonetic fields and newer JSONPaths.
-pub(super) fn check_upgraded(node: &Node) -> CommandResult {
-    (node.may_write(Capability::Lexicon).then_some(())).ok_or(NOT_UPGRADED)
-}
-
 /// `FT.SYNUPDATE index group [SKIPINITIALSCAN] word …`
 pub fn add_synonyms(call: &mut Control<'_, '_>) -> Outcome {
     let edit = |draft: &mut Draft<'_>| {
-        check_upgraded(draft.node)?;
         let ((name, _), request) = (draft.index(1)?, draft.request());
         let mut words = request.iter().skip(3).peekable();
         words.next_if(|it| skipped::is_option(it));
@@ -83,7 +73,7 @@ fn change_words(call: &Control<'_, '_>, edit: fn(&mut Words, &[u8]) -> bool) -> 
         // The last draft is the one that counts.
         let count = AtomicUsize::new(0);
         let draft = |node: &Node, metadata: &mut SearchMetadata| {
-            check_primary(node).and_then(|()| check_upgraded(node))?;
+            check_primary(node)?;
             let dictionaries = &mut metadata.lexicon_mut().dictionaries;
             let words = dictionaries.entry(name.clone()).or_default();
             let given = request.request().iter().skip(2);

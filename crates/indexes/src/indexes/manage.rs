@@ -9,7 +9,7 @@ use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
 use super::question::Answers;
-use super::{find, items, lexicon, no_such_index, parse_stored, refusal, skipped};
+use super::{find, items, no_such_index, parse_stored, refusal, skipped};
 use crate::acl::Access;
 use crate::executor::admission::region::check_primary;
 use crate::executor::session::{Origin, Session};
@@ -24,8 +24,6 @@ const DELETED_TOGETHER: usize = 1024;
 
 /// Clients compare this whole line.
 const EXISTS: CommandError = CommandError::line("Index already exists");
-const NOT_UPGRADED: CommandError =
-    CommandError::line("ERR Indexes can be created once all nodes of the cluster are upgraded");
 const WOULD_SKIP: CommandError = CommandError::line(
     "ERR SKIPINITIALSCAN can't leave out existing keys, because all replicas must find the same documents. \
      Omit it to index them, or exclude them with PREFIX or FILTER",
@@ -160,12 +158,8 @@ impl<'d> Draft<'d> {
         self.metadata.catalog.find(database, &name).is_some()
     }
 
-    fn store(&mut self, name: IndexName, definition: &Definition) -> CommandResult {
-        if definition.has_phonetic_field() || definition.has_extended_path() {
-            lexicon::check_upgraded(self.node)?;
-        }
+    fn store(&mut self, name: IndexName, definition: &Definition) {
         (self.metadata.catalog_mut().indexes).insert(name, StoredIndex::new(definition.to_args()));
-        Ok(())
     }
 }
 
@@ -226,9 +220,6 @@ pub fn adopt(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
-    if !draft.node.engine.peers_read_modules() {
-        return Err(NOT_UPGRADED);
-    }
     // A temporary index deletes its documents in the end.
     let needed = definition.max_idle().map_or(READ, |_| Access::FULL);
     (draft.change.permissions).admit(draft.node, definition, needed)?;
@@ -236,7 +227,8 @@ fn add(draft: &mut Draft<'_>, definition: &Definition) -> CommandResult {
     if draft.metadata.catalog.find(database, name).is_some() {
         return draft.change.if_done.refuse(EXISTS);
     }
-    draft.store((database, name.to_vec()), definition)
+    draft.store((database, name.to_vec()), definition);
+    Ok(())
 }
 
 /// `FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD …`
@@ -247,7 +239,7 @@ pub fn alter(call: &mut Control<'_, '_>, if_done: IfDone) -> Outcome {
         let after = before.alter(&arguments, draft.change.if_done == IfDone::Ignore);
         let after = after.map_err(refusal)?;
         if after != before {
-            draft.store(name, &after)?;
+            draft.store(name, &after);
         }
         Ok(())
     };

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
 use coterie_search::{Command, Definition, Query, Results, Settings};
@@ -14,7 +13,7 @@ use hashbrown::HashSet;
 
 use super::cluster::Inquiry;
 use super::live::LiveIndex;
-use super::query::{all_have, ask_under_locks, deadline_of, prepare};
+use super::query::{ask_under_locks, deadline_of, prepare};
 use super::question::{Answers, MALFORMED, Question, settings};
 use super::refusal;
 use crate::config::OnTimeout;
@@ -34,7 +33,6 @@ const KEYS_MAX: usize = 4096;
 /// Replaces an aggregation by the question for its keys, if its cursor can do with those.
 pub async fn for_keys(node: &Node, inquiry: Inquiry) -> Result<Inquiry, CommandError> {
     let has_pages = matches!(&*inquiry.question, Question::Rows(it) if it.is_loaded_in_pages())
-        && all_have(node, Capability::Lexicon)
         // A page can't tell the rows of a missing leader from documents that are gone.
         && node.config.load().search_on_timeout != OnTimeout::Return;
     if !has_pages {

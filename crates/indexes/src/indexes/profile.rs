@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, Request, RespVersion};
 use coterie_search::{Command, Definition, Index, Profiling, Query, Scope, Settings};
 use tokio::time::Instant;
 
-use super::lexicon::NOT_UPGRADED;
 use super::pace::{Interrupt, Pace};
-use super::query::{Asker, all_have, name_of};
+use super::query::{Asker, name_of};
 use super::question::{Answer, MALFORMED, Question};
 use super::{build_reply, refusal, reservation};
 use crate::executor::reply::Reply;
@@ -40,9 +38,6 @@ pub fn profile(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             "ERR FT.PROFILE is not allowed in a transaction or a script",
         ));
     }
-    if !all_have(call.node, Capability::Lexicon) {
-        return Err(NOT_UPGRADED);
-    }
     let is = |place, word: &str| {
         call.request
             .arg(place)
@@ -59,7 +54,7 @@ pub fn profile(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     if !is(keyword, "QUERY") {
         return Err(CommandError::line("ERR The QUERY keyword is expected"));
     }
-    let (name, resp) = (name_of(call.node, command), call.session.origin.resp);
+    let (name, resp) = (name_of(command), call.session.origin.resp);
     let protocol = if resp == RespVersion::Resp2 { "2" } else { "3" };
     let extent = if is_limited { "limited" } else { "whole" };
     let mut words = [

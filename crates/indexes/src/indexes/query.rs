@@ -4,14 +4,12 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_search::{Command, Query, SpellCheck};
 use tokio::time::Instant;
 
 use super::access::{Permissions, READ};
 use super::cluster::{self, Inquiry, deadline_in};
-use super::lexicon::NOT_UPGRADED;
 use super::live::LiveIndex;
 use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
@@ -35,41 +33,29 @@ const CURSOR_IN_TRANSACTION: CommandError =
     CommandError::line("ERR WITHCURSOR is not allowed in a transaction or a script");
 
 pub fn search(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, &name_of(call.node, Command::Search))
+    ask(call, &name_of(Command::Search))
 }
 
 pub fn aggregate(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, &name_of(call.node, Command::Aggregate))
+    ask(call, &name_of(Command::Aggregate))
 }
 
 pub fn hybrid(call: &mut Control<'_, '_>) -> Outcome {
-    ask(call, &name_of(call.node, Command::Hybrid))
+    ask(call, &name_of(Command::Hybrid))
 }
 
-/// Returns the name of the question for a command, in a form that all nodes know.
-pub(super) fn name_of(node: &Node, command: Command) -> String {
+/// Returns the name of the question for a command.
+pub(super) fn name_of(command: Command) -> String {
     let name = match command {
         Command::Search => "search",
-        Command::Aggregate if all_have(node, Capability::CompactRecords) => PUSHDOWN,
-        Command::Aggregate => "aggregate",
+        Command::Aggregate => PUSHDOWN,
         Command::Hybrid => "hybrid",
     };
-    match all_have(node, Capability::GlobalScoreNorm) {
-        true => [name, GLOBAL_SCORES].concat(),
-        false => name.into(),
-    }
+    [name, GLOBAL_SCORES].concat()
 }
 
 pub fn check_spelling(call: &mut Control<'_, '_>) -> Outcome {
-    match all_have(call.node, Capability::Lexicon) {
-        true => ask(call, "spelling"),
-        false => Err(NOT_UPGRADED),
-    }
-}
-
-/// Until an upgrade is finalized, other nodes may run a version that lacks a capability.
-pub(super) fn all_have(node: &Node, capability: Capability) -> bool {
-    node.others().is_none() || node.engine.may_write(capability)
+    ask(call, "spelling")
 }
 
 pub fn tag_values(call: &mut Control<'_, '_>) -> Outcome {

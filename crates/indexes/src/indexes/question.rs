@@ -49,9 +49,9 @@ pub struct Count {
     pub unscanned: usize,
 }
 
-/// The name of an aggregation with [`Settings::has_pushdown`].
+/// The name of an aggregation.
 pub const PUSHDOWN: &str = "pushdown";
-/// The suffix of the name of a query with [`Settings::has_global_scores`].
+/// The suffix of the name of a query, without which the last release ranks as its predecessors did.
 pub const GLOBAL_SCORES: &str = "+scores";
 
 pub const MALFORMED: CommandError = CommandError::line("ERR malformed message about an index");
@@ -66,11 +66,9 @@ impl Question {
         let arguments = Vec::from_iter(words.iter().skip(1));
         let stem = words.name().strip_suffix(GLOBAL_SCORES.as_bytes());
         let name = stem.unwrap_or(words.name());
-        let has_pushdown = name == PUSHDOWN.as_bytes();
         let command = match (name, &arguments[..]) {
             (b"search", _) => Command::Search,
-            (b"aggregate", _) => Command::Aggregate,
-            _ if has_pushdown => Command::Aggregate,
+            _ if name == PUSHDOWN.as_bytes() => Command::Aggregate,
             (b"hybrid", _) => Command::Hybrid,
             (b"tags", [field]) => return Ok(Question::Tags(field.to_vec())),
             (b"keys", []) => return Ok(Question::Keys),
@@ -100,11 +98,6 @@ impl Question {
                 ));
             }
             _ => return Err(MALFORMED),
-        };
-        let settings = Settings {
-            has_pushdown,
-            has_global_scores: stem.is_some(),
-            ..settings
         };
         let query = Query::parse(command, &arguments, definition, &settings);
         Ok(Question::Rows(Box::new(query.map_err(refusal)?)))

@@ -52,7 +52,7 @@ impl Parser<'_> {
     fn negation(&mut self) -> Read<Filter> {
         let mut is_negated = false;
         while self.skip("!") {
-            (is_negated, self.is_extended) = (!is_negated, true);
+            is_negated = !is_negated;
         }
         Ok(negated_if(is_negated, self.condition()?))
     }
@@ -63,10 +63,7 @@ impl Parser<'_> {
             let filter = self.filter()?;
             self.expect(")")?;
             match filter {
-                Filter::Exists(term) => {
-                    self.is_extended |= !self.rest().starts_with([')', ']', ',', '&', '|']);
-                    term
-                }
+                Filter::Exists(term) => term,
                 other => return Ok(other),
             }
         } else {
@@ -78,11 +75,9 @@ impl Parser<'_> {
     /// Reads the rest of a condition that begins with a factor.
     fn comparison(&mut self, first: Term) -> Read<Filter> {
         let left = self.sum_from(first)?;
-        self.is_extended |= left.is_extended();
         let word = first_word(self.rest());
         if let Some((_, relation, is_negated)) = RELATIONS.into_iter().find(|it| it.0 == word) {
             self.at += word.len();
-            self.is_extended = true;
             return Ok(negated_if(
                 is_negated,
                 Filter::Relate(left, relation, self.sum()?),
@@ -92,7 +87,6 @@ impl Parser<'_> {
             return Ok(Filter::Exists(left));
         };
         let right = self.sum()?;
-        self.is_extended |= right.is_extended();
         match has_mixed_union(&left) || has_mixed_union(&right) {
             true => Err(self.expected("a union of only names or only indexes")),
             false => Ok(Filter::Compare(left, operator, right)),
@@ -152,7 +146,6 @@ impl Parser<'_> {
         } else if self.skip("$") {
             self.subquery().map(Term::Root)
         } else if self.skip("(") {
-            self.is_extended = true;
             let term = self.nested(Self::sum)?;
             self.expect(")").map(|()| term)
         } else if called_name(self.rest()).is_some() {
@@ -234,10 +227,6 @@ impl Parser<'_> {
 }
 
 impl Term {
-    fn is_extended(&self) -> bool {
-        matches!(self, Term::Computed(..)) || self.is_container()
-    }
-
     /// Applies a function. The list of functions is flat, so that a long one does not make a deep tree.
     fn then(self, function: Function, arguments: Vec<Term>) -> Term {
         let (first, mut steps) = match self {

@@ -22,7 +22,6 @@ pub use select::{Match, position};
 pub struct Path {
     segments: Vec<Segment>,
     is_legacy: bool,
-    is_extended: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -92,11 +91,6 @@ impl Path {
     /// Returns whether it is a legacy path, of which commands report one match instead of all.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy
-    }
-
-    /// Returns whether a filter has syntax of Redis 8.10, which earlier versions of this program refuse.
-    pub fn is_extended(&self) -> bool {
-        self.is_extended
     }
 
     pub fn is_root(&self) -> bool {

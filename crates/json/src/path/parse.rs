@@ -39,14 +39,12 @@ impl Path {
             text: &full,
             at: 1,
             levels: LEVELS_MAX,
-            is_extended: false,
         };
         let segments = parser.segments()?;
         match parser.rest() {
             "" => Ok(Path {
                 segments,
                 is_legacy: is_legacy(text.as_bytes()),
-                is_extended: parser.is_extended,
             }),
             _ => Err(parser.expected("EOI, '..'")),
         }
@@ -63,8 +61,6 @@ pub(super) struct Parser<'a> {
     pub at: usize,
     /// The levels of filters, parentheses and literals that may still be opened.
     levels: usize,
-    /// See [`Path::is_extended`].
-    pub is_extended: bool,
 }
 
 fn is_space(character: char) -> bool {

@@ -46,7 +46,6 @@ fn selectors_and_filters() {
     ];
     for (path, matches) in cases {
         assert_eq!(select(document, path).unwrap(), matches, "{path}");
-        assert!(!Path::parse(path).unwrap().is_extended(), "{path}");
     }
 }
 
@@ -129,9 +128,7 @@ fn the_filters_of_redis_8_10() {
         "@[?{}]",
     ] {
         assert!(
-            Path::parse(&format!("$[?{condition}]"))
-                .unwrap()
-                .is_extended(),
+            Path::parse(&format!("$[?{condition}]")).is_ok(),
             "{condition}"
         );
     }

@@ -1,7 +1,6 @@
 //! Compresses messages that copy data between nodes. A compressed message is [`MARK`] and a Zstandard frame.
 
 use bytes::Bytes;
-use coterie_protocol::internal::Capability;
 
 use super::wire::Malformed;
 use crate::aside::aside;
@@ -14,9 +13,9 @@ const BYTES_MIN: usize = 2048;
 /// No compressed message expands to more.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Returns a message in its compressed form, if a peer of this protocol version reads that and it is smaller.
-pub(super) async fn compress(body: &[u8], version: u16) -> Option<Vec<u8>> {
-    if !Capability::DiskTier.is_in(version) || !(BYTES_MIN..=BYTES_MAX).contains(&body.len()) {
+/// Returns a message in its compressed form, if that is smaller.
+pub(super) async fn compress(body: &[u8]) -> Option<Vec<u8>> {
+    if !(BYTES_MIN..=BYTES_MAX).contains(&body.len()) {
         return None;
     }
     let body = body.to_vec();
@@ -38,19 +37,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_newer_peers_get_frames_and_these_expand_within_the_limit() {
+    async fn frames_expand_within_the_limit() {
         let body = Bytes::from(vec![7; BYTES_MIN]);
-        assert_eq!(
-            compress(&body, Capability::DiskTier.since() - 1).await,
-            None
-        );
-        let sent = Bytes::from(compress(&body, Capability::DiskTier.since()).await.unwrap());
+        let sent = Bytes::from(compress(&body).await.unwrap());
         assert_eq!(expand(&sent).await.unwrap(), body);
         assert_eq!(expand(&body).await.unwrap(), body);
         assert_eq!(expand(&sent.slice(..sent.len() - 1)).await, Err(Malformed));
 
         let large = vec![0; BYTES_MAX + 1];
-        assert_eq!(compress(&large, Capability::DiskTier.since()).await, None);
+        assert_eq!(compress(&large).await, None);
         let sent = [&MARK[..], &compression::compress(&large).unwrap()].concat();
         assert!(expand(&sent.into()).await.is_err());
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::Capability;
 
 use super::Replication;
 use super::wire::{Reader, put_bytes};
@@ -60,9 +59,7 @@ impl Replication {
                     put_bytes(&mut body, key);
                 }
             }
-            let link = peer
-                .link()
-                .filter(|it| body.len() > 1 && it.supports(Capability::DiskTier));
+            let link = peer.link().filter(|it| body.len() > 1 && it.is_up());
             answers.extend(link.map(|it| it.call_in_background(Service::Order, &body)));
         }
         answers

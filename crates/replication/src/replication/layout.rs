@@ -1,29 +1,11 @@
-//! What replication knows about a change of the layout: whether it is possible, and how far it has come.
+//! What replication knows about a change of the layout: how far it has come.
 
-use coterie_protocol::internal::Capability;
-use coterie_protocol::{Epoch, NodeId, PartitionId};
+use coterie_protocol::{Epoch, PartitionId};
 
 use super::Replication;
 use crate::order::Term;
-use crate::topology::Topology;
 
 impl Replication {
-    /// Returns a member that is not known to support layouts: it is older, or not connected.
-    pub fn without_layouts(&self, topology: &Topology) -> Option<NodeId> {
-        self.older_than(Capability::Layouts.since(), topology)
-    }
-
-    /// Returns a member that is not known to speak a protocol version: it is older, or it is not connected and the cluster
-    /// would let it return with an older one.
-    pub fn older_than(&self, wanted: u16, topology: &Topology) -> Option<NodeId> {
-        if wanted <= topology.required_protocol() {
-            return None;
-        }
-        let version = |id| self.transport.link(id).map(|link| link.status().version);
-        let mut members = topology.members.keys().copied();
-        members.find(|id| *id != self.peers.own().id && version(*id) < Some(wanted))
-    }
-
     /// Returns whether the leaders have formed the group that the topology asks for, or dissolved one that it does not.
     pub fn leaders_match_layout(&self) -> bool {
         let (routes, leaders) = (self.routes(), &self.ordered.leaders);

@@ -61,7 +61,6 @@ use crate::lock::{Mutex, place};
 use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
@@ -388,7 +387,9 @@ impl Replication {
             );
             return;
         };
-        self.transport.require_version(topology.required_protocol());
+        if let Some(version) = topology.version() {
+            self.transport.set_cluster_version(Some(version));
+        }
         let epoch = routes.epoch;
         self.lead(&routes);
         self.give_up_moved(&before, &routes);
@@ -396,7 +397,6 @@ impl Replication {
         join_partitions(&self.engine, &topology, own);
         let in_force = InForce::new(routes, &self.epochs);
         self.in_force.store(Arc::new(in_force));
-        self.note_versions();
         self.teach(&before);
         self.adjust_log();
         self.epoch.send_modify(|reached| *reached = epoch);
@@ -415,22 +415,6 @@ impl Replication {
             self.start_stream(*id);
         }
         self.choose_watched();
-    }
-
-    /// Tells the engine which effects from before the cluster version all members read. A link that breaks changes nothing,
-    /// since no node can go back to a version without them.
-    fn note_versions(&self) {
-        let all_have = |least| self.older_than(least, &self.routes().topology).is_none();
-        // Unlike those effects, times can't wait for a member that is away: versions may be far ahead of the clock.
-        self.engine
-            .set_peers_read_times(!self.has_peer_before(Capability::ChangeTimes.since()));
-        // Nor can module values, which have no older form: their writes would stop while a node is down.
-        self.engine
-            .set_peers_read_modules(!self.has_peer_before(Capability::Modules.since()));
-        self.engine
-            .set_peers_read_bulk(all_have(Capability::BulkEffects.since()));
-        self.engine
-            .set_peers_copy_keys(all_have(Capability::Regions.since()));
     }
 
     fn start_stream(self: &Arc<Self>, id: NodeId) {
@@ -473,7 +457,6 @@ impl Replication {
         peer.set_link(self.transport.link(id));
         if up {
             peer.lease.forget();
-            self.note_versions();
             peer.set_back_at(self.engine.log().appended());
         } else {
             self.doubt(&peer);

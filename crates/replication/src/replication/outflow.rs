@@ -41,9 +41,6 @@ impl Window {
 /// Why a stream has to begin again.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ended {
-    /// The peer is resynchronized instead.
-    #[error("the peer's version can't read the next record")]
-    TooNew,
     #[error("the link broke")]
     Link,
     #[error("the peer has a newer topology epoch")]

@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -130,7 +129,7 @@ impl Replication {
     }
 
     async fn rebuild(&self, peer: &Peer, database: DatabaseId, key: &[u8]) -> Option<()> {
-        let link = peer.link().filter(|it| it.supports(Capability::DiskTier))?;
+        let link = peer.link().filter(|it| it.is_up())?;
         let (engine, name) = (self.engine.clone(), key.to_vec());
         let mut repair = aside(move || Repair::begin(&engine, database, name)).await?;
         let mut request = [&[FETCH][..], &database.0.to_le_bytes(), key].concat();
@@ -218,7 +217,7 @@ async fn send_key(
         let Some((answer, snapshot)) = read.await else {
             return from.reply(call, &[]);
         };
-        let answer = compress(&answer, from.version()).await.unwrap_or(answer);
+        let answer = compress(&answer).await.unwrap_or(answer);
         from.reply_when_writable(call, &answer).await;
         if snapshot.is_empty() {
             return;

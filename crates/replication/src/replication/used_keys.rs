@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::PartitionId;
-use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 
@@ -77,7 +76,7 @@ impl Replication {
         }
         let answers = messages.into_iter().filter_map(|(leader, message)| {
             let link = self.peer_of(leader)?.link()?;
-            (link.supports(Capability::ReadIndex))
+            link.is_up()
                 .then(|| link.call_in_background(Service::Order, &message))
         });
         let answers = Vec::from_iter(answers);

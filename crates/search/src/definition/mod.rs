@@ -281,16 +281,6 @@ impl Definition {
         self.has_phonetic_field
     }
 
-    /// Returns whether one of its paths has a filter in the syntax of Redis 8.10.
-    pub fn has_extended_path(&self) -> bool {
-        let special = [&self.language_field, &self.score_field, &self.payload_field];
-        let fields = self.fields.iter().map(|it| &it.selector);
-        (fields
-            .chain(special.into_iter().flatten())
-            .chain(self.filtered()))
-        .any(Selector::is_extended)
-    }
-
     /// Returns the number of its text fields.
     pub fn text_fields(&self) -> usize {
         self.fields.iter().filter(|it| it.is_text()).count()

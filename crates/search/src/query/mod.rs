@@ -47,9 +47,6 @@ pub struct Settings {
     pub min_prefix: usize,
     /// Whether each node runs as many steps of an aggregation as it can. All nodes of a query must agree on this.
     pub has_pushdown: bool,
-    /// Whether the merge can rank all scores: `BM25STD.NORM` divides by the best one of all nodes, and the matches of `*` are
-    /// ranked by `SCORE_FIELD`. All nodes must agree on this too.
-    pub has_global_scores: bool,
     /// The synonyms of the index, if it has any.
     pub synonyms: Option<Arc<Synonyms>>,
 }
@@ -61,7 +58,6 @@ impl Default for Settings {
             max_results: 1_000_000,
             min_prefix: 2,
             has_pushdown: true,
-            has_global_scores: true,
             synonyms: None,
         }
     }
@@ -185,7 +181,6 @@ pub struct Query {
     pub(crate) reads_keys: bool,
     /// See [`Settings::has_pushdown`].
     pub(crate) has_pushdown: bool,
-    has_global_scores: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,
     pub(crate) shape: Shape,
@@ -203,20 +198,16 @@ impl Query {
         settings: &Settings,
     ) -> Result<Query> {
         let args = Args::new(args);
-        let query = match command {
+        match command {
             Command::Search => search::parse(args, definition, settings),
             Command::Aggregate => aggregate::parse(args, definition, settings),
             Command::Hybrid => hybrid::parse(args, definition, settings),
-        }?;
-        Ok(Query {
-            has_global_scores: settings.has_global_scores,
-            ..query
-        })
+        }
     }
 
     /// Returns whether nodes that share it leave the normalization of scores to the merge.
     pub(crate) fn normalizes_after_merge(&self) -> bool {
-        self.has_global_scores && self.branches[0].scorer == Scorer::Bm25Normalized
+        self.branches[0].scorer == Scorer::Bm25Normalized
     }
 
     /// Makes a query of one branch.
@@ -247,7 +238,6 @@ impl Query {
             loads_hash,
             reads_keys,
             has_pushdown: false,
-            has_global_scores: false,
             steps,
             output,
             shape,

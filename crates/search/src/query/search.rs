@@ -70,7 +70,7 @@ pub(super) fn parse<'a>(
 
     let is_unranked = matches!(selection.root, Node::All)
         && options.scorer != Scorer::Document
-        && !(definition.score_field.is_some() && settings.has_global_scores);
+        && definition.score_field.is_none();
     let rank = if sort.is_some() || is_unranked {
         Rank::Written
     } else {

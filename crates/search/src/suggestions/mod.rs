@@ -7,7 +7,6 @@ mod rdb;
 
 use std::sync::Arc;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::watch::EventType;
 use coterie_types::codec::Reader;
 use coterie_types::{
@@ -90,10 +89,6 @@ impl DataType for SuggestionsType {
 
     fn name(&self) -> &'static str {
         "trietype0"
-    }
-
-    fn capability(&self) -> Option<Capability> {
-        Some(Capability::Lexicon)
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<Arc<dyn Value>, Malformed> {

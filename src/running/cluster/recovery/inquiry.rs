@@ -10,7 +10,6 @@ use coterie_cluster::transport::endpoint::Endpoint;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Service, Transport};
 use coterie_config::config::Config;
 use coterie_config::tls::Certificates;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, Partitions};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -21,8 +20,7 @@ use super::survivor::Report;
 use crate::running::cluster::start::transport_options;
 use crate::running::cluster::{ClusterError, ClusterNode, seed};
 
-pub(super) const INQUIRY: Endpoint<(), Answer> =
-    Endpoint::new("recovery inquiry", Capability::TypedCalls);
+pub(super) const INQUIRY: Endpoint<(), Answer> = Endpoint::new("recovery inquiry");
 const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]

@@ -6,15 +6,13 @@ use std::time::Duration;
 use coterie_cluster::topology::{self, RecoveryPlan, Survivors, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_config::config::Config;
-use coterie_protocol::internal::Capability;
 use coterie_replication::replication::ordered::wire::Claim;
 use futures_util::future::join_all;
 
 use crate::running::cluster::ClusterNode;
 
 /// The reply has the old copy of each partition, if there is one.
-const OLD_COPIES: Endpoint<(), Vec<Option<Claim>>> =
-    Endpoint::new("recovery old copies", Capability::TypedCalls);
+const OLD_COPIES: Endpoint<(), Vec<Option<Claim>>> = Endpoint::new("recovery old copies");
 const RESPOND_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {

@@ -17,7 +17,7 @@ use super::lost_writes::Baseline;
 use super::{inquiry, old_copies};
 use crate::running::cluster::{ClusterNode, removal};
 
-pub(super) const STEP: Endpoint<Request, Response> = Endpoint::at(released::RECOVERY, None);
+pub(super) const STEP: Endpoint<Request, Response> = Endpoint::at(released::RECOVERY);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Request {

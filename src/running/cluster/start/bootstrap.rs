@@ -16,7 +16,7 @@ use super::{Begin, ClusterError};
 use crate::running::cluster::handler::Dispatch;
 use crate::running::cluster::seed::Seed;
 
-const VOTE: Endpoint<Question, Answer> = Endpoint::at(released::BOOTSTRAP, None);
+const VOTE: Endpoint<Question, Answer> = Endpoint::at(released::BOOTSTRAP);
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Bounds of the pause between rounds, which grows while nothing changes.

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use coterie_base::cluster_version::ClusterVersion;
 use coterie_cluster::topology::{self, JOIN_VERSION, JoinError, JoinRequest, Joined};
 use coterie_cluster::transport::{CallError, Service};
+use coterie_protocol::NodeId;
 use coterie_protocol::internal::Reason;
 use tokio::time::Instant;
 
@@ -83,6 +85,9 @@ impl Begin {
         match called.await {
             Ok(answer) => {
                 let joined = topology::decode_answer(&answer)?;
+                if joined.topology.version().is_none() {
+                    return Err(unfinalized(self.own).into());
+                }
                 tracing::info!(cluster = %joined.topology.cluster, seed = address, "joined the cluster");
                 Ok(joined)
             }
@@ -99,6 +104,15 @@ impl Begin {
             }),
         }
     }
+}
+
+/// Returns the refusal to join a cluster that still writes older formats than this build can. Only its admission shows that.
+fn unfinalized(own: NodeId) -> JoinError {
+    let last = ClusterVersion::OLDEST_WRITTEN;
+    JoinError::Refused(format!(
+        "it has not finalized its upgrade to {last}. It now lists node {own}: start that with {last} or remove it, and run \
+         'coterie-ctl upgrade finalize' first"
+    ))
 }
 
 impl ClusterError {

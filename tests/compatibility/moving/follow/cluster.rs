@@ -56,9 +56,6 @@ fn three_nodes_follow_a_redis_and_outlast_the_node_that_runs_the_link() {
     switch(&mut third);
     assert_same(&mut [&mut from], &mut third);
     run_all(&mut third, "SET own write");
-    // The version of the node that is down is unknown.
-    let line = format!("REPLICAOF 127.0.0.1 {}", source.port());
-    refused(&mut third, &line, "may run an older version");
 }
 
 /// A node of a Redis Cluster.

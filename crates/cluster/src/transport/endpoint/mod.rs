@@ -27,7 +27,7 @@ pub enum EndpointError {
     Unsupported,
     #[error("the node has declined the call")]
     Declined,
-    /// An older or starting node may take the call for another.
+    /// A starting node may take the call for another.
     #[error("the reply is malformed")]
     Malformed,
 }
@@ -38,7 +38,7 @@ pub const DOWN: EndpointError = EndpointError::Call(CallError::Send(SendError::D
 /// A call with requests of type `Q` and replies of type `R`.
 pub struct Endpoint<Q, R> {
     pub route: Route,
-    /// `None` if all versions tolerate the call.
+    /// `None` if the last release has the call.
     pub since: Option<Capability>,
     /// Whether calls let the cluster become idle.
     pub is_periodic: bool,
@@ -46,8 +46,7 @@ pub struct Endpoint<Q, R> {
     pub has_large_reply: bool,
     pub encode_request: fn(&Q) -> Vec<u8>,
     pub decode_request: fn(&[u8]) -> Option<Q>,
-    /// It is given the caller's protocol version.
-    pub encode_reply: fn(&R, u16) -> Vec<u8>,
+    pub encode_reply: fn(&R) -> Vec<u8>,
     pub decode_reply: fn(&Bytes) -> Option<R>,
 }
 
@@ -59,20 +58,20 @@ pub fn encode(message: &impl Serialize) -> Vec<u8> {
 }
 
 impl<Q: Serialize + DeserializeOwned, R: Serialize + DeserializeOwned> Endpoint<Q, R> {
-    pub const fn new(name: &'static str, since: Capability) -> Self {
-        Self::at(Route::named(name), Some(since))
+    pub const fn new(name: &'static str) -> Self {
+        Self::at(Route::named(name))
     }
 
     /// Declares an endpoint with one of the [`released`] routes.
-    pub const fn at(route: Route, since: Option<Capability>) -> Self {
+    pub const fn at(route: Route) -> Self {
         Endpoint {
             route,
-            since,
+            since: None,
             is_periodic: false,
             has_large_reply: false,
             encode_request: encode,
             decode_request: |bytes| postcard::from_bytes(bytes).ok(),
-            encode_reply: |reply, _| encode(reply),
+            encode_reply: encode,
             decode_reply: |bytes| postcard::from_bytes(bytes).ok(),
         }
     }

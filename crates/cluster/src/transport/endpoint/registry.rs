@@ -35,14 +35,14 @@ impl Endpoints {
     {
         let (route, state) = (endpoint.route, Arc::downgrade(state));
         let serve = move |from: Arc<Inbound>, call, body: Bytes| {
-            let (state, caller, version) = (state.upgrade(), from.clone(), from.version());
+            let (state, caller) = (state.upgrade(), from.clone());
             let reply = async move {
                 let request = aside_if(body.len() > INLINE_BYTES, move || {
                     (endpoint.decode_request)(&body)
                 })
                 .await?;
                 let reply = handler(state?, caller, request).await?;
-                let encode = move || route.reply((endpoint.encode_reply)(&reply, version));
+                let encode = move || route.reply((endpoint.encode_reply)(&reply));
                 Some(aside_if(endpoint.has_large_reply, encode).await)
             };
             tokio::spawn(send(from, call, Box::pin(reply)));

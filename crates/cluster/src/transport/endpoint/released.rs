@@ -1,8 +1,6 @@
 //! Adapts endpoints to the bytes by which released versions tell their calls apart.
 
-use bytes::Bytes;
 use coterie_protocol::internal::Service::{self, Common, Execute, Join, Membership, Order};
-use serde::de::DeserializeOwned;
 
 pub const MEMBERS: Route = Route::plain(Membership, b"");
 pub const TOPOLOGY_FILES: Route = Route::echoed(Membership, b"topology files 1");
@@ -65,9 +63,4 @@ impl Route {
         encoded.splice(..0, self.echo.iter().copied());
         encoded
     }
-}
-
-/// Decodes a reply of which earlier versions lack up to `FIELDS` last fields. Those are then false or empty.
-pub fn extended<const FIELDS: usize, R: DeserializeOwned>(bytes: &Bytes) -> Option<R> {
-    postcard::from_bytes(&[&bytes[..], &[0; FIELDS]].concat()).ok()
 }

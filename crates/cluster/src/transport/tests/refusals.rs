@@ -125,7 +125,11 @@ async fn no_common_version() {
 
 #[tokio::test]
 async fn a_newer_and_an_older_node_speak_the_older_version() {
-    for (dialler, acceptor, spoken) in [(1..=3, 1..=1, 1), (1..=2, 2..=5, 2), (3..=4, 1..=9, 4)] {
+    for (dialler, acceptor, spoken) in [
+        (1..=21, 1..=19, 19),
+        (1..=20, 20..=23, 20),
+        (21..=22, 1..=29, 22),
+    ] {
         let (mut a, mut b) = (options(1), options(2));
         (a.versions, b.versions) = (dialler, acceptor);
         let (a, b) = (Node::start(a).await, Node::start(b).await);

@@ -78,7 +78,6 @@ fn load(node: &Node, path: &Path) -> Result<(), String> {
     let mut users = users_to_load(node, path)?;
     let default = users.entry(DEFAULT_USER.to_vec());
     default.or_insert_with(|| User::clone(&node.acl.default_account().user()));
-    super::check_database_rules(node, users.values())?;
     replace_users(node, users, dialect(node));
     note_aclfile(node);
     Ok(())
@@ -123,9 +122,6 @@ async fn load_everywhere(proposer: Proposer, path: PathBuf) -> Result<(), Comman
         .map_err(CommandError::err)?;
     let draft = |node: &Node| {
         check_primary(node)?;
-        users
-            .values()
-            .try_for_each(|it| super::check_rollback(node, it))?;
         let present = node.acl.users().into_keys();
         let gone = present.filter(|name| name != DEFAULT_USER && !users.contains_key(name));
         let new = users

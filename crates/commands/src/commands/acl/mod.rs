@@ -25,8 +25,7 @@ pub use files::{configured_users, load_at_start};
 pub use known::known_commands;
 pub use mounted::reload_users;
 pub use table::COMMANDS;
-pub use users::check_database_rules;
-pub(super) use users::{change_user, check_rollback};
+pub(super) use users::change_user;
 
 /// Length of a generated password in bits: the default, and the maximum.
 const PASSWORD_BITS: i64 = 256;

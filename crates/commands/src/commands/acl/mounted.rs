@@ -106,7 +106,6 @@ fn reload(node: &Node) -> Result<(), String> {
         Some(Ok(_)) => next.users = configured_users(&base.config)?,
         None => set_passwords(&base.config, &mut next.users)?,
     }
-    super::check_database_rules(node, next.users.values())?;
     let is_open = |users: &Users| {
         users
             .get(DEFAULT_USER)

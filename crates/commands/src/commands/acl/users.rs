@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::ReplyWriter;
-use coterie_protocol::internal::Capability;
 
 use super::agreed;
 use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
@@ -88,50 +87,7 @@ fn changed(node: &Node, user: Option<&User>, rules: &[Vec<u8>]) -> Result<User, 
             CommandError::quoting(before, rule, &format!("': {}", error.explain(rule)))
         })?;
     }
-    check_rollback(node, &user)?;
     Ok(user)
-}
-
-/// Refuses users that are limited to databases while the cluster version lacks such rules. No node then has one that it could
-/// send to a node of that version, or leave behind for it.
-pub fn check_database_rules<'u>(
-    node: &Node,
-    users: impl IntoIterator<Item = &'u User>,
-) -> Result<(), String> {
-    match node.may_write(Capability::DatabaseRules)
-        || !users.into_iter().any(User::limits_databases)
-    {
-        true => Ok(()),
-        false => Err(
-            "The previous version can't limit a user to databases. Finalize the upgrade first"
-                .to_owned(),
-        ),
-    }
-}
-
-/// Refuses rules that the cluster version lacks, because a node of that version disables such a user.
-pub fn check_rollback(node: &Node, user: &User) -> CommandResult {
-    check_database_rules(node, [user]).map_err(CommandError::err)?;
-    const ADDED: [(&str, Capability); 4] = [
-        ("coterie.backup|headroom", Capability::ClusterVersion),
-        ("coterie.backup|metadata", Capability::ClusterVersion),
-        ("coterie.config", Capability::ClusterVersion),
-        ("coterie.upgrade", Capability::ClusterVersion),
-    ];
-    let is_named = |name: &str| {
-        let rules = user.permissions().to_ascii_lowercase();
-        let mut rules = rules.split(|byte| b" (".contains(byte));
-        rules.any(|it| matches!(it, [b'+' | b'-', rest @ ..] if rest.starts_with(name.as_bytes())))
-    };
-    match ADDED
-        .iter()
-        .find(|(name, since)| !node.may_write(*since) && is_named(name))
-    {
-        Some((name, _)) => Err(CommandError::err(format_args!(
-            "The previous version has no command '{name}', and would disable this user. Finalize the upgrade first"
-        ))),
-        None => Ok(()),
-    }
 }
 
 async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> CommandResult {

@@ -1,7 +1,5 @@
 //! Cluster-wide settings as entries of the cluster's agreement. `Config::entry` has the encoding.
 
-use coterie_protocol::internal::Capability;
-
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::acl;
@@ -12,7 +10,7 @@ use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
-use crate::topology::{Common, Entries, Topic, conflicts, healing, layout, leader_zone};
+use crate::topology::{Common, Entries, Topic, conflicts, healing, layout};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 pub(super) const PASSWORD: &str = "requirepass";
@@ -35,35 +33,11 @@ fn entries<'n>(config: &Config, names: impl Iterator<Item = &'n [u8]>) -> Entrie
         .collect()
 }
 
-/// Refuses settings that an older node would defeat: it hands the leadership back, and logs no expiries. One that is
-/// offline doesn't count, since its site may be lost.
-fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
-    let unset: [(&[u8], &[u8]); 2] = [(leader_zone::NAME, b""), (b"change-log-size", b"0")];
-    for (name, off) in unset {
-        let value = settings.get(&(Topic::Setting, name.to_vec()));
-        if value.is_some_and(|it| it[..] != *off) && node.has_peer_without(Capability::Regions) {
-            return Err(CommandError::err(format!(
-                "A node runs a version without {}. Upgrade all nodes first",
-                name.escape_ascii()
-            )));
-        }
-    }
-    // An older node would keep the mode that it has started with.
-    let has_older = node.has_peer_without(Capability::ReadIndex);
-    match has_older && settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) {
-        true => Err(CommandError::err(
-            "A node can't change cluster-enabled while it runs. Upgrade all nodes first",
-        )),
-        false => Ok(()),
-    }
-}
-
 /// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
 pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
     let wanted = changed(&call.node.config.load(), pairs)?;
     let mut names = pairs.iter().map(|(name, _)| *name);
     let mut settings = entries(&wanted, names.clone());
-    check_versions(call.node, &settings)?;
     if settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) && !wanted.cluster_enabled {
         if wanted.redirects() {
             return Err(CommandError::err(

@@ -8,15 +8,14 @@ use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_cluster::transport::endpoint::encode;
 use coterie_config::acl::User;
 use coterie_config::config::Config;
+use coterie_executor::executor::CommandResult;
 use coterie_executor::executor::consensus::agree_for_node;
-use coterie_executor::executor::{CommandError, CommandResult};
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::cluster_view::{ClusterView, Liveness, own_id};
 use coterie_executor::node::configured::Configured;
 use coterie_feeds::regions::control;
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use xxhash_rust::xxh3::xxh3_64;
 
 use coterie_base::audit::{Event, Kind, printable};
@@ -169,16 +168,6 @@ pub(super) fn entries(node: &Node, files: &Configured, items: &[Item]) -> Entrie
     entries
 }
 
-pub(super) fn check_peers(node: &Node) -> CommandResult {
-    // It would know neither the history nor settings without a value.
-    match node.has_peer_without(Capability::ClusterVersion) {
-        true => Err(CommandError::err(
-            "A node runs a version without COTERIE.CONFIG. Upgrade all nodes first",
-        )),
-        false => Ok(()),
-    }
-}
-
 /// Returns whether the node's files differ from those that it has last reported.
 pub fn is_edited(node: &Node) -> bool {
     stored_history(node).is_edited(own_id(node.engine.log().id()), &all_stated(&files(node)))
@@ -189,9 +178,7 @@ pub async fn report(node: &Node) -> CommandResult {
     if !node.agreed.is_begun() || draft(node).0.is_empty() {
         return Ok(());
     }
-    check_peers(node)?;
-    // At the start, the links are open only once the node has caught up.
-    let effective = agree_for_node(node, |node| check_peers(node).map(|()| draft(node))).await?;
+    let effective = agree_for_node(node, |node| Ok(draft(node))).await?;
     if !effective.is_empty() {
         let names = Vec::from_iter(effective.iter().map(Item::to_string)).join(", ");
         let event = Event::new(
@@ -262,23 +249,14 @@ fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries,
     };
     let mut unhindered = history.clone();
     unhindered.report(own, &stated, &members, is_down, kind, |_| false);
+    // A user's first entry takes all parts from this node, also an old password or a `nopass` that others have yet to confirm.
     let must_wait = |item: &Item| match item {
-        _ if !may_store(node, item) => true,
-        Item::Setting(_) => false,
-        Item::User(name, _) if acl::check_database_rules(node, files.users.get(name)).is_err() => {
-            true
+        Item::User(name, _) if node.agreed.in_force().get(Topic::User, name).is_none() => {
+            Item::of_user(name)
+                .iter()
+                .any(|it| unhindered.differs(it, own))
         }
-        // A user's first entry takes all parts from this node, also an old password or a `nopass` that others have yet to confirm.
-        Item::User(name, _) if !has_entry(node, item) => Item::of_user(name)
-            .iter()
-            .any(|it| unhindered.differs(it, own)),
-        Item::User(name, part) => {
-            *part != Part::Passwords
-                && files
-                    .users
-                    .get(name)
-                    .is_some_and(|it| acl::check_rollback(node, it).is_err())
-        }
+        _ => false,
     };
     let mut items = history.report(own, &stated, &members, is_down, kind, must_wait);
     // A standby has the users of its primary.
@@ -288,39 +266,25 @@ fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries,
     (entries, items)
 }
 
-fn has_entry(node: &Node, item: &Item) -> bool {
-    let common = node.agreed.in_force();
-    match item {
-        Item::Setting(name) => common.get(Topic::Setting, name.as_bytes()).is_some(),
-        Item::User(name, _) => common.get(Topic::User, name).is_some(),
-    }
-}
-
-/// After a rollback to 0.1.11, a new entry would override the files for good. Without one, each node follows its own.
-pub(super) fn may_store(node: &Node, item: &Item) -> bool {
-    node.may_write(Capability::ClusterVersion) || has_entry(node, item)
-}
-
 /// Returns the history. It begins anew after a command that 0.1.11 has executed, whose order among the edits is unknown.
 fn history(node: &Node) -> History<Item> {
     let history = stored_history(node);
     match history.entries {
-        Some(digest) if digest != digest_with(node, &Entries::new()) => History::default(),
+        Some(digest) if digest != digest_of_entries(node) => History::default(),
         _ => history,
     }
 }
 
 /// Adds the history to a draft, if it has changed.
 fn add_history(node: &Node, mut history: History<Item>, entries: &mut Entries) {
-    let may_go_back = !node.may_write(Capability::ClusterVersion) && history != History::default();
-    history.entries = may_go_back.then(|| digest_with(node, entries));
+    history.entries = None;
     if history != stored_history(node) {
         entries.extend(FILE_HISTORY.entry(&history));
     }
 }
 
-/// Returns a digest of the agreed users and settings after a draft.
-fn digest_with(node: &Node, draft: &Entries) -> Digest {
+/// Returns a digest of the agreed users and settings.
+fn digest_of_entries(node: &Node) -> Digest {
     let (common, nothing, mut all) = (node.agreed.in_force(), Common::default(), BTreeMap::new());
     for topic in [Topic::User, Topic::Setting] {
         all.extend(
@@ -329,11 +293,6 @@ fn digest_with(node: &Node, draft: &Entries) -> Digest {
                 .map(|(name, value)| ((topic, name), value)),
         );
     }
-    all.extend(
-        draft
-            .iter()
-            .map(|((topic, name), value)| ((*topic, &name[..]), &value[..])),
-    );
     all.retain(|(topic, name), _| {
         *topic == Topic::User || *topic == Topic::Setting && entry_name(name).is_some()
     });

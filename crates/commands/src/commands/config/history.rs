@@ -20,7 +20,7 @@ pub struct History<Item: Ord> {
     /// The members that have reported.
     members: BTreeSet<NodeId>,
     records: BTreeMap<Item, Record>,
-    /// Until the upgrade from 0.1.11 is finalized: a digest of the agreed users and settings, which reveals its commands.
+    /// Stored while an upgrade from 0.1.11 was held: a digest of the agreed users and settings, which reveals its commands.
     pub entries: Option<Digest>,
 }
 

@@ -72,7 +72,6 @@ fn set_pairs(
     pairs: &[(&[u8], &[u8])],
 ) -> Result<Option<Deferred>, CommandError> {
     check_tier_off(call, pairs)?;
-    check_subkey_events(call, pairs)?;
     let has_password =
         (pairs.iter()).any(|it| Config::cluster_wide(it.0) == Some(agreed::PASSWORD));
     if has_password {
@@ -124,23 +123,6 @@ fn restore_password(node: &Node) {
     {
         node.acl.set_default_password(password.expose().as_bytes());
         node.note_metadata();
-    }
-}
-
-/// Checks that all nodes can publish the fields of hashes if these settings turn that on.
-fn check_subkey_events(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> CommandResult {
-    if call.node.engine.peers_read_modules() {
-        return Ok(());
-    }
-    let current = call.node.config.load();
-    let next = current.set(pairs).map_err(CommandError::err)?;
-    match (next.notify_keyspace_events - current.notify_keyspace_events)
-        .intersects(EventClasses::SUBKEY_WAYS)
-    {
-        true => Err(CommandError::line(
-            "ERR CONFIG SET failed - S, T, I and V can be set once all nodes of the cluster are upgraded",
-        )),
-        false => Ok(()),
     }
 }
 

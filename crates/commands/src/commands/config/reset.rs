@@ -12,7 +12,6 @@ use coterie_executor::node::configured::Configured;
 use super::agreed::{PASSWORD, entry_name};
 use super::edits::{self, stored_history};
 use super::item::{Item, Part, by_user, merged};
-use crate::commands::acl::check_rollback;
 use crate::commands::agreement::Proposer;
 
 pub fn setting(call: &mut Control<'_, '_>, name: &[u8]) -> Result<Option<Deferred>, CommandError> {
@@ -48,8 +47,7 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
         let node = proposer.node.clone();
         if node.agreed.lone_change().is_none() {
             let draft = |node: &Node| {
-                let (files, mut items) = (checked_files(node, &items)?, items.clone());
-                items.retain(|it| edits::may_store(node, it));
+                let files = checked_files(node, &items)?;
                 Ok((edits::entries(node, &files, &items), ()))
             };
             proposer.agree(draft).await
@@ -73,7 +71,6 @@ fn reset_here(node: &Node, items: &[Item]) -> CommandResult {
 
 /// Returns the node's files, if it is safe to take these items from them.
 fn checked_files(node: &Node, items: &[Item]) -> Result<Configured, CommandError> {
-    edits::check_peers(node)?;
     let (files, history) = (edits::files(node), stored_history(node));
     for item in items {
         if history.is_outdated(item, item.stated(&files)) {
@@ -88,7 +85,6 @@ fn checked_files(node: &Node, items: &[Item]) -> Result<Configured, CommandError
         let Some(next) = merged(present.as_deref(), files.users.get(name), &parts) else {
             continue;
         };
-        check_rollback(node, &next)?;
         if next.no_password
             && !present.is_some_and(|it| it.no_password && (it.is_on || !next.is_on))
         {

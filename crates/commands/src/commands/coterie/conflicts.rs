@@ -1,6 +1,5 @@
 //! The `conflicts` field of `COTERIE.POLICY`: whether a database keeps concurrent values as siblings.
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
 
 use super::write_epoch;
@@ -54,19 +53,15 @@ pub(super) fn check(database: Option<DatabaseId>, policy: Policy) -> CommandResu
     }
 }
 
-/// Checks that no member would go on overwriting concurrent values.
-fn check_members(node: &Node) -> CommandResult {
-    let replication = node.replication();
-    let replication = replication.filter(|it| it.routes().topology.has_grown());
-    let replication = replication.ok_or(CommandError::line(
-        "ERR This server is standalone, and 'conflicts siblings' needs a cluster",
-    ))?;
-    let topology = &replication.routes().topology;
-    match replication.older_than(Capability::Siblings.since(), topology) {
-        Some(member) => Err(CommandError::err(format_args!(
-            "Node {member} is offline or runs a version without siblings. Start, upgrade or remove it first"
-        ))),
-        None => Ok(()),
+fn check_cluster(node: &Node) -> CommandResult {
+    match node
+        .replication()
+        .is_some_and(|it| it.routes().topology.has_grown())
+    {
+        true => Ok(()),
+        false => Err(CommandError::line(
+            "ERR This server is standalone, and 'conflicts siblings' needs a cluster",
+        )),
     }
 }
 
@@ -78,7 +73,7 @@ pub(super) fn switch(
     keeps: bool,
 ) -> Result<Deferred, CommandError> {
     if keeps {
-        check_members(call.node)?;
+        check_cluster(call.node)?;
     }
     let agreed = agree(Proposer::of(call), database, policy, keeps);
     Ok(call.defer(agreed, write_epoch))

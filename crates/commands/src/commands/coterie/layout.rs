@@ -12,7 +12,6 @@ use crate::executor::consensus::Drafted;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::{LayoutStatus, poses_as_standalone};
-use crate::replication::Replication;
 use crate::topology::{Entries, Topic, layout};
 
 /// Longest time that the reply to a change waits until this node has applied it.
@@ -25,8 +24,7 @@ const HELP: &[&str] = &[
     "    `state` (`moving`, `electing` or `stable`), and the address of the `leader` of all",
     "    partitions, or null.",
     "SET SINGLE|SHARDED|AUTO",
-    "    Start changing the layout of the cluster. This is refused during an upgrade from a version",
-    "    without layouts. Once an upgrade is finalized, SHARDED also merges the replica sets of a",
+    "    Start changing the layout of the cluster. SHARDED also merges the replica sets of a",
     "    cluster that has more of them than nodes.",
     "    Reply: OK.",
 ];
@@ -63,11 +61,9 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             "This server is standalone; its setting 'layout' applies when another node joins",
         )
     })?;
-    // An older Raft leader may not even answer the request that precedes the draft.
-    check_members(&replication)?;
     let proposer = Proposer::of(call);
     Ok(call.defer_ok(async move {
-        let set = proposer.agree(|node| draft(node, &replication, wanted));
+        let set = proposer.agree(|node| draft(node, wanted));
         let set = set.await;
         let revision = proposer.node.agreed.in_force().revision;
         let _late = timeout(APPLIED_WITHIN, replication.reached_revision(revision)).await;
@@ -75,13 +71,12 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }))
 }
 
-fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> {
-    check_members(replication)?;
+fn draft(node: &Node, wanted: Layout) -> Drafted<()> {
     let mut entries = layout::entries(wanted);
     if wanted == Layout::Sharded && poses_as_standalone(node) {
         entries.extend(hide_shards(node)?);
     }
-    if wanted == Layout::Sharded && node.engine.may_write(Capability::FewReplicaSets) {
+    if wanted == Layout::Sharded {
         entries.insert((Topic::Setting, layout::FEW_SETS.into()), b"yes"[..].into());
     }
     if wanted == Layout::Auto && node.config.load().redirect == Redirect::Moved {
@@ -104,14 +99,4 @@ pub fn hide_shards(node: &Node) -> Result<Entries, CommandError> {
     }
     let name = (Topic::Setting, layout::HIDDEN_SHARDS.into());
     Ok(Entries::from([(name, b"yes"[..].into())]))
-}
-
-fn check_members(replication: &Replication) -> CommandResult {
-    let topology = &replication.routes().topology;
-    match replication.without_layouts(topology) {
-        Some(member) => Err(CommandError::err(format_args!(
-            "Node {member} is offline or runs a version without layouts. Start, upgrade or remove it first"
-        ))),
-        None => Ok(()),
-    }
 }

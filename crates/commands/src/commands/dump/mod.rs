@@ -277,7 +277,6 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
-            call.allow_format(Partial::split(&**module).1.data_type().tag())?;
             match module.data_type().tag() {
                 // A backup may have it from before its database became eventually consistent.
                 tag if tag != Partial::TAG && rdb::exact::is_head(payload) => {}

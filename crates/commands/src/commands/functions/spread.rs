@@ -1,4 +1,4 @@
-//! Sends changes of function libraries to other nodes directly, while some members are too old to agree on them.
+//! Sends changes of function libraries to other nodes directly, until their cluster has made its first amendment.
 
 use std::sync::Arc;
 use std::time::Duration;

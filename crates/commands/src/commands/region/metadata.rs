@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::Capability;
 
 use crate::acl::Dialect;
 use crate::acl::file::Users;
@@ -63,7 +62,7 @@ async fn adopt_indexes(node: &Arc<Node>, epoch: u64, wanted: SearchMetadata) -> 
 }
 
 async fn adopt_restoring(node: &Arc<Node>, epoch: u64, wanted: bool) -> CommandResult {
-    if node.is_restoring.load(Relaxed) == wanted || !node.may_write(Capability::Restoring) {
+    if node.is_restoring.load(Relaxed) == wanted {
         return Ok(());
     }
     let edit = |present: &mut bool| {

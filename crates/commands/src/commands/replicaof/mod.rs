@@ -15,7 +15,6 @@ use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::following::{Ending, Plan};
-use crate::redis_replication::inbound::NEWS;
 use crate::redis_replication::inbound::apply::{check_empty, check_ordered, session};
 use crate::redis_replication::inbound::lookout::Lookout;
 use crate::redis_replication::inbound::plan::{self, OVERTAKEN};
@@ -24,7 +23,7 @@ use crate::redis_replication::inbound::upkeep::is_runner_lost;
 
 pub use table::COMMANDS;
 
-/// Time that the command gives the source and the other nodes to show that they are unfit. The link checks again.
+/// Time that the command gives the source to show that it is unfit. The link checks again.
 const CHECKED_WITHIN: Duration = Duration::from_secs(2);
 
 enum Order {
@@ -72,7 +71,6 @@ async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, Comman
         return Ok("OK Already connected to specified master");
     }
     check_ordered(node).map_err(refusal)?;
-    check_versions(node, earlier.is_none()).await?;
     let mut lookout = Lookout::new(node, source.clone());
     if let Ok(Err(circle @ Trouble::Stop(_))) = timeout(CHECKED_WITHIN, lookout.sample()).await {
         return Err(refusal(circle));
@@ -93,31 +91,6 @@ fn refusal(trouble: Trouble) -> CommandError {
         }
         other => CommandError::Line(format!("TRYAGAIN Can't start replication: {other}").into()),
     }
-}
-
-/// Checks that no other node is of a version that would go on taking writes. Before the first order all have to
-/// answer, as a node is down just while it is upgraded. A later one may replace a runner that is lost.
-async fn check_versions(node: &Node, needs_all: bool) -> CommandResult {
-    let question = OwnedRequest::new(&[NEWS, "{}"]);
-    let mut fit = 1;
-    for answer in forward::ask_others(node, &session(node), question.request()) {
-        let Ok(Ok(reply)) = timeout(CHECKED_WITHIN, answer).await else {
-            continue;
-        };
-        if reply.starts_with(b"-ERR unknown") {
-            return Err(CommandError::line(
-                "ERR Can't start replication: a node of this cluster runs an older version. Upgrade all nodes first",
-            ));
-        }
-        fit += usize::from(reply.starts_with(b"+OK"));
-    }
-    if needs_all && fit < ClusterView::of(node).topology.members.len() {
-        return Err(CommandError::line(
-            "TRYAGAIN Can't start replication: a node of this cluster does not answer, and may run an older \
-             version. Start it or remove it first",
-        ));
-    }
-    Ok(())
 }
 
 async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandResult {

@@ -229,7 +229,7 @@ fn an_older_format_is_raised_so_that_its_program_refuses_the_directory() {
         let format = crate::wal::Format::read(directory.path()).unwrap().unwrap();
         assert_eq!(
             (format.version.format(), format.created.format()),
-            (11, version)
+            (15, version)
         );
         assert!(crate::wal::untimed_end(directory.path()).unwrap().is_some());
     }

@@ -9,7 +9,6 @@ mod renamed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
@@ -220,7 +219,7 @@ impl<'a> Walk<'a, '_> {
 
     /// Writes the requests since the walk began. Their logged replies may refer to values that were gone before it reached them.
     fn write_requests(&mut self, start: Version) -> Result<(), Interruption> {
-        if self.walker == Walker::Checkpoint && self.engine.may_write(Capability::CompactRecords) {
+        if self.walker == Walker::Checkpoint {
             let partition = self.engine.store.lock(self.partition);
             blocks::encode_requests(&partition, start, &mut self.block);
         }

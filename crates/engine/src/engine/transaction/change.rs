@@ -1,7 +1,5 @@
 //! Changes of keys and of whole databases.
 
-use std::sync::atomic::Ordering;
-
 use coterie_protocol::{DatabaseId, Request, Stamp, Version};
 use smallvec::SmallVec;
 
@@ -27,22 +25,19 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Returns whether [`Effect::BlockSet`] and [`Effect::RangeDelete`] may be applied: they can't be merged, and nodes of
-    /// earlier versions can't read them.
+    /// Returns whether [`Effect::BlockSet`] and [`Effect::RangeDelete`] may be applied: they can't be merged.
     pub fn takes_bulk(&self) -> bool {
-        !self.is_limited()
-            || !self.is_replicated() && self.engine.peers_read_bulk.load(Ordering::Relaxed)
+        !self.is_replicated()
     }
 
     /// Returns whether an effect on one key may [name another](Effect::copied_key) in place of its value.
     pub fn can_copy(&self, from: &[u8], to: &[u8]) -> bool {
-        let (store, peers_can) = (&self.engine.store, &self.engine.peers_copy_keys);
+        let store = &self.engine.store;
         store.partition_of(from) == store.partition_of(to)
             // Consumers of changes may not have the other key.
             && !self.engine.keeps_changes()
             && !self.is_tentative
             && !self.is_replicated()
-            && (!self.is_limited() || peers_can.load(Ordering::Relaxed))
     }
 
     /// Prepares the locked partitions for new keys; see `Partition::expect_keys`.

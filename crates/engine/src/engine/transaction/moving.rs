@@ -1,10 +1,9 @@
 //! Moves a key's entry to another name or database, and logs either its former name or its value.
 
 use coterie_base::working_memory::Consumer;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Version};
 use coterie_store::store::PartitionGuard;
-use coterie_store::store::effect::{BlockKinds, Effect, EncodedValue, MovedFrom, ValueEncoder};
+use coterie_store::store::effect::{Effect, EncodedValue, MovedFrom, ValueEncoder};
 
 use super::Transaction;
 use super::record::Undo;
@@ -21,28 +20,18 @@ pub(super) struct Move {
 
 #[doc(hidden)]
 impl Transaction<'_> {
-    /// Returns an encoder for the most compact form that all readers of the record know.
+    /// Returns an encoder for the most compact form that the database takes.
     pub fn value_encoder<'k>(&self, key: &'k [u8]) -> ValueEncoder<'k> {
-        let kinds = match (self.takes_bulk(), self.writes_compactly()) {
-            (false, _) => BlockKinds::None,
-            (true, false) => BlockKinds::ListsAndStreams,
-            (true, true) => BlockKinds::All,
-        };
         ValueEncoder::new(
             key,
-            kinds,
+            self.takes_bulk(),
             self.engine.working_memory().reservation(Consumer::Command),
         )
-    }
-
-    fn writes_compactly(&self) -> bool {
-        self.engine.may_write(Capability::CompactRecords)
     }
 
     /// Returns whether [`Transaction::move_by_name`] may be used.
     pub fn can_move_by_name(&self, from: &[u8], to: &[u8]) -> bool {
         self.can_copy(from, to)
-            && self.writes_compactly()
             // A walk would need the source, whose state may yet be rolled back.
             && !self.guards[self.guard(from)].is_walked()
             && !self.engine.is_filling_replica()
@@ -80,8 +69,7 @@ impl Transaction<'_> {
 
     /// Returns whether no in-sync replica has to build the value of such a move beside its source.
     pub fn moves_everywhere(&self, from: Name<'_>) -> bool {
-        !self.is_limited()
-            || !self.is_tentative && self.writes_compactly() && self.is_unchanged(from)
+        !self.is_limited() || !self.is_tentative && self.is_unchanged(from)
     }
 
     /// Returns whether a key is as the transaction has found it.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::store::effect::Effect;
 use coterie_store::store::replies::{
@@ -82,9 +81,7 @@ impl Transaction<'_> {
             return;
         }
         let entry = self.guards[self.guard(key)].find(database, key, self.moment.now_ms);
-        let Some(entry) = entry.filter(|it| {
-            it.allocated_bytes() > SAVING_MIN && self.engine.may_write(Capability::CompactRecords)
-        }) else {
+        let Some(entry) = entry.filter(|it| it.allocated_bytes() > SAVING_MIN) else {
             return;
         };
         let sources = self.sources.get_or_insert_default();

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::Capability;
 use coterie_store::store::effect::{Effect, Effects, Timing, encode_database, encode_skip};
 
 use super::Transaction;
@@ -61,7 +60,6 @@ impl Transaction<'_> {
             && !self.is_tentative
             // Watchers get every value, such as a message in an outbox that is deleted at once.
             && !self.engine.keeps_changes()
-            && self.engine.may_write(Capability::CompactRecords)
     }
 
     /// Drops the effects that a later deletion supersedes. It is called once, after the last command.

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
+use coterie_base::seams::{self, FastPath};
 use coterie_base::working_memory::SMALL_BYTES;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
 use tokio::time::Instant;
 
@@ -81,7 +81,7 @@ impl Attempt {
     fn may_vote_at_once(&self, home: PartitionId, writers: &[PartitionId]) -> bool {
         let node = &self.courier.node;
         !writers.is_empty()
-            && node.engine.may_write(Capability::ParallelCommits)
+            && seams::has_fast_path(FastPath::ParallelCommit)
             // A home that decides logs its changes only once, and after the others have prepared to delete what moves there.
             && self.participants[&home].staged_bytes < SMALL_BYTES
             // A client that waits for more replicas may read from any of them next.
@@ -229,9 +229,8 @@ impl Attempt {
     ) -> Reply {
         let (operation, reply) = recorded.unzip();
         let handle = self.handle(&self.participants[&home]);
-        let is_current = (self.courier.node.engine).may_write(Capability::ParallelCommits);
         let message = match prepared {
-            [] if recorded.is_none() && is_current => Message::Commit(handle),
+            [] if recorded.is_none() => Message::Commit(handle),
             _ => Message::Decide {
                 handle,
                 participants: prepared.to_vec(),

@@ -65,7 +65,7 @@ pub(crate) enum Message {
     Finish { id: u64, commits: bool },
     /// Asks a coordinator whether it still works on an attempt. The reply is a `bool`.
     IsRunning(u64),
-    /// Coordinators before protocol version 19 may try to prepare with a step. They take the ordinary way if that is refused.
+    /// Nothing sends it. It keeps the indices of the later variants.
     EarlyPrepare,
     /// Commits in the only partition with changes, like any write. [`Unsent`] changes may follow.
     Commit(Handle),

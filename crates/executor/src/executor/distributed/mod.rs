@@ -52,7 +52,7 @@ pub(crate) fn is_available(node: &Node, origin: &Origin) -> bool {
     !origin.is_link && is_available_in(node, origin.database)
 }
 
-/// Returns whether a database has distributed transactions. A cluster that stores a layout has no member too old for them.
+/// Returns whether a database has distributed transactions.
 pub fn is_available_in(node: &Node, database: DatabaseId) -> bool {
     !node.config.load().redirects() && has_participants(node, database)
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::Request;
-use coterie_protocol::internal::Capability;
 use tokio::sync::{mpsc, oneshot};
 
 use super::command::Statement;
@@ -162,7 +161,6 @@ impl Attempt {
         if self.is_retry
             || !self.participants.is_empty()
             || partitions.windows(2).all(|it| it[0] == it[1])
-            || !node.engine.may_write(Capability::ParallelCommits)
             || node.distributed.is_contended(&partitions)
         {
             return Ok(());

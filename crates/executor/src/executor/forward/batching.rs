@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coterie_protocol::internal::batch::{Head, put_ends, put_item};
-use coterie_protocol::internal::{Capability, execute};
+use coterie_protocol::internal::execute;
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 use tokio::time::Instant;
 
@@ -51,7 +51,7 @@ pub(crate) fn takes(
         && replication.is_leader(partition, peer)
         && replication.half_of(partition, origin.database) == Half::Ordered
         && (batches.any(|it| it.peer.index == peer.index)
-            || (peer.link()).is_some_and(|it| it.supports(Capability::ForwardedBatches)))
+            || (peer.link()).is_some_and(|it| it.is_up()))
 }
 
 /// Adds a request to the batch for its leader, and ends the command. Its reply belongs at the position `at` of the output.
@@ -250,7 +250,7 @@ pub(super) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> 
     let Leader::Peer(peer) = replication.leader(rest.first()?.subject.partition) else {
         return None;
     };
-    (peer.link()).filter(|it| it.supports(Capability::ForwardedBatches) && it.has_room())?;
+    (peer.link()).filter(|it| it.is_up() && it.has_room())?;
     let new_term = |request: &Batched| {
         let partition = request.subject.partition;
         let term = replication.ordered.leaders.term(partition);

@@ -7,7 +7,6 @@ use std::time::Duration;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError};
-use coterie_protocol::internal::OLDEST_VERSION;
 use coterie_protocol::{NodeId, OwnedRequest, PartitionId};
 use coterie_replication::replication::ordered::Leader;
 use coterie_replication::replication::{Peer, Replication, wire};
@@ -96,13 +95,13 @@ impl<Q: Send, R: Send> LeaderCall<Q, R> {
         self.endpoint.read(reply).await
     }
 
-    /// Executes the command that carries a request. Any version may have sent it.
+    /// Executes the command that carries a request.
     pub fn serve(&'static self, call: &Control<'_, '_>) -> Result<Deferred, CommandError> {
         let request = (self.endpoint.decode_request)(call.request.get(1).unwrap_or_default());
         let reply = (self.answer)(call.node.clone(), request.ok_or(CommandError::Syntax)?);
         let resp = call.session.origin.resp;
         Ok(Box::pin(async move {
-            let reply = (self.endpoint.encode_reply)(&reply.await, OLDEST_VERSION);
+            let reply = (self.endpoint.encode_reply)(&reply.await);
             encoded(resp, |out| out.bulk(&reply))
         }))
     }

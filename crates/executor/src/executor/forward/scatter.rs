@@ -449,7 +449,7 @@ async fn execute_on(
 }
 
 /// Encodes a set of partitions as a bitmap. Databases that a flush spares follow behind the bits of all `count`
-/// partitions, where earlier versions don't look.
+/// partitions.
 fn to_bits(partitions: &[PartitionId], count: u16, spared: &Databases) -> Vec<u8> {
     let mut bits = Vec::new();
     for partition in partitions {
@@ -490,7 +490,6 @@ mod tests {
 
     use super::*;
 
-    /// Earlier versions read the partitions in the same way, and nothing else.
     #[test]
     fn spared_databases_do_not_change_which_partitions_are_read() {
         let some: Databases = [0, 70].into_iter().map(DatabaseId).collect();

@@ -176,21 +176,8 @@ impl WholePartitions {
                 _ => None,
             };
         }
-        let other = self.leader_for_all(partition).or_else(|| self.other(route));
-        other.or_else(|| route.first_live(&self.policy).cloned())
-    }
-
-    /// Returns the leader if it can take a pass that spares databases. A node of an earlier version would clear those too,
-    /// and refuses that unless it leads.
-    fn leader_for_all(&self, partition: PartitionId) -> Option<Arc<Peer>> {
-        self.pass.as_ref().filter(|pass| !pass.spared.is_empty())?;
-        let Leader::Peer(leader) = self.node.replication()?.leader(partition) else {
-            return None;
-        };
-        let mut readers = self.routes.route(partition).readers(&self.policy).iter();
-        readers
-            .find(|peer| peer.index == leader.index && peer.is_live())
-            .cloned()
+        self.other(route)
+            .or_else(|| route.first_live(&self.policy).cloned())
     }
 }
 

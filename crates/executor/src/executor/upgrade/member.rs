@@ -8,9 +8,8 @@ use coterie_base::aside::aside;
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::version::DATA_FORMAT;
-use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints};
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +24,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 const STEP: Endpoint<Step, Result<Progress, String>> = Endpoint {
     is_periodic: true,
-    ..Endpoint::new("upgrade step", Capability::ClusterVersion)
+    ..Endpoint::new("upgrade step")
 };
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -103,7 +102,7 @@ async fn ask(node: &Node, id: NodeId, step: Step) -> Result<Progress, Obstacle> 
     let transport = &node.replication().ok_or(Obstacle::Detached)?.transport;
     match STEP.ask(transport, id, &step, ANSWER_WITHIN).await {
         Ok(Ok(progress)) if progress.running >= DATA_FORMAT => Ok(progress),
-        Ok(Ok(_)) | Err(EndpointError::Unsupported) => Err(Obstacle::Older(id)),
+        Ok(Ok(_)) => Err(Obstacle::Older(id)),
         Ok(Err(error)) => Err(Obstacle::Unwritable(id, error)),
         Err(_) => Err(Obstacle::Silent(id)),
     }

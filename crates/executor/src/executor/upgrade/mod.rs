@@ -26,7 +26,10 @@ use rule::Linked;
 pub use rule::{Obstacle, Progress};
 
 const NEWEST: ClusterVersion = ClusterVersion::NEWEST;
+const OLDEST: ClusterVersion = ClusterVersion::OLDEST_WRITTEN;
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Time after the start for which an older version waits for all members, one of which may have created the cluster.
+const MEMBERS_WITHIN: Duration = Duration::from_secs(10);
 /// Time that a standby is given to prepare.
 const STANDBY_WITHIN: Duration = Duration::from_secs(10);
 
@@ -48,7 +51,7 @@ pub fn own_side(node: &Node) -> Progress {
         .unwrap_or(Progress::at(version))
 }
 
-/// Notes what the linked cluster has told; `None` if it has not answered, or runs a version that tells nothing.
+/// Notes what the linked cluster has told; `None` if it has not answered.
 pub fn note_other_side(node: &Node, progress: Option<Progress>) {
     *node.extensions.get::<Sides>().other.lock() = progress;
 }
@@ -56,7 +59,7 @@ pub fn note_other_side(node: &Node, progress: Option<Progress>) {
 /// Checks that a cluster which has told this can be the standby of this one.
 pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
     let version = node.engine.cluster_version();
-    let remedy = match or_oldest(standby) {
+    let remedy = match standby.unwrap_or(Progress::UNKNOWN) {
         it if it.running < version.format() => "Upgrade and start all of its nodes first",
         // It would follow this cluster's version, and could no longer go back.
         it if it.prepared < version.format() => "Its upgrade is held, so finalize that first",
@@ -67,12 +70,19 @@ pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
     )))
 }
 
-fn or_oldest(told: Option<Progress>) -> Progress {
-    told.unwrap_or(Progress::at(ClusterVersion::OLDEST_WRITTEN))
+/// Returns whether the linked cluster is known to run a version that could not read what this build writes, or may go back to one.
+pub fn is_other_side_outdated(node: &Node) -> bool {
+    let other = *node.extensions.get::<Sides>().other.lock();
+    other.is_some_and(|it| it.prepared < OLDEST.format())
 }
 
 fn linked(node: &Node) -> Linked {
-    let other = or_oldest(*node.extensions.get::<Sides>().other.lock());
+    let other = node
+        .extensions
+        .get::<Sides>()
+        .other
+        .lock()
+        .unwrap_or(Progress::UNKNOWN);
     match node.region.state().filter(|it| it.link.is_some()) {
         None => Linked::None,
         Some(region) if region.role == Role::Standby => Linked::Primary(other),
@@ -80,15 +90,20 @@ fn linked(node: &Node) -> Linked {
     }
 }
 
-/// Gives a new cluster this version, since it has none to go back to, unless it has the hold file. Blocks on the disk.
+/// Gives a new cluster this version, since it has none to go back to, or the last release if it has the hold file. Blocks on
+/// the disk.
 pub fn begin_cluster(node: &Node) -> io::Result<()> {
     let own = member::take(node, Step::Report)?;
-    let is_held = node.config.load().dir.join(HOLD_FILE).try_exists()?;
-    if own.created < DATA_FORMAT || own.prepared == DATA_FORMAT || is_held {
+    if own.created < DATA_FORMAT || own.prepared == DATA_FORMAT {
         return Ok(());
     }
-    member::take(node, Step::Prepare(DATA_FORMAT))?;
-    let (version, created) = (NEWEST, NEWEST);
+    let version = if node.config.load().dir.join(HOLD_FILE).try_exists()? {
+        OLDEST
+    } else {
+        member::take(node, Step::Prepare(DATA_FORMAT))?;
+        NEWEST
+    };
+    let created = version;
     VERSION.save(node, Some(Finalized { version, created }))
 }
 
@@ -122,23 +137,56 @@ pub async fn finalize(node: &Arc<Node>) -> CommandResult {
     })
 }
 
-/// Completes an upgrade that the primary, or an interrupted order, has begun to finalize.
+/// Raises the version of older data, and completes an upgrade that the primary, or an interrupted order, has begun to finalize.
 pub async fn finalize_when_ready(node: Arc<Node>) {
-    let mut logged = String::new();
+    let (began, mut logged) = (Instant::now(), String::new());
     while node.engine.cluster_version() < NEWEST {
-        let failure = match survey(&node, false).await.and_then(|it| it.1) {
-            Ok(()) => prepare_and_commit(&node)
-                .await
-                .err()
-                .map(|it| it.to_string()),
-            Err(obstacle) => Some(obstacle.to_string()),
-        };
+        let failure = advance(&node, began).await.err();
         if let Some(reason) = failure.filter(|it| *it != logged) {
             tracing::info!("the upgrade to {NEWEST} is not finalized: {reason}");
             logged = reason;
         }
         sleep(CHECK_EVERY).await;
     }
+}
+
+/// Takes the steps that need no order. Returns why the upgrade is not finalized.
+async fn advance(node: &Arc<Node>, began: Instant) -> Result<(), String> {
+    let (own, verdict) = survey(node, false).await.map_err(|it| it.to_string())?;
+    let awaits_members =
+        matches!(verdict, Err(Obstacle::Silent(_))) && began.elapsed() < MEMBERS_WITHIN;
+    if own.prepared < DATA_FORMAT && !awaits_members {
+        raise_older_version(node, own)
+            .await
+            .map_err(|it| it.to_string())?;
+    }
+    verdict.map_err(|it| it.to_string())?;
+    prepare_and_commit(node).await.map_err(|it| it.to_string())
+}
+
+/// Agrees on the oldest written version in place of an older one. Every node that takes part has raised its directory to it
+/// at the start, so this needs neither an order nor all members.
+async fn raise_older_version(node: &Arc<Node>, own: Progress) -> CommandResult {
+    let is_older = |agreed: Option<Finalized>| agreed.is_none_or(|it| it.version < OLDEST);
+    if !is_older((VERSION.current)(node)) {
+        return Ok(());
+    }
+    let raise = |agreed: &mut Option<Finalized>| {
+        if is_older(*agreed) {
+            *agreed = Some(raised(*agreed, own, OLDEST));
+        }
+        Ok(())
+    };
+    consensus::change(node, &VERSION, raise).await.map(drop)
+}
+
+fn raised(agreed: Option<Finalized>, own: Progress, version: ClusterVersion) -> Finalized {
+    let created = agreed
+        .map(|it| it.created)
+        .or(ClusterVersion::of_format(own.created));
+    // A program of that version stops at an entry that names a later one.
+    let created = created.map_or(version, |it| it.min(version));
+    Finalized { version, created }
 }
 
 async fn prepare_and_commit(node: &Arc<Node>) -> CommandResult {
@@ -159,13 +207,7 @@ async fn prepare_and_commit(node: &Arc<Node>) -> CommandResult {
         if others(node).iter().any(|id| !members.contains(id)) {
             return Err(CommandError::err("A node has joined meanwhile"));
         }
-        let created = agreed
-            .map(|it| it.created)
-            .or(ClusterVersion::of_format(own.created));
-        *agreed = Some(Finalized {
-            version: NEWEST,
-            created: created.unwrap_or(NEWEST),
-        });
+        *agreed = Some(raised(*agreed, own, NEWEST));
         Ok(())
     };
     consensus::change(node, &VERSION, raise).await?;

@@ -19,6 +19,14 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Stands in for a cluster that has not answered, or runs a version that tells nothing.
+    pub const UNKNOWN: Progress = Progress {
+        running: 0,
+        prepared: 0,
+        created: 0,
+        holds: [true; 2],
+    };
+
     /// Returns what follows from a cluster version alone.
     pub fn at(version: ClusterVersion) -> Progress {
         let format = version.format();

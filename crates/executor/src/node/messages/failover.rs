@@ -43,8 +43,7 @@ pub async fn follow_up_expiries(node: Arc<Node>) {
 impl Node {
     /// Decides whether this node sends the events of a report's expiries.
     pub(super) fn assign_expiries(&self, report: &mut Report) {
-        // Earlier versions leave them to the first replica, as the engine does.
-        let is_open = !report.expiries.is_empty() && !self.remote.has_outdated();
+        let is_open = !report.expiries.is_empty();
         let (Some(basis), Some(replication), true) = (report.basis, self.others(), is_open) else {
             return;
         };

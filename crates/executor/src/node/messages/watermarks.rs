@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence, PartitionWatermark};
 use coterie_protocol::{DatabaseId, NodeId};
 use tokio::task::yield_now;
@@ -67,9 +66,8 @@ impl Node {
     /// can put them ahead of a successor's time.
     fn next_watermarks(&self, replication: &Replication) -> BTreeMap<Source, u64> {
         let mut sent = self.messages.sent_expiries.lock().clone();
-        let is_wanted = !sent.is_empty()
-            && self.engine.watch().wanted().wants(EventClasses::EXPIRED)
-            && !replication.has_peer_before(Capability::Watermarks.since());
+        let is_wanted =
+            !sent.is_empty() && self.engine.watch().wanted().wants(EventClasses::EXPIRED);
         sent.retain(|source, _| is_wanted && is_sender(replication, *source));
         for ((partition, _), latest) in &mut sent {
             *latest = self.engine.store().due_at(*partition).min(*latest + 1);
@@ -99,10 +97,11 @@ impl Node {
         if is_unused && messages.published_expiries.lock().sources.is_empty() {
             return;
         }
-        let has_watermarks = self
-            .others()
-            .is_some_and(|it| !it.has_peer_before(Capability::Watermarks.since()));
-        let factor = if has_watermarks { BURST_FACTOR } else { 1 };
+        let factor = if self.others().is_some() {
+            BURST_FACTOR
+        } else {
+            1
+        };
         let watermarks = messages.watermarks.lock().clone();
         let step = || {
             let has_more = trim(&mut *messages.unsent_expiries.lock(), &watermarks, factor);

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-use coterie_protocol::internal::Capability;
-
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::origin::Origin;
@@ -60,8 +58,7 @@ impl Node {
         };
         let _announcing = self.monitors.remote.announcing.lock();
         let body = [u8::from(self.monitors.any())];
-        let links = peers.iter().filter_map(|peer| peer.link());
-        for link in links.filter(|it| it.supports(Capability::Monitors)) {
+        for link in peers.iter().filter_map(|peer| peer.link()) {
             // A link that is down is told when it comes up.
             let _ = link.send_in_background(Service::Execute, &body);
         }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
 
 use crate::replication::peers::NodeSet;
@@ -33,21 +32,15 @@ pub(super) struct Receivers {
 struct Route {
     link: Arc<Link>,
     connected_since: Instant,
-    /// Whether the node at its end reads envelopes.
-    has_envelopes: bool,
-    /// Whether its version is below that of [`Capability::DeliveryFrames`].
-    is_outdated: bool,
 }
 
 impl Route {
     fn over(peer: &Peer) -> Option<Route> {
         let link = peer.link()?;
-        let status = link.status();
+        let connected_since = link.status().connected_since?;
         Some(Route {
             link,
-            connected_since: status.connected_since?,
-            has_envelopes: Capability::Envelopes.is_in(status.version),
-            is_outdated: !Capability::DeliveryFrames.is_in(status.version),
+            connected_since,
         })
     }
 
@@ -66,7 +59,7 @@ impl Route {
             true => (Leg::To(to.id), all),
             false => (Leg::Direct, all & !followers),
         };
-        if receivers & to.bit() == 0 || is_repeated && !self.has_envelopes {
+        if receivers & to.bit() == 0 {
             return true;
         }
         let envelope = Envelope {
@@ -75,10 +68,7 @@ impl Route {
             is_repeated,
             frame: &frame.bytes,
         };
-        let sent = match self.has_envelopes {
-            true => self.link.send(Service::PubSub, &envelope.encode()),
-            false => self.link.send(Service::PubSub, &frame.bytes),
-        };
+        let sent = self.link.send(Service::PubSub, &envelope.encode());
         if let Err(error) = sent {
             tracing::debug!(peer = %to.id, %error, "a pub/sub frame could not be sent");
         }
@@ -111,8 +101,6 @@ pub(super) struct Detours {
     overflowed_at: Option<Instant>,
     /// Nodes that may have missed an invalidation, and have yet to be told to clear their clients' caches.
     missed: NodeSet,
-    /// Members whose last direct route was outdated.
-    pub outdated: NodeSet,
 }
 
 impl Detours {
@@ -174,7 +162,6 @@ impl Detours {
         let others = || (peers.iter().skip(1)).filter(|peer| members.contains_key(&peer.id));
         self.routes.retain(|id, _| members.contains_key(id));
         let (mut with_room, mut is_in_doubt) = (0, false);
-        let were_outdated = std::mem::take(&mut self.outdated);
         for peer in others() {
             let before = self.routes.get(&peer.id);
             let route = self.choose(peer, others());
@@ -184,13 +171,6 @@ impl Detours {
                     self.missed |= peer.bit();
                 }
                 self.routes.insert(peer.id, route);
-            }
-            let direct = self
-                .routes
-                .get(&peer.id)
-                .filter(|it| !it.is_detour_to(peer));
-            if direct.map_or(were_outdated & peer.bit() != 0, |it| it.is_outdated) {
-                self.outdated |= peer.bit();
             }
             let link = self.routes.get(&peer.id).map(|route| &route.link);
             if link.is_some_and(|link| link.is_up() && link.has_room()) {
@@ -214,15 +194,12 @@ impl Detours {
     fn choose<'p>(&self, to: &Peer, thirds: impl Iterator<Item = &'p Arc<Peer>>) -> Option<Route> {
         let direct = Route::over(to);
         // A node that only stalls still gets what is in its connection, unless later frames overtake that.
-        let would_lose = |direct: &Route| {
-            !direct.has_envelopes || self.overflowed_at.is_some() && self.is_direct(to)
-        };
-        if to.is_live() || !to.is_out_of_reach() || direct.as_ref().is_some_and(would_lose) {
+        let would_lose = direct.is_some() && self.overflowed_at.is_some() && self.is_direct(to);
+        if to.is_live() || !to.is_out_of_reach() || would_lose {
             return direct;
         }
-        let live = thirds.filter(|third| third.is_live());
-        let mut detours = live.filter_map(|third| Route::over(third));
-        detours.find(|route| route.has_envelopes).or(direct)
+        let mut live = thirds.filter(|third| third.is_live());
+        live.find_map(|third| Route::over(third)).or(direct)
     }
 }
 
@@ -248,7 +225,7 @@ impl Arrivals {
 /// Sends an envelope on to its receiver.
 pub(super) fn pass_on(replication: &Replication, (from, to): (NodeId, NodeId), sent: Envelope<'_>) {
     let route = replication.peers.find(to).and_then(|to| Route::over(&to));
-    if let Some(route) = route.filter(|route| route.has_envelopes) {
+    if let Some(route) = route {
         let leg = Leg::From(from);
         // Delivery is at most once.
         let _ = (route.link).send(Service::PubSub, &Envelope { leg, ..sent }.encode());

@@ -45,11 +45,9 @@ impl Node {
             + replication.transport.request_tolerance()
     }
 
-    /// Returns those of some other nodes that answer fences.
+    /// Returns those of some other nodes that are in reach.
     pub(super) fn reachable(&self, nodes: NodeSet) -> NodeSet {
-        self.select(nodes & !self.remote.outdated(), |other, peer| {
-            other.is_reachable(peer)
-        })
+        self.select(nodes, |other, peer| other.is_reachable(peer))
     }
 
     /// Returns the other members whose frames arrive, though perhaps after a short stall.

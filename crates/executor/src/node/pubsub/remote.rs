@@ -81,8 +81,6 @@ pub struct Remote {
     pub(super) fences: Fences,
     /// The classes of `notify-keyspace-events`.
     enabled_events: AtomicU16,
-    /// Members that read no [`DeliveryFrame`].
-    outdated: Mutex<NodeSet>,
     /// Held while a frame is sent, so that frames leave in the order of their numbers.
     detours: Mutex<Detours, { place::ENTRY }>,
     /// Whether a node has yet to receive the latest announcement.
@@ -110,15 +108,6 @@ impl Remote {
 
     pub(in crate::node) fn set_enabled_events(&self, classes: u16) {
         self.enabled_events.store(classes, Ordering::Relaxed);
-    }
-
-    pub(super) fn outdated(&self) -> NodeSet {
-        *self.outdated.lock()
-    }
-
-    /// Returns whether a member expects the first replica to send `expired`, and each replica to invalidate keys.
-    pub(in crate::node) fn has_outdated(&self) -> bool {
-        self.outdated() != 0
     }
 
     /// Records the interest that a node has announced.
@@ -221,10 +210,7 @@ impl Remote {
 
     /// Chooses the routes to other nodes. To be called now and then, and when a link has changed.
     pub fn steer(&self, replication: &Replication) {
-        let mut detours = self.detours.lock();
-        let missed = detours.steer(replication);
-        *self.outdated.lock() = detours.outdated;
-        drop(detours);
+        let missed = self.detours.lock().steer(replication);
         if missed != 0 {
             let is_wanted =
                 |interest: &Interest, peer: &Peer| interest.tracking && missed & peer.bit() != 0;
@@ -265,13 +251,12 @@ impl Node {
         })
     }
 
-    /// Sends a frame to those of some other nodes that can read it. Returns the nodes for which it was queued.
+    /// Sends a frame to some other nodes. Returns the nodes for which it was queued.
     pub(in crate::node) fn send_delivery(
         &self,
-        nodes: NodeSet,
+        all: NodeSet,
         frame: &DeliveryFrame<'_>,
     ) -> NodeSet {
-        let all = nodes & !self.remote.outdated();
         let Some(replication) = self.others().filter(|_| all != 0) else {
             return 0;
         };

@@ -116,6 +116,7 @@ pub enum Refusal {
         primary: String,
         standby: String,
     },
+    /// Only the last release sends it.
     #[error(
         "Node {0} is offline or runs a version without regions. Start, upgrade or remove it first"
     )]

@@ -21,8 +21,7 @@ pub static SOURCE: LeaderCall<(u64, Ask), Result<FullAnswer, String>> = LeaderCa
     endpoint: Endpoint {
         encode_request: encode_ask,
         decode_request: decode_ask,
-        decode_reply: released::extended::<5, _>,
-        ..Endpoint::at(released::COMMAND, None)
+        ..Endpoint::at(released::COMMAND)
     },
     carrier: Carrier::Command(FEED),
     within: Duration::from_secs(40),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
 use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
-use coterie_protocol::internal::Capability;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{OwnedRequest, PartitionId};
 
@@ -28,7 +27,7 @@ const ROLE_CLAIM: u64 = u64::MAX - 1;
 
 /// Has a leader merge the writes of all replicas into its partitions. The reply names those for which that has succeeded.
 pub static GATHERING: LeaderCall<(), Vec<PartitionId>> = LeaderCall {
-    endpoint: Endpoint::at(released::COMMAND, Some(Capability::Regions)),
+    endpoint: Endpoint::at(released::COMMAND),
     carrier: Carrier::Command(GATHER),
     // The replicas may differ by much.
     within: Duration::from_secs(600),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, encode};
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, NodeId};
 use tokio::time::sleep;
 
@@ -25,16 +24,16 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// Has a node fetch a file from another.
 const FETCH: Endpoint<(NodeId, Token), Result<(), StagingError>> =
-    Endpoint::new("staged copy fetch", Capability::TypedCalls);
+    Endpoint::new("staged copy fetch");
 /// The bytes of a file from an offset on; none at its end.
 const READ: Endpoint<(Token, u64), Vec<u8>> = Endpoint {
     has_large_reply: true,
-    encode_reply: |bytes, _| encode(&Blob(bytes.into())),
+    encode_reply: |bytes| encode(&Blob(bytes.into())),
     decode_reply: |bytes| Some(staging::decode::<Blob<'_>>(bytes).ok()?.0.into_owned()),
-    ..Endpoint::new("staged copy read", Capability::TypedCalls)
+    ..Endpoint::new("staged copy read")
 };
 /// The header of a node's file.
-const HEADER: Endpoint<(), Header> = Endpoint::new("staged copy header", Capability::TypedCalls);
+const HEADER: Endpoint<(), Header> = Endpoint::new("staged copy header");
 
 pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&FETCH, node, |node, _, (from, claim)| async move {

@@ -40,9 +40,6 @@ impl<'e> Writing<'e> {
                 return Err(CommandError::DatabaseOutOfRange);
             }
             call.allow_edit(&effect)?;
-            if let Effect::ModulePut { .. } | Effect::ModuleEdit { .. } = effect {
-                call.allow_modules()?;
-            }
             match runs.last_mut() {
                 Some((last, run)) if *last == database => run.push(effect),
                 _ => runs.push((database, vec![effect])),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_protocol::internal::Capability;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::message::Sender;
@@ -24,15 +23,9 @@ const LEASE_MARGIN_FRACTION: u32 = 10;
 
 /// Checks that this side can be linked.
 pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
-    if node.following.is_on() {
-        return Err(Refusal::FollowsRedis);
-    }
-    let older = node
-        .others()
-        .and_then(|it| it.older_than(Capability::Regions.since(), &it.routes().topology));
-    match older {
-        Some(member) => Err(Refusal::Outdated(member)),
-        None => Ok(()),
+    match node.following.is_on() {
+        true => Err(Refusal::FollowsRedis),
+        false => Ok(()),
     }
 }
 

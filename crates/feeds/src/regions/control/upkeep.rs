@@ -102,7 +102,11 @@ impl Poller {
             Question::State
         };
         let answer = Peer::ask_again(&mut self.peer, node, &region, question).await;
-        upgrade::note_other_side(node, answer.as_ref().ok().and_then(|it| it.sender.upgrade));
+        let told = answer.as_ref().ok().map(|it| it.sender.upgrade);
+        upgrade::note_other_side(
+            node,
+            told.map(|it| it.unwrap_or(upgrade::Progress::UNKNOWN)),
+        );
         let answer = answer?;
         hear(node, &answer.sender).await?;
         self.cut_off = (!answer.has_quorum).then(|| self.cut_off.unwrap_or_else(Instant::now));

@@ -14,6 +14,8 @@ pub use news::reached;
 pub use restored::note_restored;
 pub use runner::run;
 
+use coterie_base::cluster_version::ClusterVersion;
+
 use super::apply::ApplyError;
 use super::rewind::SaveError;
 use crate::changes::ChangesError;
@@ -44,6 +46,11 @@ pub enum LinkError {
          standby, or delete the file RESTORED in its directory to overwrite the standby"
     )]
     Restored,
+    #[error(
+        "the standby could not read its data. Upgrade the standby to {} or later, and start all of its nodes",
+        ClusterVersion::OLDEST_WRITTEN
+    )]
+    OutdatedStandby,
     #[error("its clock has jumped")]
     Clock,
     #[error(transparent)]

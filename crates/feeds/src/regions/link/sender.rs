@@ -12,6 +12,7 @@ use super::wire::{Ack, Frame, Head, Hello};
 use super::{LinkError, pairing, restored};
 use crate::aside::aside;
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
+use crate::executor::upgrade;
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::node::region_link::HeardBarrier;
@@ -167,6 +168,9 @@ impl Sender {
 
     async fn send_batch(&self, batch: Batch) -> Result<(), LinkError> {
         self.check_role()?;
+        if upgrade::is_other_side_outdated(&self.node) {
+            return Err(LinkError::OutdatedStandby);
+        }
         let barrier = self.barrier.last();
         let head = Head {
             history: history_id(&self.node),

@@ -7,14 +7,13 @@ use coterie_protocol::{Actor, PartitionId};
 
 use super::wire::{self, About, Item};
 use crate::aside::aside;
+use crate::engine::StartBody;
 use crate::engine::sections::{self, Section};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START};
-use crate::engine::{Modes, StartBody};
 use crate::order::Term;
 use crate::replication::outflow::{BATCH_BYTES, Ended};
 use crate::replication::peers::Peer;
 use crate::replication::{Replication, Routes};
-use crate::store::effect::Timing;
 use crate::store::intents::Intent;
 use crate::wal::{Durability, LogOffset, Record, TailReader};
 
@@ -41,8 +40,6 @@ pub(super) struct Batches {
     pub reader: TailReader,
     /// Partitions whose changes a partial resynchronization brings instead, for as long as these terms last.
     pub replayed: BTreeMap<PartitionId, Term>,
-    /// Whether the peer's version reads the time that a change states.
-    pub reads_times: bool,
 }
 
 impl Batches {
@@ -77,12 +74,8 @@ impl Batches {
             let is_replayed = kind == EFFECTS && self.replayed.get(&partition).is_some_and(lasts);
             routes.route(partition).all_holders() & self.peer.bit() != 0 && !is_replayed
         };
-        let (mut is_too_new, mut precopied) = (false, None);
+        let mut precopied = None;
         let end = self.reader.read_up_to(limit, |record| {
-            if !self.reads_times && states_time(record) {
-                is_too_new = true;
-                return false;
-            }
             if record.kind == SECTIONS {
                 about.synced |=
                     put_sections(&self.replication, &routes, is_sent, record, &mut body);
@@ -133,9 +126,6 @@ impl Batches {
             item.put(&mut body);
             body.len() < BATCH_BYTES
         })?;
-        if is_too_new {
-            return Err(Ended::TooNew);
-        }
         let (before, precopied) = precopied.unzip();
         let batch = (body.len() > head).then_some(Unsent {
             body,
@@ -180,18 +170,6 @@ fn front_of(
         about,
         precopy: Some(id),
     }
-}
-
-/// Returns whether a record of this node's own states the time of a change.
-fn states_time(record: &Record<'_>) -> bool {
-    let is_timed = |effects: &[u8]| Timing::of(effects).time_ms.is_some();
-    sections::of(record).flatten().any(|it| match it.kind {
-        EFFECTS => is_timed(it.payload),
-        START => StartBody::decode(it.payload)
-            .is_some_and(|it| it.past.iter().any(|it| is_timed(&it.effects))),
-        CHANGED_OVER => Modes::decode(it.payload).is_some_and(|it| it.time_ms.is_some()),
-        _ => false,
-    })
 }
 
 /// Returns whether a start record may bring changes that are only acknowledged when they are on the disk.

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -102,12 +101,7 @@ pub async fn renew(replication: Arc<Replication>) {
         replication.tell_others(&mut told, health, report);
         let leads = replication.ordered.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
-        // An older peer would take over the partitions of a leader that asks for no leases.
-        if is_wanted
-            || is_news
-            || stays_busy
-            || replication.has_peer_before(Capability::IdleLeaders.since())
-        {
+        if is_wanted || is_news || stays_busy {
             activity.note_work();
         }
         if !activity.is_busy() {
@@ -237,7 +231,7 @@ impl Replication {
         };
         match postcard::take_from_bytes(payload) {
             Ok((Renewal::Asked(mut wanted, health), rest)) => {
-                // Earlier versions end the message before one of these fields.
+                // The last release ends the message before the last of these fields.
                 let (report, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
                 self.note_reports(&peer, health, report);
                 let (is_heartbeat, rest) =

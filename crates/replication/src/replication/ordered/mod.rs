@@ -162,13 +162,6 @@ impl Replication {
         peers.iter().find(|peer| peer.actor() == actor).cloned()
     }
 
-    /// Returns whether a connected peer uses an earlier version of the internal protocol.
-    pub fn has_peer_before(&self, version: u16) -> bool {
-        let peers = self.peers.all();
-        let mut links = peers.iter().filter_map(|peer| peer.link());
-        links.any(|link| (1..version).contains(&link.status().version))
-    }
-
     /// Returns who leads a partition.
     #[inline]
     pub fn leader(&self, partition: PartitionId) -> Leader {

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_protocol::internal::Capability;
-use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId};
+use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
 
 use super::wire::{Answer, Ask};
@@ -102,20 +101,14 @@ impl Replication {
         self.waiters.marks_moved();
     }
 
-    /// Returns whether a peer takes every database with stale reads for one that merges, and routes requests accordingly.
-    fn has_older_peer(&self) -> bool {
-        self.has_peer_before(Capability::MajorityWrites.since())
-    }
-
     /// Returns where databases have to change over that this node leads.
     fn due(&self) -> Vec<Due> {
         let routes = self.routes();
         let all = Databases::first(self.engine.store().databases());
-        let merged = all.iter().filter(|id| {
-            let policy = routes.policy(*id);
-            policy.merges() || !policy.quorums_intersect() && self.has_older_peer()
-        });
-        let merged: Databases = merged.collect();
+        let merged: Databases = all
+            .iter()
+            .filter(|id| routes.policy(*id).merges())
+            .collect();
         if merged.is_empty() && !self.engine.store().is_merging() {
             return Vec::new();
         }
@@ -180,25 +173,11 @@ impl Replication {
         let Some(due) = all.iter().find(begins) else {
             return true;
         };
-        if let Some(node) = self.member_keeping_expired_keys() {
-            tracing::warn!(%node, "databases remain linearizable until this node is upgraded and online");
-            return false;
-        }
         if self.engine.lacks_room_to_merge() {
             tracing::warn!("databases remain linearizable until the write-ahead log has room");
             return false;
         }
         self.fits_memory(&due.merged).await
-    }
-
-    /// Returns a member that may carry expired keys over, whose deadlines would then apply to later increments.
-    fn member_keeping_expired_keys(&self) -> Option<NodeId> {
-        let needed = Capability::ExpiryAtSwitch;
-        // The oldest peers route requests as if the databases merged already, so that those can't wait.
-        if self.engine.cluster_version().has(needed) || self.has_older_peer() {
-            return None;
-        }
-        self.older_than(needed.since(), &self.routes().topology)
     }
 
     /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
@@ -55,9 +54,6 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
                 let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
                     tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: the peer gets a full resynchronization instead");
-                    sound_from = sendable(replication.engine.log());
-                }
-                if let Ended::TooNew = ended {
                     sound_from = sendable(replication.engine.log());
                 }
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
@@ -105,7 +101,6 @@ async fn open(
     peer.ordered.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
     let reader = log.tail(if gap { oldest } else { from })?;
-    let reads_times = link.supports(Capability::ChangeTimes);
     let sending = Sending {
         replication,
         peer,
@@ -136,7 +131,6 @@ async fn open(
         peer: peer.clone(),
         reader,
         replayed: BTreeMap::new(),
-        reads_times,
     };
     sending.follow(Box::new(batches)).await
 }
@@ -414,7 +408,7 @@ impl Sending<'_> {
         catches_up: bool,
     ) -> Result<(), Ended> {
         self.complete_head(&mut body, end, about);
-        if body.len() < parts::CUT_FROM_BYTES || !self.link.supports(Capability::BatchParts) {
+        if body.len() < parts::CUT_FROM_BYTES {
             return self.send_frame(&body, catches_up).await;
         }
         let (bytes, mut cutter) = (body.len(), parts::Cutter::new(body));
@@ -447,7 +441,7 @@ impl Sending<'_> {
 
     async fn send_frame(&mut self, body: &[u8], catches_up: bool) -> Result<(), Ended> {
         let compressed = match catches_up {
-            true => compress(body, self.link.status().version).await,
+            true => compress(body).await,
             false => None,
         };
         let sent = compressed.as_deref().unwrap_or(body);

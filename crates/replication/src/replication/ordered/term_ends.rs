@@ -18,8 +18,10 @@ use crate::transport::endpoint::{Endpoint, Endpoints};
 use crate::wal::LogOffset;
 
 /// Asks the leader of a partition for the end of the last change that it has of an earlier term.
-const TERM_END: Endpoint<(PartitionId, u64), u64> =
-    Endpoint::new("end of a term", Capability::LogEnds);
+const TERM_END: Endpoint<(PartitionId, u64), u64> = Endpoint {
+    since: Some(Capability::LogEnds),
+    ..Endpoint::new("end of a term")
+};
 
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 

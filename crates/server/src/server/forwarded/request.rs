@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::working_memory::Consumer;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
@@ -174,10 +173,8 @@ impl Forwarded {
             return self.session.request.operation.is_none();
         }
         let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));
-        !Capability::LateNotices.is_in(self.to.0.version())
-            || origin.is_none_or(|peer| {
-                peer.has_paused() || !peer.link().is_some_and(|it| it.is_watched())
-            })
+        origin
+            .is_none_or(|peer| peer.has_paused() || !peer.link().is_some_and(|it| it.is_watched()))
     }
 
     /// Executes a command that may block, on this thread.

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, VecDeque};
 use super::shelf::Shelf;
 use super::{BlockView, Blocks, ColdShelf};
 use crate::store::cold::{ColdError, Wait};
-use crate::store::element_effect;
 
 /// The shelves that are still to be read. Their files stay until then.
 pub struct Shelves {
@@ -122,20 +121,5 @@ impl Shelves {
     /// Visits the elements and values of the next shelf. Returns whether there are more. Blocks unless it is preloaded.
     pub fn visit_next(&mut self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, ColdError> {
         self.read_next(&mut |block| block.for_each(&mut visit))
-    }
-
-    /// The same, but appends the effects that set them. With `in_bulk`, blocks stay whole.
-    pub fn encode_next(
-        &mut self,
-        key: &[u8],
-        in_bulk: bool,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, ColdError> {
-        self.read_next(&mut |block| match in_bulk {
-            true => block.encode_effect(key, out),
-            false => block.for_each(|element, value| {
-                element_effect(block.kind, key, (element, value, None)).encode(out)
-            }),
-        })
     }
 }

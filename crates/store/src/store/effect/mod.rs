@@ -25,7 +25,7 @@ pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_ski
 pub use decode::{Effects, Stamped, is_expiry, split_actor};
 pub use element_block::ElementBlock;
 pub use timing::Timing;
-pub use whole_value::{BlockKinds, EncodedValue, ValueEncoder};
+pub use whole_value::{EncodedValue, ValueEncoder};
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,14 +11,6 @@ use crate::store::{Entry, Score, element_effect};
 /// Size from which a part takes no further effect.
 const PART_BYTES: usize = 64 << 10;
 
-/// The types whose elements all readers of a record take in blocks.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BlockKinds {
-    None,
-    ListsAndStreams,
-    All,
-}
-
 /// Encoded effects on one key.
 pub struct EncodedValue {
     parts: Vec<Vec<u8>>,
@@ -59,17 +51,18 @@ enum OpenBlock {
 /// See the module.
 pub struct ValueEncoder<'k> {
     key: &'k [u8],
-    kinds: BlockKinds,
+    /// Whether elements go in blocks, which can't be merged.
+    in_blocks: bool,
     block: Option<OpenBlock>,
     part: Vec<u8>,
     done: EncodedValue,
 }
 
 impl<'k> ValueEncoder<'k> {
-    pub fn new(key: &'k [u8], kinds: BlockKinds, reservation: Reservation) -> Self {
+    pub fn new(key: &'k [u8], in_blocks: bool, reservation: Reservation) -> Self {
         ValueEncoder {
             key,
-            kinds,
+            in_blocks,
             block: None,
             part: Vec::new(),
             done: EncodedValue {
@@ -121,7 +114,7 @@ impl<'k> ValueEncoder<'k> {
     /// The entry is locked, so this needs no reader, which would hash and sort the elements to keep its place.
     fn push_elements(&mut self, entry: &Entry) -> Result<(), PoolExhausted> {
         let (key, kind, mut pushed) = (self.key, entry.kind(), Ok(()));
-        if let Some(mut blocks) = entry.blocks().filter(|_| self.kinds != BlockKinds::None) {
+        if let Some(mut blocks) = entry.blocks().filter(|_| self.in_blocks) {
             return blocks.try_for_each(|block| self.append(|out| block.encode_effect(key, out)));
         }
         if let Some(set) = entry.sorted_set() {
@@ -143,10 +136,8 @@ impl<'k> ValueEncoder<'k> {
     ) -> Result<(), PoolExhausted> {
         let bytes = name.len() + value.len();
         let is_sequence = matches!(kind, Kind::List | Kind::Stream);
-        let has_blocks =
-            self.kinds == BlockKinds::All || is_sequence && self.kinds != BlockKinds::None;
         // A block would save nothing of a long element, and take another copy.
-        if !has_blocks || bytes > PART_BYTES {
+        if !self.in_blocks || bytes > PART_BYTES {
             let effect = element_effect(kind, self.key, element);
             self.close_block()?;
             self.reserve(bytes)?;

@@ -11,7 +11,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Walker, discard};
 use crate::store::Entry;
-use crate::store::effect::{BlockKinds, Effect, EncodedValue, ValueEncoder};
+use crate::store::effect::{Effect, EncodedValue, ValueEncoder};
 
 /// Size of a module value up to which it is encoded in one piece for a walk.
 const MODULE_BYTES_MAX: usize = 64 << 20;
@@ -51,8 +51,7 @@ impl RenamedKeys {
         {
             return None;
         }
-        let mut encoder =
-            ValueEncoder::new(key, BlockKinds::All, pool.reservation(Consumer::Transfer));
+        let mut encoder = ValueEncoder::new(key, true, pool.reservation(Consumer::Transfer));
         encoder.push(&Effect::Delete { key }).ok()?;
         encoder.push_entry(entry).ok()?;
         self.unwritten.push(Renamed {

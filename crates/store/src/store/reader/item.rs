@@ -38,16 +38,16 @@ impl Item<'_> {
         }
     }
 
-    pub(super) fn encode(self, (kind, key): (Kind, &[u8]), in_bulk: bool, out: &mut Vec<u8>) {
+    pub(super) fn encode(self, (kind, key): (Kind, &[u8]), out: &mut Vec<u8>) {
         match self {
             Item::Whole(entry, derived) => {
-                entry.encode_as(key, in_bulk, out);
+                entry.encode_as(key, true, out);
                 if derived == Derived::Included {
                     entry.encode_derived_as(key, out);
                 }
             }
-            Item::Block(block) if in_bulk => block.encode_effect(key, out),
-            Item::Block(_) | Item::Element(..) => self.for_each_element(|name, value, at| {
+            Item::Block(block) => block.encode_effect(key, out),
+            Item::Element(..) => self.for_each_element(|name, value, at| {
                 element_effect(kind, key, (name, value, at)).encode(out);
             }),
             Item::Attribute(name, value) => Effect::AttributeSet { key, name, value }.encode(out),

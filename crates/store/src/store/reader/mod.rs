@@ -218,12 +218,11 @@ impl ValueReader {
         self.version
     }
 
-    /// Like [`ValueReader::read_next`], but appends effects, which together give a missing `key` the value and expiry. With `in_bulk`, blocks stay whole.
+    /// Like [`ValueReader::read_next`], but appends effects, which together give a missing `key` the value and expiry.  Blocks stay whole.
     pub fn encode_next(
         &mut self,
         origin: Origin<'_>,
         key: &[u8],
-        in_bulk: bool,
         out: &mut Vec<u8>,
     ) -> Result<bool, ReadError> {
         if let Cursor::Module(transfer, _) = &mut self.cursor {
@@ -231,7 +230,7 @@ impl ValueReader {
             return Ok(transfer.encode_next(key, out)?);
         }
         let kind = self.kind;
-        self.read_next(origin, &mut |item| item.encode((kind, key), in_bulk, out))
+        self.read_next(origin, &mut |item| item.encode((kind, key), out))
     }
 
     /// Visits the next part. Returns whether there are more; the last one is not empty. Blocks for a part that is on disk.

@@ -60,7 +60,7 @@ impl Partition {
         let has_more = slices.reader.as_mut().and_then(|reader| {
             reader.limits = slice;
             reader
-                .encode_next(Origin::Partition(self, database), key, true, out)
+                .encode_next(Origin::Partition(self, database), key, out)
                 .ok()
         });
         match has_more {

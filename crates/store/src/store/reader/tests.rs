@@ -112,7 +112,7 @@ proptest! {
                 apply(&mut partition, &Effect::Delete { key: KEY }, false);
             }
             let (origin, mut part) = (Origin::Partition(&partition, DATABASE), Vec::new());
-            let has_more = reader.encode_next(origin, KEY, step % 2 == 0, &mut part).unwrap();
+            let has_more = reader.encode_next(origin, KEY, &mut part).unwrap();
             prop_assert!(part.len() < 5000);
             copy.restore(DATABASE, &part, reader.version(), 0, &AccessClock::new(0, None)).unwrap();
             if !has_more {

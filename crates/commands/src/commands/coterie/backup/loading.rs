@@ -1,7 +1,5 @@
 //! `COTERIE.BACKUP LOADING`: keeps clients from the data during a restore or import, and lets them in again.
 
-use coterie_protocol::internal::Capability;
-
 use super::Outcome;
 use crate::commands::acl;
 use crate::executor::{CommandError, Control, consensus};
@@ -14,11 +12,6 @@ pub fn loading(call: &mut Control<'_, '_>) -> Outcome {
         b"off" => false,
         _ => return Err(CommandError::Syntax),
     };
-    if is_on && !call.node.may_write(Capability::Restoring) {
-        return Err(CommandError::err(
-            "Older nodes would go on serving clients. Finalize the upgrade first",
-        ));
-    }
     let node = call.node.clone();
     Ok(call.defer_ok(async move { consensus::set(&node, &RESTORING, is_on).await }))
 }

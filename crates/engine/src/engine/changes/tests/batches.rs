@@ -1,7 +1,5 @@
 //! Batches that a follower logs as one record, as the readers of its log see them.
 
-use coterie_base::cluster_version::ClusterVersion;
-
 use super::replicas::{FIRST, at, encoded, follow, follower};
 use super::*;
 use crate::engine::sections::Section;
@@ -59,28 +57,22 @@ fn versions(engine: &Engine) -> [Option<Version>; 4] {
 
 #[test]
 fn transactions_and_own_versions_survive_a_restart() {
-    for (version, records) in [
-        (ClusterVersion::NEWEST, 1),
-        (ClusterVersion::OLDEST_WRITTEN, 4),
-    ] {
-        let directory = tempdir().unwrap();
-        let engine = follower(directory.path());
-        engine.raise_cluster_version(version).unwrap();
-        // The versions of this partition are now ahead of those in the batch.
-        follow(&engine, at(FIRST, 2), "a", NOW_MS);
-        let mut cursor = now(&engine);
-        assert_eq!(
-            follow_batch(&engine, &[&["b"], &["a"], &["c", "d"], &["b"]]),
-            (4, records)
-        );
-        let before = (versions(&engine), now(&engine));
-        assert!(before.0[0] > Some(Version::new(NOW_MS, 0)));
-        drop(engine);
-        let engine = open(directory.path());
-        assert_eq!((versions(&engine), now(&engine)), before);
-        assert_eq!(read_until(&engine, &mut cursor, Some(at(FIRST, 4))), "b, a");
-        assert_eq!(read(&engine, &mut cursor), "c+d, b");
-    }
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    // The versions of this partition are now ahead of those in the batch.
+    follow(&engine, at(FIRST, 2), "a", NOW_MS);
+    let mut cursor = now(&engine);
+    assert_eq!(
+        follow_batch(&engine, &[&["b"], &["a"], &["c", "d"], &["b"]]),
+        (4, 1)
+    );
+    let before = (versions(&engine), now(&engine));
+    assert!(before.0[0] > Some(Version::new(NOW_MS, 0)));
+    drop(engine);
+    let engine = open(directory.path());
+    assert_eq!((versions(&engine), now(&engine)), before);
+    assert_eq!(read_until(&engine, &mut cursor, Some(at(FIRST, 4))), "b, a");
+    assert_eq!(read(&engine, &mut cursor), "c+d, b");
 }
 
 #[test]
@@ -99,9 +91,6 @@ fn a_batch_ends_before_a_transaction_that_one_partition_does_not_take() {
 fn a_backup_keeps_the_time_of_each_transaction() {
     let directory = tempdir().unwrap();
     let engine = follower(directory.path());
-    engine
-        .raise_cluster_version(ClusterVersion::NEWEST)
-        .unwrap();
     let from = engine.log.appended();
     assert_eq!(
         follow_batch(&engine, &[&["b"], &["c", "d"], &["b"]]),

@@ -103,8 +103,7 @@ impl<'a> Walk<'a, '_> {
         let mut written = Written::Partly;
         self.write_addresses(key, &mut reader)?;
         while written == Written::Partly {
-            written =
-                self.write_part(key, |out| reader.encode_next(origin, key.name, true, out))?;
+            written = self.write_part(key, |out| reader.encode_next(origin, key.name, out))?;
             if written != Written::Void {
                 self.write_addresses(key, &mut reader)?;
             }
@@ -124,7 +123,7 @@ impl<'a> Walk<'a, '_> {
         running.enter();
         self.engine.narrow_to(&mut partition, &[key.name]);
         let entry = partition.entry(key.database, key.name);
-        let spool = Spool::of(self.engine, entry.expect("a locked key stays"), true);
+        let spool = Spool::of(self.engine, entry.expect("a locked key stays"));
         drop((partition, running));
         let mut spool = spool.map_err(|error| self.unreadable(key, error))?;
         while self.write_part(key, |out| spool.read_next(out))? == Written::Partly {}

@@ -95,13 +95,12 @@ impl Replication {
         &self,
         partition: PartitionId,
         keys: &[(DatabaseId, Vec<u8>)],
-        is_limited: bool,
     ) -> Option<(Epoch, Vec<u8>, Omitted)> {
         let (mut states, mut omitted, mut window) =
             (Vec::new(), Omitted::default(), Window::default());
         let (engine, joined) = (&self.engine, self.era_of(partition));
         for (index, (database, key)) in keys.iter().enumerate() {
-            if is_limited && states.len() >= STATE_BYTES_AT_ONCE {
+            if states.len() >= STATE_BYTES_AT_ONCE {
                 omitted.keys = keys.len() - index;
                 break;
             }
@@ -310,7 +309,7 @@ impl Comparison<'_> {
     ) -> Result<usize, SyncError> {
         let (replication, partition) = (self.replication, self.partition);
         let mut wanted = differing.split_off(differing.len().saturating_sub(KEYS_AT_ONCE));
-        let ours = replication.states_of(partition, &wanted, true).await;
+        let ours = replication.states_of(partition, &wanted).await;
         let (_, states, here) = ours.ok_or(SyncError::Moved)?;
         differing.extend(wanted.drain(wanted.len() - here.keys..));
         let request = Request::Exchange {

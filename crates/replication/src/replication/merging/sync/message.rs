@@ -68,7 +68,7 @@ pub enum Request<'a> {
         /// Every replica, rather than the asker alone.
         everyone: bool,
     },
-    /// Only nodes of earlier versions ask this.
+    /// Nothing asks this. It keeps the index of the next variant.
     Abandon {
         /// Which.
         nodes: Vec<NodeId>,
@@ -82,15 +82,13 @@ pub enum Request<'a> {
         /// Who has joined later does not have everything.
         epoch: Epoch,
     },
-    /// Only nodes of earlier versions ask this.
-    Following,
 }
 
 impl Request<'_> {
     /// The partition it is about.
     pub fn partition(&self) -> Option<PartitionId> {
         match *self {
-            Request::Roots { .. } | Request::Abandon { .. } | Request::Following => None,
+            Request::Roots { .. } | Request::Abandon { .. } => None,
             Request::Leaves { partition }
             | Request::Keys { partition, .. }
             | Request::Exchange { partition, .. }
@@ -119,11 +117,9 @@ pub enum Answer {
     NotHere,
     /// It is done.
     Done,
-    /// To [`Request::Following`]: always `None`.
-    Following(Option<u64>),
 }
 
-/// Follows [`Answer::States`] from protocol version 9.
+/// Follows [`Answer::States`] .
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Omitted {
     /// Number of keys at the end of the request that did not fit.

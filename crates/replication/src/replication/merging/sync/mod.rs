@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId, Version};
 
 use crate::replication::Replication;
@@ -92,7 +91,7 @@ impl Replication {
     ) -> Result<(Answer, Omitted), SyncError> {
         let link = peer.link().ok_or(SyncError::Unreachable(peer.id))?;
         let body = encode(request);
-        let body = compress(&body, link.status().version).await.unwrap_or(body);
+        let body = compress(&body).await.unwrap_or(body);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.call(Service::Sync, &body));
         let answer = answer.await.map_err(|_| SyncError::TimedOut)??;
         let answer = expand(&answer).await.map_err(|_| SyncError::Malformed)?;
@@ -190,13 +189,12 @@ impl Replication {
                 wanted,
             } => {
                 self.merge(partition, states).await;
-                let may_omit = Capability::DiskTier.is_in(from.version());
-                match self.states_of(partition, &wanted, may_omit).await {
-                    Some((joined, states, omitted)) if may_omit || !omitted.is_unreadable => {
-                        trailer = may_omit.then_some(omitted);
+                match self.states_of(partition, &wanted).await {
+                    Some((joined, states, omitted)) => {
+                        trailer = Some(omitted);
                         Answer::States(joined, states)
                     }
-                    _ => Answer::NotHere,
+                    None => Answer::NotHere,
                 }
             }
             Request::Fence {
@@ -209,7 +207,6 @@ impl Replication {
                 Answer::Fence(self.fence(partition, epoch, version, whom).await)
             }
             Request::Abandon { .. } => Answer::Abandoned(false),
-            Request::Following => Answer::Following(None),
             Request::Horizon {
                 partition,
                 version,
@@ -223,7 +220,7 @@ impl Replication {
             Some(omitted) => encode(&(answer, omitted)),
             None => encode(&answer),
         };
-        Ok(compress(&answer, from.version()).await.unwrap_or(answer))
+        Ok(compress(&answer).await.unwrap_or(answer))
     }
 
     /// Whether this node has, or will have, a partition.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use coterie_base::lock::Mutex;
 use coterie_base::seams::plant;
 use coterie_disk::wal::{Durability, LogOffset};
-use coterie_protocol::internal::Capability;
 use tokio::time::Instant;
 
 use super::EarlyReplies;
@@ -120,7 +119,7 @@ impl Replication {
     /// Returns whether a node is likely to release early replies soon.
     pub fn takes_early_replies(&self, origin: &Peer) -> bool {
         origin.lacks.is_empty()
-            && (origin.link.load().as_ref()).is_some_and(|it| it.supports(Capability::EarlyReplies))
+            && (origin.link.load().as_ref()).is_some_and(|it| it.is_up())
             && origin.ordered.replies.is_open()
     }
 

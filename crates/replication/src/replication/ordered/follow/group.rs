@@ -1,7 +1,7 @@
 //! Takes in the records of a group's leader that have a section for each partition.
 
 use bytes::Bytes;
-use coterie_protocol::internal::Capability;
+use coterie_base::seams::{self, FastPath};
 use coterie_protocol::{Actor, Epoch};
 
 use super::{Follower, news_of};
@@ -73,9 +73,7 @@ impl Follower {
         }
         let engine = &replication.engine;
         engine.before_group_start(term);
-        if engine.would_become_partial(&starts)
-            && !replication.has_peer_before(Capability::WholeReplay.since())
-        {
+        if engine.would_become_partial(&starts) && seams::has_fast_path(FastPath::WholeReplay) {
             for (partition, _) in starts {
                 let copy = engine.copy_of(partition);
                 if copy.promised() == term {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{NodeId, PartitionId, Version};
 use tokio::time::Instant;
 
@@ -70,11 +69,11 @@ struct Transfer<'a> {
 }
 
 impl<'a> Transfer<'a> {
-    /// Begins one to the followers that count for a partition's commits, and know the protocol.
+    /// Begins one to the followers that count for a partition's commits.
     fn new(replication: &'a Replication, partition: PartitionId) -> Self {
         let holders = replication.routes().route(partition).all_holders();
         let recipient = |peer: &Arc<Peer>| {
-            let link = (peer.link()).filter(|it| it.supports(Capability::Precopy))?;
+            let link = (peer.link()).filter(|it| it.is_up())?;
             let counts = peer.bit() & holders != 0 && peer.is_live() && !peer.lacks.has(partition);
             counts.then(|| Recipient {
                 peer: peer.clone(),

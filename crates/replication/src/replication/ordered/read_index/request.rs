@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use coterie_protocol::internal::Capability;
 use tokio::time::Instant;
 
 use super::{REQUEST, ReadIndex};
@@ -121,7 +120,6 @@ impl Replication {
         let mut request = [REQUEST; 9];
         request[1..].copy_from_slice(&state.sent.to_le_bytes());
         let is_sent = (self.ordered.followers.connection(leader.id))
-            .filter(|it| Capability::ReadIndex.is_in(it.version()))
             // Across a one-way network partition, the leader would take the request for a sign that it still reaches this node.
             .filter(|_| leader.link().is_some_and(|it| it.is_responsive()))
             .is_some_and(|it| it.push(Service::Order, &request));

@@ -18,7 +18,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use coterie_protocol::PartitionId;
-use coterie_protocol::internal::Capability;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::aside::aside;
@@ -123,9 +122,6 @@ impl Resync {
             if leads && has_start && !self.has_failed(partition, term) {
                 self.active.insert(partition, term);
             }
-        }
-        if !link.supports(Capability::PartialResync) {
-            self.failed.append(&mut self.active);
         }
         if self.active.is_empty() {
             return;

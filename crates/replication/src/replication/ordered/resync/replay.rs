@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::PartitionId;
-use coterie_protocol::internal::Capability;
 
 use super::wire::{Action, Divergences, put_step};
 use crate::engine::Piece;
@@ -20,7 +19,7 @@ use crate::order::Term;
 use crate::replication::Replication;
 use crate::replication::outflow::BATCH_BYTES;
 use crate::store::divergence::DIVERGED_BYTES_MAX;
-use crate::store::effect::{Effects, Timing};
+use crate::store::effect::Effects;
 use crate::wal::{LogOffset, TailError};
 
 /// A replay may read this much more than a full resynchronization would, since it starts at an earlier anchor.
@@ -57,8 +56,6 @@ pub struct Replay {
     /// Those that are neither finished nor given up.
     replicas: BTreeMap<PartitionId, Replica>,
     is_begun: bool,
-    /// Whether all peers read the time that a change states.
-    reads_times: bool,
     /// No change after this offset is earlier than the time of a replica, so all diverged keys are known there.
     keys_known_at: LogOffset,
     /// Memory left for further diverged keys, in bytes.
@@ -109,7 +106,6 @@ impl Replay {
             history,
             replicas: replicas.collect(),
             is_begun: false,
-            reads_times: !replication.has_peer_before(Capability::ChangeTimes.since()),
             keys_known_at: replication.engine.log().appended(),
             budget: DIVERGED_BYTES_MAX,
             pieces: VecDeque::new(),
@@ -224,11 +220,7 @@ impl Replay {
                 return;
             };
             self.replication.announce(change.effects.len());
-            let is_readable = self.reads_times || Timing::of(change.effects).time_ms.is_none();
-            match replica
-                .examine(&change, &mut self.budget)
-                .filter(|()| is_readable)
-            {
+            match replica.examine(&change, &mut self.budget) {
                 Some(()) => put_step((id, replica.term), Action::Replay, change, out),
                 None => _ = self.replicas.remove(&id),
             }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::time::Instant;
 
@@ -92,15 +91,11 @@ impl Sending<'_> {
         let Some(mut deferred) = filling.deferred.take().filter(|it| !it.is_empty()) else {
             return Some(piece);
         };
-        // One lost value must not keep a replica from counting for all other keys.
-        let on_damage = match self.link.supports(Capability::DiskTier) {
-            true => OnDamage::PassOn,
-            false => OnDamage::Fail,
-        };
         let engine = self.replication.engine.clone();
         let read = aside(move || {
+            // One lost value must not keep a replica from counting for all other keys.
             deferred
-                .encode_next(&engine, on_damage, &mut piece.block)
+                .encode_next(&engine, OnDamage::PassOn, &mut piece.block)
                 .map(|()| (piece, deferred))
         });
         match read.await {
