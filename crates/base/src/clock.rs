@@ -117,7 +117,6 @@ pub fn now_ns() -> u64 {
 }
 
 /// Returns the CPU time that the current thread has used.
-#[doc(hidden)]
 pub fn thread_cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

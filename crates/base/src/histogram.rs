@@ -19,7 +19,6 @@ impl Histogram {
     }
 
     /// Counts a duration several times.
-    #[doc(hidden)]
     #[inline]
     pub fn record_many(&self, nanoseconds: u64, count: u64) {
         self.buckets[Self::bucket(nanoseconds)].fetch_add(count, Relaxed);

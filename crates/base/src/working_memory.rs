@@ -54,7 +54,6 @@ impl Drop for Overdraft {
 
 /// The purpose of a reservation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Consumer {
     /// The working sets, effects and undo records of commands and scripts.
     Command,
@@ -87,7 +86,6 @@ impl Consumer {
     "OOM This command needs at least {needed} bytes of working memory, but only {available} of {limit} are available \
      (max-working-memory)"
 )]
-#[doc(hidden)]
 pub struct PoolExhausted {
     /// The whole size that the reservation would have had.
     pub needed: usize,
@@ -105,7 +103,6 @@ impl PoolExhausted {
 
 /// The working memory of a node, in bytes.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct MemoryPool {
     limit: AtomicUsize,
     used: AtomicUsize,
@@ -266,7 +263,6 @@ impl Drop for Awaited<'_> {
 /// Bytes of a pool, which return to it when this is dropped.
 #[derive(Debug)]
 #[must_use = "the bytes are reserved only while this lives"]
-#[doc(hidden)]
 pub struct Reservation {
     pool: Arc<MemoryPool>,
     consumer: Consumer,

@@ -3,15 +3,11 @@
 //!
 //! It must not know of the engine, so it never reads or writes a key.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
-#[doc(hidden)]
 pub mod doctor;
-#[doc(hidden)]
 pub mod membership;
-#[doc(hidden)]
 pub mod topology;
-#[doc(hidden)]
 pub mod transport;
 
 use coterie_base::{aside, clock, lasting, lock, seams, system, wakeups};

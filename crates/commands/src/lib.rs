@@ -2,11 +2,9 @@
 //!
 //! It must not know of the protocol or port by which a request has come.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
-#[doc(hidden)]
 pub mod commands;
-#[doc(hidden)]
 pub mod import;
 
 #[cfg(test)]

@@ -108,7 +108,6 @@ pub fn check_program() -> io::Result<()> {
 }
 
 /// As [`check_program`]. Returns the data format that the program names.
-#[doc(hidden)]
 pub fn next_data_format() -> io::Result<Option<u32>> {
     let path = program()?;
     match Command::new(&path).arg("--version").output() {

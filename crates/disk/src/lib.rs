@@ -2,10 +2,9 @@
 //!
 //! It stores bytes, and must not know what a record or a value means.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 pub mod tier;
-#[doc(hidden)]
 pub mod wal;
 
 use coterie_base::{histogram, lasting, lock, seams, system, version, wakeups};

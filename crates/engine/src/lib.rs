@@ -2,12 +2,11 @@
 //!
 //! It must not know of commands, clients or the network.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod engine;
 
 use coterie_base::{allocator, clock, lasting, lock, seams, wakeups};

@@ -2,14 +2,12 @@
 //!
 //! It must not know of sockets of clients, or of any command but through its `CommandSpec`.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod executor;
-#[doc(hidden)]
 pub mod node;
 
 use coterie_base::{allocator, aside, clock, histogram, lasting, lock, seams, system, wakeups};

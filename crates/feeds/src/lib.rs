@@ -2,18 +2,14 @@
 //!
 //! It must not know of the handlers of commands, or of the ports of clients.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod changes;
-#[doc(hidden)]
 pub mod redis_replication;
-#[doc(hidden)]
 pub mod regions;
-#[doc(hidden)]
 pub mod staged_copy;
 
 use coterie_base::{aside, clock, lock, seams};

@@ -2,12 +2,11 @@
 //!
 //! It must not know of other commands, or of the protocol or port by which a request has come.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod indexes;
 
 use coterie_base::{aside, lock, seams};

@@ -2,9 +2,8 @@
 //!
 //! It must not know how a command is executed: a `Host` does that for it.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
-#[doc(hidden)]
 pub mod lua;
 
 use coterie_base::{lock, redis_version};

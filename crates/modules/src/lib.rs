@@ -2,9 +2,8 @@
 //!
 //! It must not know what their commands compute.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
-#[doc(hidden)]
 pub mod modules;
 
 use coterie_base::seams;

@@ -2,14 +2,12 @@
 //!
 //! It must not know of the handlers of commands, which it reaches through the executor.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod api;
-#[doc(hidden)]
 pub mod server;
 
 use coterie_base::{allocator, aside, lasting, lock, seams, system, text, wakeups};

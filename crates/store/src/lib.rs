@@ -2,16 +2,13 @@
 //!
 //! It must not know of commands, settings or connections, and it opens no file or socket.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-#[doc(hidden)]
 pub mod order;
-#[doc(hidden)]
 pub mod rdb;
-#[doc(hidden)]
 pub mod store;
 
 use coterie_base::{allocator, lock, seams};

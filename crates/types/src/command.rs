@@ -75,7 +75,6 @@ pub trait Resources {
     fn allow_memory(&self, bytes: usize) -> Outcome;
 
     /// Reserves more working memory, until the call ends.
-    #[doc(hidden)]
     fn reserve(&self, bytes: usize) -> Outcome {
         self.allow_memory(bytes)
     }

@@ -3,7 +3,7 @@
 //! A type that implements them needs no line in the write-ahead log, rollback, checkpoints, resynchronization, the disk
 //! tier, backups or standbys. It must not know of any of those.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 pub mod chunks;
 pub mod codec;
@@ -145,13 +145,11 @@ pub trait Value: Any + Send + Sync {
     }
 
     /// Returns the version of the encoding that [`Value::to_rdb`] uses for this value: the oldest that holds it.
-    #[doc(hidden)]
     fn rdb_version(&self, _place: RdbPlace<'_>) -> u16 {
         self.data_type().rdb_version()
     }
 
     /// Returns the major and minor version of the oldest Redis that loads it, given its module; `None` if none does.
-    #[doc(hidden)]
     fn oldest_redis(&self) -> Option<(u8, u8)> {
         Some((7, 0))
     }
@@ -178,7 +176,6 @@ pub trait Value: Any + Send + Sync {
     fn maintain(&self) {}
 
     /// Returns the owner of its allocations, if defragmentation may move them and replace the value by its snapshot.
-    #[doc(hidden)]
     fn allocations_mut(&mut self) -> Option<&mut dyn Defragment> {
         None
     }

@@ -2,7 +2,7 @@
 //!
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!
-//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+//! This crate is internal, and may change in any version.
 
 #![forbid(unsafe_code)]
 

@@ -53,7 +53,6 @@ pub struct Facts {
     /// The settings that the checks read; `None` if `CONFIG` is refused.
     pub settings: Option<Info>,
     /// All settings and users; `None` if `COTERIE.CONFIG` is refused or unknown.
-    #[doc(hidden)]
     pub sources: Option<Vec<Sourced>>,
     /// Whether the default user needs no password; `None` if `ACL` is refused.
     pub lets_anyone_in: Option<bool>,

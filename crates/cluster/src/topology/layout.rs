@@ -18,7 +18,6 @@ pub const REDIRECT: &[u8] = b"redirect";
 /// Name of an entry that versions before 0.1.16 have stored when they sharded by themselves. It has no effect.
 pub const OUTGROWN: &[u8] = b"layout-outgrown";
 /// Name of the entry with which the operator of a cluster from before 0.1.15 has asked for few replica sets.
-#[doc(hidden)]
 pub const FEW_SETS: &[u8] = b"layout-few-sets";
 /// Name of the entry with which a cluster from before 0.1.16 heeds `cluster-enabled no` in the sharded layout too.
 pub const HIDDEN_SHARDS: &[u8] = b"layout-hidden-shards";

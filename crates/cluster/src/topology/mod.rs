@@ -22,7 +22,6 @@ pub mod region;
 mod replica_set;
 mod state;
 mod substitutes;
-#[doc(hidden)]
 pub mod version;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};

@@ -109,7 +109,6 @@ impl Topology {
     }
 
     /// Internal: returns how many more nodes the replicas of the policies need. A server that has always been alone needs none.
-    #[doc(hidden)]
     pub fn missing_nodes(&self) -> usize {
         let nodes = self.candidates().iter().filter(|it| it.weight > 0).count();
         if self.has_grown() {

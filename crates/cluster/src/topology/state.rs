@@ -133,7 +133,6 @@ impl Policy {
     }
 
     /// Returns how many of this many replicas must acknowledge a write. Unless they merge, that is at least a majority.
-    #[doc(hidden)]
     pub fn acknowledgements(&self, replicas: usize) -> usize {
         let configured = self.write_quorum.of(replicas);
         match self.merges() {

@@ -66,7 +66,6 @@ impl Inbound {
     }
 
     /// Returns a random number that tells the dialler's process from earlier ones of its node.
-    #[doc(hidden)]
     pub fn process_id(&self) -> u64 {
         self.peer.who.life
     }
@@ -118,7 +117,6 @@ impl Inbound {
     }
 
     /// The same, with the service of the call in its header. That only tells the dialler's counters what the reply is for.
-    #[doc(hidden)]
     pub fn reply_in(&self, service: Service, call: CallId, body: &[u8]) {
         self.queue(Kind::Reply, service as u8, call, body);
     }
@@ -163,7 +161,6 @@ impl Inbound {
     }
 
     /// Like [`push`](Self::push). With `may_wait`, the message leaves with the next other one, at the latest with a pong.
-    #[doc(hidden)]
     pub fn push_or_delay(&self, service: Service, body: &[u8], may_wait: bool) -> bool {
         match may_wait {
             true => {

@@ -118,18 +118,15 @@ impl Link {
     }
 
     /// Sets whether a failure of the peer has to be noticed quickly even while nothing is sent to it.
-    #[doc(hidden)]
     pub fn set_watched(&self, is_watched: bool) {
         self.is_watched.store(is_watched, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn is_watched(&self) -> bool {
         self.is_watched.load(Relaxed)
     }
 
     /// Returns whether a request awaits the peer's reply.
-    #[doc(hidden)]
     pub fn has_calls(&self) -> bool {
         self.session().is_some_and(|it| it.has_calls())
     }
@@ -411,7 +408,6 @@ impl Link {
 impl Transport {
     /// Completes calls to a peer with replies that have come another way. Each names the [process](super::Inbound::process_id)
     /// that has made its call, since the one before a restart has used the same ids.
-    #[doc(hidden)]
     pub fn complete_calls(
         &self,
         peer: NodeId,

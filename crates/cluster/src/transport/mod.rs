@@ -8,7 +8,6 @@ mod activity;
 mod copies;
 mod datagrams;
 mod encryption;
-#[doc(hidden)]
 pub mod endpoint;
 mod error;
 mod handshake;
@@ -60,7 +59,6 @@ pub use inbound::Inbound;
 use inbound::Registry;
 pub use link::{Link, LinkStatus};
 pub use options::Options;
-#[doc(hidden)]
 pub use outdated::outdated;
 use refusals::{Refusals, Refused};
 pub use secrets::Secrets;
@@ -481,7 +479,6 @@ impl Transport {
     }
 
     /// Returns the number of frames received over TCP since the start, without pings, leases, gossip and Raft.
-    #[doc(hidden)]
     pub fn messages_received(&self) -> u64 {
         self.shared.traffic.messages_received()
     }

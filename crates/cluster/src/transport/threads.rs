@@ -50,7 +50,6 @@ pub(super) async fn watch(strand: Arc<Strand>, activity: Arc<Activity>) {
     }
 }
 
-#[doc(hidden)]
 impl Transport {
     /// Returns the strand of the links; `None` in a simulation.
     pub fn strand(&self) -> Option<&Arc<Strand>> {

@@ -105,7 +105,6 @@ impl FirstStart {
     }
 
     /// Returns the files of Redis that a start would import.
-    #[doc(hidden)]
     pub fn source(config: &Config) -> Result<Option<Source>, NotStarted> {
         let path = &config.dir;
         let has_other_source = config.joins() || config.replicaof.is_some();

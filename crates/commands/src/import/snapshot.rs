@@ -89,7 +89,6 @@ impl Snapshot {
     }
 
     /// Returns how much of the file is done with the key at an offset. In a compressed file, offsets count unpacked bytes.
-    #[doc(hidden)]
     pub fn progress(&self, offset: u64) -> u64 {
         let position = self.is_compressed.then(|| (&*self.file).stream_position());
         position.and_then(Result::ok).unwrap_or(offset)

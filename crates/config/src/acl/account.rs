@@ -88,7 +88,6 @@ impl Account {
     }
 
     /// As [`check`](Self::check), but tells a database from a command.
-    #[doc(hidden)]
     pub fn admit(&self, request: &impl AccessRequest) -> Result<(), Forbidden> {
         if self.withholds(request.command()) {
             return Err(Forbidden::Other(Denied::Command));

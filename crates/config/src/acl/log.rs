@@ -55,7 +55,6 @@ impl Context {
 }
 
 /// Earlier name of [`LogEntry`].
-#[doc(hidden)]
 pub type Entry = LogEntry;
 
 /// One or more denied requests of the same kind.
@@ -112,7 +111,6 @@ impl Log {
     }
 
     /// The same for a reason that the released [`Reason`] may have no variant for.
-    #[doc(hidden)]
     pub fn add_as(&mut self, reason: &'static str, mut entry: LogEntry, max: usize) {
         let like = |old: &(&str, Numbered)| old.0 == reason && old.1.entry.is_like(&entry);
         let (id, created_ms) = if let Some(index) = self.entries.iter().take(SCANNED).position(like)
@@ -146,7 +144,6 @@ impl Log {
     }
 
     /// The same, each after the name of its reason.
-    #[doc(hidden)]
     pub fn latest_with_reasons(&self, count: usize) -> Vec<(&'static str, Numbered)> {
         self.entries.iter().take(count).cloned().collect()
     }

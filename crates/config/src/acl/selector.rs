@@ -76,7 +76,6 @@ pub enum Denied {
 }
 
 /// Why a request is denied, including the reason that the released [`Denied`] has no variant for.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Forbidden {
     /// The database that the argument at this index names is not allowed. Index 0 stands for one that the command implies.
@@ -387,7 +386,6 @@ impl Selector {
     }
 
     /// Rule for the databases; empty for none.
-    #[doc(hidden)]
     pub fn database_rule(&self) -> String {
         self.databases.rule()
     }

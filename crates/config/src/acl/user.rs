@@ -142,7 +142,6 @@ impl User {
     }
 
     /// Whether some selector is limited to databases.
-    #[doc(hidden)]
     pub fn limits_databases(&self) -> bool {
         self.all_selectors().any(Selector::limits_databases)
     }

@@ -57,13 +57,11 @@ pub fn allow_clients(config: &Config) -> Result<(), TooFew> {
 }
 
 /// Returns whether the node serves clients. A process that only embeds a node keeps its limit.
-#[doc(hidden)]
 pub fn may_raise(config: &Config) -> bool {
     config.client_port() != 0 || config.api_port != 0 || config.unixsocket.is_some()
 }
 
 /// Returns how many value files may stay open beside all clients, and raises the soft limit for them.
-#[doc(hidden)]
 pub fn value_files(config: &Config) -> usize {
     // Workers and forwarded threads each have a ring for these files.
     let others = u64::from(config.maxclients) + reserved(config) + 2 * config.thread_count() as u64;

@@ -144,7 +144,6 @@ pub fn init(config: &Config) -> Result<LogControl, LoggingError> {
 }
 
 /// Checks that [`init`] could open the log file.
-#[doc(hidden)]
 pub fn check_file(config: &Config) -> Result<(), LoggingError> {
     config
         .logfile
@@ -155,7 +154,6 @@ pub fn check_file(config: &Config) -> Result<(), LoggingError> {
 }
 
 /// Returns the filter that the process starts with.
-#[doc(hidden)]
 pub fn filter(config: &Config) -> Result<EnvFilter, LoggingError> {
     Ok(match config.origin.log_filter.as_deref() {
         Some(filter) => EnvFilter::try_new(with_present_names(filter))?,

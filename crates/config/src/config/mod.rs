@@ -30,9 +30,7 @@
 // of their own (the `inert` module).
 
 mod address;
-#[doc(hidden)]
 pub mod descriptors;
-#[doc(hidden)]
 pub mod doors;
 mod environment;
 mod error;
@@ -44,11 +42,9 @@ mod keywords;
 mod kind;
 mod loading;
 mod log_targets;
-#[doc(hidden)]
 pub mod logging;
 mod parameter;
 mod redis_conf;
-#[doc(hidden)]
 pub mod redis_files;
 mod rewrite;
 mod source;
@@ -73,10 +69,8 @@ pub use keywords::{
     CertificateUser, ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType,
     Layout, LogFormat, LogLevel, MaxmemoryPolicy, OnTimeout, Redirect, Spill, Supervisor,
 };
-#[doc(hidden)]
 pub use source::Source;
 pub use table::Config;
-#[doc(hidden)]
 pub use table::ROUND_TRIP_MAX_MS;
 pub use values::{MemoryLimit, OutputBufferLimit, OutputBufferLimits, Secret};
 
@@ -88,10 +82,8 @@ pub use coterie_base::redis_version::RedisVersion;
 #[doc(inline)]
 pub use coterie_protocol::Quorum;
 
-#[doc(hidden)]
 pub use keywords::log_durability;
 
-#[doc(hidden)]
 pub use rewrite::replace as replace_file;
 
 use loading::{Loading, absolute};

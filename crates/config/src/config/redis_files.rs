@@ -105,7 +105,6 @@ pub fn warn_of_unread(config: &Config) {
 }
 
 /// Warns of an RDB file that a backup script may go on copying. Unlike redis-server, a node has no default save points.
-#[doc(hidden)]
 pub fn warn_of_stale_snapshot(config: &Config) {
     if let Some(path) = snapshot_path(config).filter(|it| it.is_file())
         && !config.inert.is_given("save")

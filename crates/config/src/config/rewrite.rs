@@ -125,7 +125,6 @@ fn check(config: &Config, path: &Path, text: &str) -> Result<(), RewriteError> {
 }
 
 /// Replaces a file atomically: a reader, or a start after a crash, sees the old text or the new one.
-#[doc(hidden)]
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::new(

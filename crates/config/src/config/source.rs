@@ -16,11 +16,14 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
 
 /// The source that has set a value last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Source {
+    /// No source has set it.
     Default,
+    /// The configuration file, or the standard input.
     File,
+    /// An environment variable.
     Environment,
+    /// The command line.
     Flag,
     /// [`Config::set`], which also applies the cluster's values.
     Command,
@@ -28,7 +31,6 @@ pub enum Source {
     Program,
 }
 
-#[doc(hidden)]
 impl Source {
     pub(super) fn of(place: &Place) -> Source {
         match place {
@@ -38,6 +40,7 @@ impl Source {
         }
     }
 
+    /// Returns its name in replies.
     pub fn as_str(self) -> &'static str {
         match self {
             Source::Default => "default",

@@ -20,7 +20,6 @@ pub(super) const TESTS: &str = "Tests";
 pub(super) const CLUSTER_ENABLED: &str = "cluster-enabled";
 
 /// Limit of `cluster-round-trip-ms`. Timeouts of half a second and more cover one round trip without growing.
-#[doc(hidden)]
 pub const ROUND_TRIP_MAX_MS: u16 = 400;
 
 /// Turns a field's name into a parameter's: `tcp_backlog` is `tcp-backlog`.

@@ -24,18 +24,14 @@ use crate::lock::Mutex;
 use error::Rejection;
 pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
-#[doc(hidden)]
 pub use files::host_of;
 use files::{Contents, Settings};
 use sides::{Mutual, Sides};
-#[doc(hidden)]
 pub use subject::common_name;
-#[doc(hidden)]
 pub use tool::listed_side;
 pub use tool::{named_side, tool_side};
 
 /// The first byte of a TLS handshake. No other protocol of a node begins with it.
-#[doc(hidden)]
 pub const HANDSHAKE: u8 = 22;
 
 /// The certificates in force. A connection keeps those that it was opened with.
@@ -141,13 +137,11 @@ impl Certificates {
     }
 
     /// The same for the CAs that have signed them. OpenSSL, which most clients use, then refuses the certificates.
-    #[doc(hidden)]
     pub fn authority_seconds_left(&self) -> Option<u64> {
         self.sides.load().authority_expiry.map(seconds_until)
     }
 
     /// Returns whether connections without TLS are allowed as well (`tls-optional`).
-    #[doc(hidden)]
     pub fn is_optional(&self) -> bool {
         self.sides.load().is_optional
     }

@@ -4,13 +4,11 @@
 
 mod address;
 mod cache;
-#[doc(hidden)]
 pub mod compression;
 #[warn(missing_docs)]
 pub mod conformance;
 mod dictionary;
 mod files;
-#[doc(hidden)]
 pub mod fuzzing;
 mod local;
 #[cfg(feature = "testing")]
@@ -27,25 +25,15 @@ mod tests;
 mod value_store;
 mod writer;
 
-#[doc(hidden)]
 pub use address::{Address, FILE_BYTES_MAX, FileId, RECORD_BYTES_MAX};
-#[doc(hidden)]
 pub use cache::Loaded;
-#[doc(hidden)]
 pub use files::{FileInfo, FilePin, Tier};
-#[doc(hidden)]
 pub use local::{LocalFiles, allow_ring, may_block};
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub use memory::MemoryStore;
-#[doc(hidden)]
 pub use read::ReadError;
-#[doc(hidden)]
 pub use record::Record;
-#[doc(hidden)]
 pub use scan::{Scan, Scanned};
-#[doc(hidden)]
 pub use statistics::Statistics;
 pub use value_store::{BLOCK_BYTES, PendingRead, ValueStore};
-#[doc(hidden)]
 pub use writer::Writer;

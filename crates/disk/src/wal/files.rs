@@ -34,7 +34,6 @@ pub trait File: Send + Sync {
     /// file, since readers drop its pages and read them again.
     fn map_for_reading(&self, length: usize) -> io::Result<Mmap>;
     /// Whether those maps are known to be backed by the file. Other crates can't name the argument, so they can't claim it.
-    #[doc(hidden)]
     fn has_shared_maps(&self, _: Sealed) -> bool {
         false
     }

@@ -81,13 +81,11 @@ impl Log {
     }
 
     /// Returns the format of the directory. Blocks while that is being raised.
-    #[doc(hidden)]
     pub fn format(&self) -> Format {
         *self.shared.format.lock()
     }
 
     /// Keeps programs before a version out of the directory. Blocks on the disk.
-    #[doc(hidden)]
     pub fn raise_format(&self, version: ClusterVersion) -> Result<(), super::OpenError> {
         let Shared {
             format,
@@ -340,7 +338,6 @@ impl Log {
     }
 
     /// Returns whether the log can't grow, and no longer waits for old segments to be removed.
-    #[doc(hidden)]
     pub fn has_failed_to_grow(&self) -> bool {
         !self.can_grow() && self.has_room_failure()
     }

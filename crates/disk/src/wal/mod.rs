@@ -64,13 +64,11 @@ mod witness;
 pub use directory::{DirectoryLock, is_unused, replace as replace_file};
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
-#[doc(hidden)]
 pub use format::Format;
 pub use format::untimed_end;
 pub use inspect::{Inspection, inspect};
 pub use log::Log;
 pub use loss::Loss;
-#[doc(hidden)]
 pub use mapped::MappedFile;
 pub use offset::{LogOffset, ParseLogOffsetError};
 pub use options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options, SyncFailureHook};

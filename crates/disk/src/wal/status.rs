@@ -64,7 +64,6 @@ impl SyncStatistics {
 impl Log {
     /// Returns for how long a record that ends at `offset` has been synced; zero if it is not. `None` if many syncs have
     /// followed.
-    #[doc(hidden)]
     pub fn synced_for(&self, offset: LogOffset) -> Option<Duration> {
         let now = Instant::now();
         self.shared().statistics.lock().since_sync_of(offset, now)

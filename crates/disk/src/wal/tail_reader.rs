@@ -160,7 +160,6 @@ impl TailReader {
     }
 
     /// Passes over the records up to the end of a later one, without waiting for an append.
-    #[doc(hidden)]
     pub fn skip_to(&mut self, end: LogOffset) {
         debug_assert!(self.position <= end && end <= self.shared.marks.appended());
         self.position = end;

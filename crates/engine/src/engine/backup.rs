@@ -31,7 +31,6 @@ pub use consistent_cut::{ConsistentCut, Trace, TransactionRecord};
 pub use replicas::{MergedWrite, Position};
 pub use scratch::Directory;
 pub(super) use scratch::Scratch;
-#[doc(hidden)]
 pub use times::{Unaligned, align_times};
 
 /// Key in database 0 that exists while a restore is not finished.

@@ -13,7 +13,6 @@ impl Engine {
     }
 
     /// Drops the older pins once there are enough new ones. To be called now and then.
-    #[doc(hidden)]
     pub fn age_birth_pins(&self) {
         if self.new_birth_pins.load(Relaxed) >= PINS_KEPT {
             let partitions = self.store.ids().filter_map(|id| self.lock_available(id));

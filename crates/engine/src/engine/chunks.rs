@@ -78,7 +78,6 @@ impl Chunk {
     }
 
     /// Gives each string that is added later one effect, since a watcher expects its value in one event.
-    #[doc(hidden)]
     pub fn keep_strings_whole(&mut self) {
         self.deferred.splits_strings = false;
     }

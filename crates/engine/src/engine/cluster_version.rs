@@ -8,7 +8,6 @@ use coterie_protocol::internal::Capability;
 
 use super::Engine;
 
-#[doc(hidden)]
 impl Engine {
     /// Returns the oldest version that must be able to read what is written.
     pub fn cluster_version(&self) -> ClusterVersion {

@@ -248,7 +248,6 @@ impl Deferred {
     }
 
     /// Returns the memory of the large values that it has taken over, in bytes.
-    #[doc(hidden)]
     pub fn long_bytes(&self) -> usize {
         self.long_bytes
     }

@@ -48,7 +48,6 @@ impl Engine {
 
     /// Internal: saves the changes of partitions from after a position up to their present one. Returns whether the log still
     /// has all of them. Blocks.
-    #[doc(hidden)]
     pub fn save_changes(&self, mut lost: Vec<(PartitionId, Range<Position>)>) -> bool {
         lost.retain(|(_, range)| !range.is_empty());
         if lost.is_empty() {
@@ -84,7 +83,6 @@ impl Engine {
     }
 
     /// Internal: returns how many files with discarded changes this process has written.
-    #[doc(hidden)]
     pub fn discarded_files(&self) -> u64 {
         self.discarded_files.load(Relaxed)
     }

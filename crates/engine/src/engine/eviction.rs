@@ -62,7 +62,6 @@ impl EvictionPolicy {
         self.0 != MaxmemoryPolicy::Noeviction
     }
 
-    #[doc(hidden)]
     pub fn volatile_only(self) -> bool {
         use MaxmemoryPolicy::*;
         matches!(
@@ -169,13 +168,11 @@ impl Engine {
     }
 
     /// The same for keys that are colder than those that another node has evicted.
-    #[doc(hidden)]
     pub fn evict_colder(&self, settings: &EvictionSettings, moment: Moment, than: u64) -> usize {
         self.evict_some(settings, moment, Some(than)).unwrap_or(0)
     }
 
     /// Returns the coldness of the coldest key that [`Engine::evict`] has chosen since the last call.
-    #[doc(hidden)]
     pub fn take_evicted_coldness(&self) -> Option<u64> {
         self.eviction.evicted_coldness.lock().take()
     }

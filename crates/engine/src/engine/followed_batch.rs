@@ -68,7 +68,6 @@ impl Engine {
     }
 
     /// The same without waiting for other threads.
-    #[doc(hidden)]
     pub fn follow_short_batch(&self, records: &[(Change, &[u8])]) -> Option<(usize, LogOffset)> {
         self.follow_batch(records, None)
     }

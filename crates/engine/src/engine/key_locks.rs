@@ -26,14 +26,12 @@ impl UnloggedLocks {
 
 impl Engine {
     /// Notes that a partition, which must be locked, gets an active intent.
-    #[doc(hidden)]
     pub fn note_active_intent(&self, id: PartitionId) {
         self.unlogged_locks.may_exist[id.index()].store(true, Release);
     }
 
     /// Returns the partitions that may have an active intent, in ascending order. The intents that the others have had are
     /// dropped, or logged before the returned offset.
-    #[doc(hidden)]
     pub fn with_active_intents(&self) -> (Vec<PartitionId>, LogOffset) {
         crate::seams::plant!(ReadsPastActiveIntents, return Default::default());
         let locks = &self.unlogged_locks;

@@ -102,7 +102,6 @@ impl End {
     }
 
     /// Returns the moment at which a pool has room for this many bytes, or else the deadline.
-    #[doc(hidden)]
     pub fn of_shortage(pool: Arc<MemoryPool>, bytes: usize, deadline: Instant) -> End {
         End(Of::Memory(Box::new((pool, bytes, deadline))))
     }

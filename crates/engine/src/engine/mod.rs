@@ -41,7 +41,6 @@ mod records;
 mod recovery;
 #[cfg(test)]
 mod recovery_tests;
-#[doc(hidden)]
 pub mod released;
 pub mod repair;
 mod replicated;
@@ -57,7 +56,6 @@ pub mod sections;
 mod siblings_tests;
 mod space;
 mod spilled_replies;
-#[doc(hidden)]
 pub mod spool;
 pub mod tiering;
 mod time;
@@ -288,7 +286,6 @@ impl Engine {
     }
 
     /// Has renames log their values while the result lives. A full resynchronization could have to begin again after each otherwise.
-    #[doc(hidden)]
     pub fn announce_filling(&self) -> Arc<()> {
         self.fillings.clone()
     }
@@ -391,7 +388,6 @@ impl Engine {
     }
 
     /// Returns the pool in which everything but data reserves its memory.
-    #[doc(hidden)]
     pub fn working_memory(&self) -> &Arc<MemoryPool> {
         &self.working_memory
     }

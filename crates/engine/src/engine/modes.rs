@@ -130,7 +130,6 @@ impl Engine {
     }
 
     /// Returns whether a full disk keeps databases from beginning to merge.
-    #[doc(hidden)]
     pub fn lacks_room_to_merge(&self) -> bool {
         self.log.has_room_failure() && !self.has_room_for_expiries()
     }

@@ -136,7 +136,6 @@ impl Engine {
     }
 
     /// The same, unless the partition stays locked.
-    #[doc(hidden)]
     pub fn try_copy_of(&self, partition: PartitionId) -> Option<PartitionCopy> {
         let stored = || {
             Some(

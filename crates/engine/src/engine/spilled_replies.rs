@@ -11,7 +11,6 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 impl Engine {
     /// Spills the old replies, and those above their share of the pool or `bytes_max`. Blocks.
-    #[doc(hidden)]
     pub fn spill_replies(&self, bytes_max: usize) -> io::Result<()> {
         self.store.large_replies().spill(bytes_max, |replies| {
             let file = spool::create(self, replies.iter().map(Bytes::len).sum())?;

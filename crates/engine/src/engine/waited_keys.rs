@@ -251,7 +251,6 @@ impl WaitedKeys {
     }
 
     /// The same for up to `count` places.
-    #[doc(hidden)]
     pub fn next_places(
         &self,
         (database, key): (DatabaseId, &[u8]),

@@ -32,7 +32,6 @@ pub struct Batch {
     /// Limit of each reply, in bytes.
     pub reply_limit: usize,
     /// The rest of the last command, whose reply is deferred.
-    #[doc(hidden)]
     pub second_step: Option<SecondStep>,
     /// State of the keys that the last command has read, to compare it with other replicas.
     pub(crate) seen: Vec<ReadKey>,

@@ -308,7 +308,6 @@ impl Control<'_, '_> {
     }
 
     /// Defers the reply until `work` is done. `write` encodes its value, and an error is the reply itself.
-    #[doc(hidden)]
     pub fn defer<T: 'static>(
         &self,
         work: impl Future<Output = Result<T, CommandError>> + Send + 'static,
@@ -319,13 +318,11 @@ impl Control<'_, '_> {
     }
 
     /// Like [`Control::defer`], with the reply `OK`.
-    #[doc(hidden)]
     pub fn defer_ok(&self, work: impl Future<Output = CommandResult> + Send + 'static) -> Deferred {
         self.defer(work, |reply, ()| reply.ok())
     }
 
     /// Like [`Control::defer`], for work that encodes its own reply.
-    #[doc(hidden)]
     pub fn defer_encoded(
         &self,
         work: impl Future<Output = Result<Vec<u8>, CommandError>> + Send + 'static,

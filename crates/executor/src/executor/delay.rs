@@ -68,7 +68,6 @@ impl Delay {
     }
 
     /// Returns the phase of the request that the wait belongs to.
-    #[doc(hidden)]
     pub fn phase(&self) -> Phase {
         match self {
             Delay::Room(_) => Phase::Disk,

@@ -92,7 +92,6 @@ fn blocked_line(wait: &Wait) -> String {
     }
 }
 
-#[doc(hidden)]
 impl From<PoolExhausted> for CommandError {
     #[cold]
     fn from(shortage: PoolExhausted) -> Self {

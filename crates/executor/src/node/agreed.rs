@@ -29,7 +29,6 @@ pub struct Agreed {
     pub turn: Semaphore,
     /// Id of the client that has the turn. If it deletes its own user, it gets its reply before it is disconnected.
     pub amending: AtomicU64,
-    #[doc(hidden)]
     pub lease: MetadataLease,
 }
 
@@ -56,14 +55,12 @@ impl Agreed {
     }
 
     /// Lets a command change users or settings on this node alone while the guard lives; `None` if it needs the consensus.
-    #[doc(hidden)]
     pub fn lone_change(&self) -> Option<RwLockReadGuard<'_, bool>> {
         let guard = self.is_sharing.try_read().ok();
         guard.filter(|is_sharing| !**is_sharing && !self.is_begun())
     }
 
     /// Waits for such changes, and allows no more. An amendment that was drafted before one would undo it.
-    #[doc(hidden)]
     pub async fn end_lone_changes(&self) {
         *self.is_sharing.write().await = true;
     }

@@ -144,7 +144,6 @@ pub struct BlockedClients {
     keys: Arc<WaitedKeys>,
     tables: Mutex<Tables, { place::TABLE }>,
     pub(crate) turns: Turns,
-    #[doc(hidden)]
     pub route_checks: RouteChecks,
 }
 

@@ -69,7 +69,6 @@ pub struct Client {
     /// Whether it is disconnected because of `client-output-buffer-limit`.
     pub is_too_slow: AtomicBool,
     /// The state that features keep for this client.
-    #[doc(hidden)]
     pub extensions: super::extensions::Extensions,
     /// Unused; released programs may name it.
     pub watcher: Mutex<Option<Box<dyn Any + Send>>>,

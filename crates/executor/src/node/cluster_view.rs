@@ -72,7 +72,6 @@ pub trait Cluster: Send + Sync {
     }
 
     /// Internal: returns whether a replica of a partition runs, but only other nodes reach it. It may be the leader (R15).
-    #[doc(hidden)]
     fn has_unreachable_replica(&self, _partition: coterie_protocol::PartitionId) -> bool {
         false
     }
@@ -189,7 +188,6 @@ pub struct ClusterView {
 }
 
 /// Earlier name of [`PeerView`].
-#[doc(hidden)]
 pub type Peer = PeerView;
 
 /// State of another member as a node knows it.

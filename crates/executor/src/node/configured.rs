@@ -24,7 +24,6 @@ pub struct FileReports {
 }
 
 impl super::Node {
-    #[doc(hidden)]
     pub fn file_reports(&self) -> &FileReports {
         self.extensions.get()
     }

@@ -105,14 +105,12 @@ impl Node {
 
     /// Lets the data exceed `maxmemory` a little for some time. Otherwise what has filled a server would not fit into an equal
     /// one, beside the buffers of its restore.
-    #[doc(hidden)]
     pub fn grant_headroom(&self, time: Duration) {
         self.limits.headroom_until.set_in(time);
         self.update_headroom(&self.config.load());
     }
 
     /// Ends that once its time has come. To be called now and then.
-    #[doc(hidden)]
     pub fn update_headroom(&self, config: &Config) {
         const BUFFER_BYTES: u64 = 8 << 20;
         let bytes = match self.limits.headroom_until.is_ahead() {
@@ -129,7 +127,6 @@ impl Node {
     }
 
     /// Returns how many bytes of data and indexes fit without headroom or evictions; `None` without a limit.
-    #[doc(hidden)]
     pub fn capacity(&self, config: &Config) -> Option<u64> {
         let own = self.own_limit(config, 0).unwrap_or(UNLIMITED);
         let keys = self.eviction_limit(&self.eviction(config)?).min(own);
@@ -184,7 +181,6 @@ impl Node {
     }
 
     /// Refuses writes that add data for some time, for the sake of another replica. Returns whether they were refused already.
-    #[doc(hidden)]
     pub fn note_overfull_peer(&self, time: Duration) -> bool {
         let was_refusing = self.limits.peer_overfull_until.is_ahead();
         self.limits.peer_overfull_until.set_in(time);
@@ -192,7 +188,6 @@ impl Node {
     }
 
     /// Makes room for another leader, as far as this one has colder keys than it had to evict. Blocks.
-    #[doc(hidden)]
     pub fn evict_colder_than(&self, coldness: u64) {
         let config = self.config.load_full();
         while self.pause.holds(true, self.now_ms()).is_none()
@@ -213,7 +208,6 @@ impl Node {
 
     /// Returns how far the replies of executed requests may exceed the pool; `None` without a limit for data. That is half
     /// of the room that data has left, since they are copied once.
-    #[doc(hidden)]
     pub fn room_for_replies(&self, config: &Config) -> Option<usize> {
         self.eviction(config)?;
         let limit = self.own_limit(config, 0)? as usize;
@@ -229,7 +223,6 @@ impl Node {
 
     /// Returns the part of `maxmemory` that neither keys nor indexes get: a reserve, and the stored libraries. Nothing in it
     /// depends on running requests.
-    #[doc(hidden)]
     pub fn fixed_overhead(&self, config: &Config) -> u64 {
         let libraries = self.functions.libraries();
         let code: usize = libraries.iter().map(|it| it.code.len()).sum();
@@ -237,7 +230,6 @@ impl Node {
     }
 
     /// Returns the part of `maxmemory` that stands for the node itself, if `used_memory` includes that.
-    #[doc(hidden)]
     pub fn memory_reserve(&self, config: &Config) -> u64 {
         if !has_statistics() {
             return 0;
@@ -260,14 +252,12 @@ impl Node {
     }
 
     /// Returns the memory of the indexes, without what compaction will free.
-    #[doc(hidden)]
     pub fn index_bytes(&self) -> u64 {
         self.indexes.live_bytes.load(Relaxed) as u64
     }
 
     /// Returns the part of `maxmemory` that is kept for the indexes, given the rest of the overhead. An evicted key takes
     /// its part of them with it, so keys and indexes have to shrink by the same factor.
-    #[doc(hidden)]
     pub fn index_share(&self, config: &Config, others: u64) -> u64 {
         let (indexes, room) = (self.index_bytes(), config.maxmemory.saturating_sub(others));
         let both = indexes + self.engine.store().allocated_bytes() as u64;

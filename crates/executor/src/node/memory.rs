@@ -48,7 +48,6 @@ impl Node {
     }
 
     /// The same as of the last sample, which is up to a second old and much cheaper.
-    #[doc(hidden)]
     pub fn sampled_memory(&self) -> usize {
         let sample = controls().and_then(Controls::last_statistics);
         sample.map_or_else(|| self.used_memory(), |it| it.allocated)

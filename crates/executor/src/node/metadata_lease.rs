@@ -153,7 +153,6 @@ impl Node {
 
     /// Returns whether this node has applied the newest users, functions, indexes and settings that it knows of. A change
     /// that is not acknowledged yet does not count. After a start or a freeze, the node asks the others first.
-    #[doc(hidden)]
     pub fn has_current_metadata(&self) -> bool {
         !matches!(
             self.metadata_state(),
@@ -162,7 +161,6 @@ impl Node {
     }
 
     /// Waits while this node catches up on its users. For logins that are not commands, and so pass no admission.
-    #[doc(hidden)]
     pub async fn await_users(&self) {
         while self.metadata_state() == MetadataState::CatchingUp {
             // The box keeps the future of each HTTP request small.

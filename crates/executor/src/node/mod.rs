@@ -42,7 +42,6 @@ pub mod rates;
 pub mod region;
 pub mod region_link;
 pub mod reply_memory;
-#[doc(hidden)]
 pub mod request_latency;
 pub mod resources;
 pub mod restore;
@@ -148,7 +147,6 @@ pub struct Node {
     /// Replicas that are Redis servers.
     pub feeds: feed::Feeds,
     /// The state that features keep for themselves.
-    #[doc(hidden)]
     pub extensions: extensions::Extensions,
     /// Unused; released programs may name it.
     pub change_feed: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
@@ -184,7 +182,6 @@ pub struct Node {
     pub slot_loads: load::SlotLoads,
     /// `LATENCY`.
     pub latency: LatencyMonitor,
-    #[doc(hidden)]
     pub audit: Arc<AuditLog>,
     /// Clock that measures the durations of commands.
     pub ticks: quanta::Clock,
@@ -224,7 +221,6 @@ pub struct Node {
     /// Whether its directory belongs to a cluster that it can't reach, because it was started without ports.
     pub is_detached: AtomicBool,
     /// Whether clients are kept from the data, because a restore or import is unfinished.
-    #[doc(hidden)]
     pub is_restoring: AtomicBool,
     clock: Clock,
 }
@@ -446,7 +442,6 @@ impl Node {
     }
 
     /// Returns whether the node's settings are those of its process' command line.
-    #[doc(hidden)]
     pub fn can_restart(&self) -> bool {
         self.restart_check.get().is_some()
     }

@@ -75,12 +75,10 @@ pub struct Outstanding {
     /// The cold values that the next requests need.
     pub loads: Loads,
     /// The reservation for the output.
-    #[doc(hidden)]
     pub memory: ReplyMemory,
     /// The time at which the current request stops waiting for working memory.
     pub(crate) memory_deadline: Option<Instant>,
     /// Times the requests of a client.
-    #[doc(hidden)]
     pub timer: Timer,
     /// Whether the session executes a part of a request, or another attempt at one, which this node counts by itself.
     pub(crate) is_part: bool,
@@ -214,7 +212,6 @@ impl Outstanding {
     }
 
     /// Returns whether the replies wait until other nodes have received this node's messages.
-    #[doc(hidden)]
     pub fn awaits_messages(&self) -> bool {
         self.messages.are_awaited
     }

@@ -44,7 +44,6 @@ impl Node {
     }
 
     /// Returns the current settings, with the users unless those have a file of their own.
-    #[doc(hidden)]
     pub fn config_to_write(&self) -> Result<Config, RewriteError> {
         let mut config = Config::clone(&self.config.load());
         if config.aclfile.is_none() {

@@ -140,7 +140,6 @@ pub struct Statistics {
     /// Number of executed commands, without the internal ones that carry them between nodes.
     pub commands_processed: AtomicU64,
     /// Those of them that were executed for the clients of other nodes.
-    #[doc(hidden)]
     pub commands_for_others: AtomicU64,
     /// Requests that other nodes have forwarded here, and count as well.
     pub forwarded_here: AtomicU64,
@@ -174,7 +173,6 @@ pub struct Statistics {
     pub expiry_caps: AtomicU64,
     /// Time during which memory stayed above its limit despite eviction.
     pub memory_exceeded: Mutex<Spell>,
-    #[doc(hidden)]
     pub defragmentation: Mutex<Defragmentation>,
     /// Time spent removing expired keys, in microseconds.
     pub expire_cycle_microseconds: AtomicU64,
@@ -193,7 +191,6 @@ pub struct Statistics {
     /// Number of denied requests, by their [`Reason`](crate::acl::log::Reason).
     pub denied: [AtomicU64; 4],
     /// Number of requests that were denied for their database.
-    #[doc(hidden)]
     pub denied_databases: AtomicU64,
     /// Totals of the slow log.
     pub slow_commands: SlowCommands,
@@ -202,9 +199,7 @@ pub struct Statistics {
     /// Growth rates of some of these counters.
     pub rates: Rates,
     /// Number of open connections that `tls-optional` has let in.
-    #[doc(hidden)]
     pub clients_without_tls: AtomicU64,
-    #[doc(hidden)]
     pub request_latency: RequestLatency,
 }
 

@@ -43,7 +43,6 @@ fn apply(node: &Node, value: Option<Finalized>) {
 
 impl Node {
     /// Returns whether data that needs a capability may be stored: the upgrade that brought it is finalized.
-    #[doc(hidden)]
     pub fn may_write(&self, capability: Capability) -> bool {
         self.engine.may_write(capability)
     }

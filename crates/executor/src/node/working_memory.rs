@@ -23,14 +23,12 @@ impl Default for UsableMemory {
 
 impl Node {
     /// Reads the limits of the process, which can change while it runs. Blocks.
-    #[doc(hidden)]
     pub fn sample_usable_memory(&self) {
         let bytes = usable_memory();
         *self.extensions.get::<UsableMemory>().0.lock() = bytes;
     }
 
     /// Fits the pool to the settings and the size of the data.
-    #[doc(hidden)]
     pub fn resize_working_memory(&self) {
         // The settings are read under the lock, so that an older limit can't replace a newer one.
         let usable = self.extensions.get::<UsableMemory>().0.lock();
@@ -45,7 +43,6 @@ impl Node {
     }
 
     /// Returns the working memory of cached scripts and tracked keys. Each keeps to a share of the pool, since they last.
-    #[doc(hidden)]
     pub fn cache_bytes(&self) -> usize {
         self.scripts.allocated_bytes() + self.tracking.allocated_bytes()
     }

@@ -37,7 +37,6 @@ impl Interpreter {
     ///
     /// # Errors
     /// The pool had no room. Their changes must be rolled back.
-    #[doc(hidden)]
     pub fn within<R>(
         &mut self,
         pool: &Arc<MemoryPool>,

@@ -99,7 +99,6 @@ impl Scripts {
     }
 
     /// Returns whether a script is loaded already, or fits beside those that are.
-    #[doc(hidden)]
     pub fn may_load(&self, name: Digest, text: &[u8]) -> bool {
         let known = self.known.lock();
         let executed = known.executed.iter().filter_map(|it| known.texts.get(it));
@@ -108,12 +107,10 @@ impl Scripts {
         known.limit.is_none_or(|it| needed <= it) || known.texts.get(&name).is_some_and(|it| it.1)
     }
 
-    #[doc(hidden)]
     pub fn set_limit(&self, bytes: usize) {
         self.known.lock().limit = Some(bytes);
     }
 
-    #[doc(hidden)]
     pub fn allocated_bytes(&self) -> usize {
         self.known.lock().allocated_bytes()
     }

@@ -69,7 +69,6 @@ pub use epochs::{EpochGuard, Epochs};
 pub use merging::{ReadKey, sync_rounds};
 pub use vouch::Vouched;
 // For the fuzz targets.
-#[doc(hidden)]
 pub use merging::{SyncAnswer, SyncRequest};
 pub use operations::InBatch;
 pub use operations::{Operation, Operations};

@@ -38,7 +38,6 @@ impl Replication {
 
     /// Sets whether this node has to notice even the short pauses of nodes that share no partition with it. To be repeated
     /// now and then, since those don't keep it awake.
-    #[doc(hidden)]
     pub fn watch_all(&self, is_wanted: bool) {
         if self.watches_all.swap(is_wanted, Relaxed) != is_wanted {
             self.choose_watched();

@@ -232,7 +232,6 @@ impl Operations {
     }
 
     /// Returns the number below which all requests of this node have their answers.
-    #[doc(hidden)]
     pub fn settled(&self) -> u64 {
         let all = self.all.lock();
         let first = all.under_way.first().copied();

@@ -233,7 +233,6 @@ impl Peer {
 
     /// Waits for something until the next [look](Self::look), which is at most 20 ms away while this node is awake. That saves
     /// a timer, which would cost two system calls.
-    #[doc(hidden)]
     pub async fn before_next_look<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -251,7 +250,6 @@ impl Peer {
     }
 
     /// Waits for its answer; `None` if it falls out of reach first.
-    #[doc(hidden)]
     pub async fn unless_lost<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -369,7 +367,6 @@ impl Peer {
     }
 
     /// The same, where a dormant stream counts as being at the end of the log.
-    #[doc(hidden)]
     pub fn followed_of(&self, end: LogOffset) -> LogOffset {
         match self.ordered.is_complete() {
             true => self.followed_with(end),

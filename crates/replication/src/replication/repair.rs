@@ -72,7 +72,6 @@ impl Replication {
     }
 
     /// Repairs all of a partition that other replicas have intact. A new replica does so before a move removes one of those.
-    #[doc(hidden)]
     pub async fn repair_partition(&self, id: PartitionId) {
         while let (_, 1..) = self.repair_some(id).await {}
     }

@@ -391,7 +391,6 @@ impl Route {
     }
 
     /// Returns the replicas in this node's zone that could be the [`coordinator`](Self::coordinator), in their order.
-    #[doc(hidden)]
     pub fn in_own_zone(&self, policy: &Policy) -> impl Iterator<Item = &Arc<Peer>> {
         let readers = self.readers(policy).iter();
         readers.filter(|peer| self.own_zone & peer.bit() != 0 && peer.is_live() && !peer.is_stale())

@@ -141,7 +141,6 @@ impl Index {
     }
 
     /// The same, except that it passes the hits on whenever it has listed `count` of them. It returns only the last ones.
-    #[doc(hidden)]
     pub fn find_in_chunks(
         &self,
         query: &Query,
@@ -160,7 +159,6 @@ impl Index {
     }
 
     /// Lists the keys that a query [with pages](Query::is_loaded_in_pages) matches, and adds their bytes to a reservation.
-    #[doc(hidden)]
     pub fn matching_keys(
         &self,
         query: &Query,

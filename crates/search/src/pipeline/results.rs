@@ -60,13 +60,11 @@ impl Results {
     }
 
     /// Adds the rows of a later part of the same page.
-    #[doc(hidden)]
     pub fn append(&mut self, mut later: Results) -> Result<()> {
         later.rows.try_for_each(|row| self.rows.push(row))
     }
 
     /// Sets the total that a page reports.
-    #[doc(hidden)]
     pub fn set_total(&mut self, total: u64) {
         self.total = total;
     }

@@ -271,7 +271,6 @@ impl Query {
     }
 
     /// Returns whether its cursor can keep keys in place of rows, because each match is loaded and becomes a row by itself.
-    #[doc(hidden)]
     pub fn is_loaded_in_pages(&self) -> bool {
         let [branch] = &self.branches[..] else {
             return false;
@@ -286,7 +285,6 @@ impl Query {
     }
 
     /// Lets it match only the keys of one page.
-    #[doc(hidden)]
     pub fn restrict_to(&mut self, keys: &[&[u8]]) {
         let keys = Node::Keys(keys.iter().map(|it| it.to_vec()).collect());
         self.branches[0].selection.restrict(vec![keys]);

@@ -38,7 +38,6 @@ impl Bitmap {
     }
 
     /// Internal: returns the number of partitions in the set.
-    #[doc(hidden)]
     pub fn count(&self) -> usize {
         self.0.iter().map(|byte| byte.count_ones() as usize).sum()
     }

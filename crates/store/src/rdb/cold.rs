@@ -22,7 +22,6 @@ pub struct Output {
 #[derive(Default)]
 pub struct ColdKeys {
     pub pinned: PinnedQueue,
-    #[doc(hidden)]
     pub large: Vec<LargeKey>,
     long: Option<Writing>,
 }

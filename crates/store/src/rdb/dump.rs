@@ -36,7 +36,6 @@ pub fn encode(entry: &Entry, is_compact: bool, is_redis_7: bool, now_ms: u64) ->
 }
 
 /// Encodes a module value that travels without the other keys; `None` for any other value.
-#[doc(hidden)]
 pub fn encode_module(entry: &Entry) -> Option<Vec<u8>> {
     let (place, mut out) = (
         RdbPlace {

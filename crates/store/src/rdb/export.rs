@@ -75,7 +75,6 @@ pub fn has_stripped_streams(end: &[u8]) -> bool {
 }
 
 /// Reads from the last bytes of a file which of its values needs the latest Redis.
-#[doc(hidden)]
 pub fn strictest_requirement(end: &[u8]) -> Option<Requirement> {
     let rest = &end[memchr::memmem::rfind(end, REQUIREMENT.as_bytes())? + REQUIREMENT.len()..];
     postcard::from_bytes(&Reader::new(rest, rest.len()).string().ok()?).ok()
@@ -294,7 +293,6 @@ impl Envelope {
     }
 
     /// Notes the requirements of some of its keys.
-    #[doc(hidden)]
     pub fn require(&mut self, requirements: Vec<Requirement>) {
         let all = requirements.into_iter().chain(self.strictest.take());
         self.strictest = all.max_by_key(|it| (it.oldest_redis.is_none(), it.oldest_redis));

@@ -11,7 +11,6 @@ mod checksum;
 pub mod cold;
 mod collections;
 pub mod dump;
-#[doc(hidden)]
 pub mod exact;
 pub mod export;
 pub mod file;
@@ -24,7 +23,6 @@ mod native;
 mod older;
 mod parts;
 mod reader;
-#[doc(hidden)]
 pub mod requirement;
 mod stream;
 mod stream_format;
@@ -42,7 +40,6 @@ pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use long::Payloads;
 pub use module::{AnyValue, decode_any, decode_reserved, module_type, module_version};
-#[doc(hidden)]
 pub use parts::split_collection;
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};

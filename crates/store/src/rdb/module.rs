@@ -36,7 +36,6 @@ pub fn decode_any((value, dialect): (&[u8], Dialect)) -> Read<AnyValue> {
 }
 
 /// Like [`decode_any`], and grows a reservation ahead of the value.
-#[doc(hidden)]
 pub fn decode_reserved(
     (value, dialect): (&[u8], Dialect),
     memory: Reservation,
@@ -50,7 +49,6 @@ pub fn decode_reserved(
 }
 
 /// Returns the name of the module type that a payload has; `None` for any other payload.
-#[doc(hidden)]
 pub fn module_type(payload: &[u8]) -> Option<String> {
     if payload.first() == Some(&kinds::ARRAY) {
         return Some("array".into());
@@ -59,7 +57,6 @@ pub fn module_type(payload: &[u8]) -> Option<String> {
 }
 
 /// Returns the version of the encoding of a module's payload.
-#[doc(hidden)]
 pub fn module_version(payload: &[u8]) -> Option<u16> {
     id_in(payload).map(version_of)
 }

@@ -56,7 +56,6 @@ impl FileEncoder {
     }
 
     /// Returns the different requirements of the keys that it has written so far.
-    #[doc(hidden)]
     pub fn requirements(&self) -> Vec<Requirement> {
         self.requirements.lock().clone()
     }

@@ -14,7 +14,6 @@ pub fn deserialize<'de, D: Deserializer<'de>>(bytes: D) -> Result<Vec<u8>, D::Er
 }
 
 /// The same for each element of a list.
-#[doc(hidden)]
 pub mod each {
     use super::{Deserialize, Deserializer, Serialize, Serializer};
 

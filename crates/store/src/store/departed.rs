@@ -58,7 +58,6 @@ pub enum Departure {
 
 impl Departure {
     /// Returns the classes and names of its keyspace events.
-    #[doc(hidden)]
     pub fn events(self) -> &'static [(EventClasses, &'static str)] {
         match self {
             Departure::Key => &[(EventClasses::EXPIRED, "expired")],

@@ -37,7 +37,6 @@ impl PartitionGuard<'_> {
 
     /// Notes that memory has moved to another locked partition. If that were unlocked first, the account would have it twice for
     /// a moment, and keys would be evicted.
-    #[doc(hidden)]
     pub fn account_move(guards: &mut [Self], (from, to): (usize, usize), bytes: usize) {
         guards[from].before.0 = guards[from].before.0.wrapping_sub(bytes);
         guards[to].before.0 = guards[to].before.0.wrapping_add(bytes);

@@ -5,7 +5,6 @@
 
 #[cfg(test)]
 mod model;
-#[doc(hidden)]
 pub mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +89,6 @@ pub struct Staged {
 
 impl Staged {
     /// Returns the sum of [`Effect::steps`].
-    #[doc(hidden)]
     pub fn steps(&self) -> usize {
         Effects::new(DatabaseId::DEFAULT, &self.effects)
             .flatten()
@@ -99,7 +97,6 @@ impl Staged {
     }
 
     /// Returns its effects, all of which must concern a key.
-    #[doc(hidden)]
     pub fn decode(
         &self,
         database: DatabaseId,
@@ -253,7 +250,6 @@ impl Intent {
 }
 
 /// Returns the effect that records that the partition of a key has no intent of a transaction (X5).
-#[doc(hidden)]
 pub fn absence(id: u64, key: &[u8]) -> Effect<'_> {
     operation(id, key, &[], Mark::Abort)
 }
@@ -307,13 +303,11 @@ struct Memory {
 
 impl Intents {
     /// Returns the working memory of an intent.
-    #[doc(hidden)]
     pub fn reserved_bytes(&self, id: u64) -> usize {
         self.memory.get(&id).map_or(0, |it| it.reservation.bytes())
     }
 
     /// Sets that to the size of its staged changes, until it ends.
-    #[doc(hidden)]
     pub fn reserve(&mut self, id: u64, pool: &Arc<MemoryPool>, bytes: usize) {
         if bytes == 0 {
             self.memory.remove(&id);
@@ -363,13 +357,11 @@ impl Intents {
     }
 
     /// Returns the status of a transaction; `None` unless it is logged here.
-    #[doc(hidden)]
     pub fn status(&self, id: u64) -> Option<&Status> {
         self.statuses.get(&id)
     }
 
     /// Returns the logged intents.
-    #[doc(hidden)]
     pub fn logged(&self) -> impl Iterator<Item = (&Intent, &Status)> {
         (self.statuses.iter()).filter_map(|(id, status)| Some((self.all.get(id)?, status)))
     }

@@ -3,7 +3,6 @@
 pub mod access;
 mod blocks;
 mod buckets;
-#[doc(hidden)]
 pub mod byte_string;
 pub(crate) mod checksum;
 pub mod cold;
@@ -43,11 +42,9 @@ pub mod reader;
 pub mod region;
 mod register;
 mod replica;
-#[doc(hidden)]
 pub mod replies;
 pub mod siblings;
 mod sketch;
-#[doc(hidden)]
 pub mod staged_events;
 mod state;
 mod table;
@@ -257,7 +254,6 @@ impl Store {
     }
 
     /// Returns the node's pool.
-    #[doc(hidden)]
     pub fn working_memory(&self) -> &Arc<MemoryPool> {
         &self.working_memory
     }
@@ -433,7 +429,6 @@ impl Store {
         &self.departed
     }
 
-    #[doc(hidden)]
     pub fn large_replies(&self) -> &replies::LargeReplies {
         &self.large_replies
     }

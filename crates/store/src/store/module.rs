@@ -165,7 +165,6 @@ impl Entry {
 
 impl Partition {
     /// Like [`Partition::find`], but without a search for a module value that [`Partition::get`] has just returned.
-    #[doc(hidden)]
     #[inline]
     pub fn find_again(&self, database: DatabaseId, key: &[u8], now_ms: u64) -> Option<&Entry> {
         let last = self.keyspace(database)?.just_found(key);

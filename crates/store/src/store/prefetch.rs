@@ -168,7 +168,6 @@ impl Partition {
     }
 
     /// The same for keys of several partitions.
-    #[doc(hidden)]
     pub fn prefetch_locked<'p, 'k>(
         keys: impl Iterator<Item = (&'p Partition, DatabaseId, &'k [u8])>,
     ) {
@@ -189,7 +188,6 @@ impl Partition {
 
 impl Store {
     /// Prefetches the lock and the state of a partition.
-    #[doc(hidden)]
     #[inline]
     pub fn prefetch_partition(&self, id: PartitionId) {
         let state = &self.partitions[id.index()];

@@ -118,7 +118,6 @@ impl Checkpoint {
     }
 
     /// Returns the id in the file's name, which decides whether it is the newest. It differs if the file was renamed.
-    #[doc(hidden)]
     pub fn id_in_name(&self) -> Option<u64> {
         parse_file_name(self.path.file_name()?.to_str()?)
     }

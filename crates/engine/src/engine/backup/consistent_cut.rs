@@ -27,10 +27,8 @@ pub enum TransactionRecord {
     /// A participant has applied or dropped its changes, or the home has forgotten it.
     Ended(u64),
     /// Its home has voted for it, and needs the votes of this many other participants.
-    #[doc(hidden)]
     HomePrepared(u64, usize),
     /// A participant has applied its changes before the decision.
-    #[doc(hidden)]
     Applied(u64),
 }
 
@@ -167,7 +165,6 @@ impl ConsistentCut {
     }
 
     /// Returns whether a prepare or a decision is left out. A base may have the rest of its transaction without a trace.
-    #[doc(hidden)]
     pub fn leaves_out_any(&self) -> bool {
         self.leaves_out_any
     }

@@ -116,7 +116,6 @@ impl Engine {
     }
 
     /// Keeps up to so many bytes of the log after an offset for the next backups, whatever `change-log-size` is.
-    #[doc(hidden)]
     pub fn retain_for_backups(&self, start: LogOffset, bytes: u64) {
         self.backup_log_start.store(start.to_u64(), Relaxed);
         self.backup_log_bytes.store(bytes, Relaxed);

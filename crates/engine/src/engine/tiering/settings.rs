@@ -97,7 +97,6 @@ impl TierSettings {
         (self.is_on && self.memory_bytes > 0).then_some(self.memory_bytes)
     }
 
-    #[doc(hidden)]
     pub fn cache_bytes(&self) -> usize {
         let memory = self.memory_limit().filter(|_| !self.spills_always);
         (memory.unwrap_or(0) / CACHE_FRACTION) as usize

@@ -64,7 +64,6 @@ impl Drop for Claim<'_> {
 
 impl Transaction<'_> {
     /// Adds what the next edit of an immutable tree allocates to the changes that [`Transaction::reserve_changes`] covers.
-    #[doc(hidden)]
     #[inline]
     pub fn expect_copies(&mut self, bytes: usize) {
         // Only a rollback needs the versions before earlier edits.
@@ -76,7 +75,6 @@ impl Transaction<'_> {
     ///
     /// Changes of up to `requested` bytes only repeat a request that the pool has admitted. They may overdraw it, or the
     /// requests that fill it would wait for each other.
-    #[doc(hidden)]
     #[inline]
     pub fn reserve_changes(
         &self,
@@ -103,14 +101,12 @@ impl Transaction<'_> {
     }
 
     /// Returns the added bytes, such as zeros, that are out of proportion to the record, and so not bounded by its reservation.
-    #[doc(hidden)]
     #[inline]
     pub fn unlogged_bytes(&self) -> usize {
         (self.claim.added_bytes).saturating_sub(4 * self.payload.len())
     }
 
     /// Returns the bytes that have left the data, and are kept for a rollback.
-    #[doc(hidden)]
     pub fn removed_bytes(&self) -> usize {
         (self.claim.added_bytes).saturating_add_signed(-self.gained_bytes() as isize)
     }
@@ -120,7 +116,6 @@ impl Transaction<'_> {
     }
 
     /// Reserves working memory for data beyond `maxmemory`, until the transaction ends.
-    #[doc(hidden)]
     pub fn reserve_growth(&self, bytes: usize) -> Result<(), PoolExhausted> {
         let pool = self.engine.working_memory();
         let mut growth = self.claim.own.get_or_init(Box::default).growth.lock();
@@ -132,7 +127,6 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// The room that other transactions leave, if that is too little.
-    #[doc(hidden)]
     pub fn claim_memory(&self, bytes: u64, room: impl FnOnce(u64) -> u64) -> Result<(), u64> {
         let gained = self.gained_bytes();
         self.claim.raise(gained.max(0) as u64, bytes, || {

@@ -30,7 +30,6 @@ impl Transaction<'_> {
     }
 
     /// The same, but faster for a module value that [`Transaction::get`] has just returned.
-    #[doc(hidden)]
     #[inline]
     pub fn find_again(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
         self.guards[self.guard(key)].find_again(database, key, self.moment.now_ms)
@@ -130,7 +129,6 @@ impl Transaction<'_> {
     }
 
     /// Returns the fingerprint of a key, and keeps the creation of other keys from changing it.
-    #[doc(hidden)]
     pub fn watch(&mut self, database: DatabaseId, key: &[u8]) -> u64 {
         let index = self.guard(key);
         let guard = &mut self.guards[index];

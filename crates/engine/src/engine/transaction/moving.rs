@@ -18,7 +18,6 @@ pub(super) struct Move {
     version: Version,
 }
 
-#[doc(hidden)]
 impl Transaction<'_> {
     /// Returns an encoder for the most compact form that the database takes.
     pub fn value_encoder<'k>(&self, key: &'k [u8]) -> ValueEncoder<'k> {

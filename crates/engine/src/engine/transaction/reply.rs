@@ -44,7 +44,6 @@ impl Sources {
     }
 }
 
-#[doc(hidden)]
 impl Transaction<'_> {
     /// Begins a request whose reply is recorded.
     #[inline]

@@ -44,7 +44,6 @@ impl Transaction<'_> {
 
     /// The same, and returns the events of its own keys that a staged time has ended. They wait for the commit, which deletes
     /// such keys. Fields of a remaining hash expire again after it.
-    #[doc(hidden)]
     pub fn end_tentatively(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for (database, key, what, mut detail) in self.undo_all().into_iter().rev() {

@@ -53,7 +53,6 @@ impl<'p> Deletions<'p> {
 
 impl Transaction<'_> {
     /// Returns whether the record may lack values that replicas don't need.
-    #[doc(hidden)]
     pub fn may_omit_values(&self) -> bool {
         !self.is_replicated()
             // A field may expire before a staged change of it is committed.
@@ -63,7 +62,6 @@ impl Transaction<'_> {
     }
 
     /// Drops the effects that a later deletion supersedes. It is called once, after the last command.
-    #[doc(hidden)]
     pub fn omit_temporary_keys(&mut self) {
         if self.payload.len() >= RECORD_BYTES_MIN
             && self.may_omit_values()

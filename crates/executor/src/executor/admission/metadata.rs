@@ -95,7 +95,6 @@ fn is_served_when_stale(name: &str) -> bool {
 
 impl Node {
     /// Refuses a request that is no command, and so passes no admission, while this node knows its users to be stale.
-    #[doc(hidden)]
     pub fn check_users(&self) -> Result<(), CommandError> {
         match self.metadata_state() {
             MetadataState::Stale => Err(STALE),
@@ -104,7 +103,6 @@ impl Node {
     }
 
     /// The same for a request for data, which also needs a lease unless its database is eventually consistent.
-    #[doc(hidden)]
     pub fn check_users_of(&self, database: DatabaseId) -> Result<(), CommandError> {
         match self.metadata_state() {
             MetadataState::Unconfirmed(_) if !stays_available(self, Some(database)) => {

@@ -113,7 +113,6 @@ impl WholePartitions {
     }
 
     /// Returns whether the client accepts data that lacks recent writes.
-    #[doc(hidden)]
     pub fn accepts_stale(&self) -> bool {
         self.takes_any
     }

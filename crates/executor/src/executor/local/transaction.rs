@@ -347,7 +347,6 @@ impl<'u> Unit<'u> {
     }
 
     /// Returns the error with which a lack of working memory rolls it back: for another attempt, if that is safe.
-    #[doc(hidden)]
     pub fn abort_for_memory(&mut self, refusal: CommandError) -> CommandError {
         if !self.is_repeatable || self.remote.is_some() {
             return CommandError::Stopped(refusal.to_line().into_owned());

@@ -78,7 +78,6 @@ impl Haste {
 
     /// Runs a search through `count` elements. Most end near their start, so a long one is offloaded only after trying a part.
     /// `search` gets the number of elements to try, and returns whether it has found enough.
-    #[doc(hidden)]
     pub fn search(
         &self,
         count: usize,

@@ -198,7 +198,6 @@ impl Session {
     }
 
     /// Returns a function that restores the client's present settings.
-    #[doc(hidden)]
     pub fn choices(&self) -> impl FnOnce(&mut Session) + use<> {
         let (origin, reply_mode) = (self.origin.clone(), self.reply_mode);
         let (authenticated, last_write) = (self.authenticated, self.last_write);
@@ -322,7 +321,6 @@ impl Session {
         queue.map_or(0, |queue| queue.allocated_bytes()) + self.watched_bytes()
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn watched_bytes(&self) -> usize {
         let sizes = self

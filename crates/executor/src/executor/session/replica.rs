@@ -54,13 +54,11 @@ pub struct Wanted {
     pub stream_format: StreamFormat,
     /// Whether a file keeps all state, whichever Redis it then needs. That is for readers of which nothing is known.
     pub is_lossless: bool,
-    #[doc(hidden)]
     pub server: Server,
 }
 
 /// What the handshake proves about a replica.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Server {
     #[default]
     Unknown,

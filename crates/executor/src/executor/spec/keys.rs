@@ -211,7 +211,6 @@ bitflags! {
         /// The handler loads a cold value itself, which saves a hot key one lookup. Not shown to clients.
         const LOADED_BY_HANDLER = 1 << 12;
         /// Returns stream entries unless it has `JUSTID`, although Redis gives it no `ACCESS`. Not shown to clients.
-        #[doc(hidden)]
         const CLAIMS = 1 << 13;
     }
 }

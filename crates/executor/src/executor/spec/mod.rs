@@ -274,7 +274,6 @@ pub struct CommandSpec {
 
 impl CommandSpec {
     /// Returns whether a restart of its transaction undoes all that the command has done.
-    #[doc(hidden)]
     pub fn may_be_repeated(&self) -> bool {
         match self.handler {
             Handler::Data(_) | Handler::Script(_) => true,
@@ -285,13 +284,11 @@ impl CommandSpec {
     }
 
     /// Returns whether it may read any partition, and changes nothing.
-    #[doc(hidden)]
     pub fn reads_all_partitions(&self) -> bool {
         self.locks.is_all() && self.flags.contains(Flags::READONLY)
     }
 
     /// Returns whether it names an index or a dictionary. The other search commands begin with a key of suggestions.
-    #[doc(hidden)]
     pub fn uses_search_metadata(&self) -> bool {
         self.categories.contains(Categories::SEARCH)
             && !matches!(self.keys, Keys::Range { first: 1, .. })

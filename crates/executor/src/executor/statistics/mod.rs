@@ -244,7 +244,6 @@ fn show_to_monitors(
 }
 
 /// Shows a script to monitoring clients, before the commands that it calls. Does nothing for other commands.
-#[doc(hidden)]
 #[inline]
 pub fn show_script(node: &Node, session: &Session, spec: &CommandSpec, request: Request<'_>) {
     if matches!(spec.handler, Handler::Script(_))
@@ -351,7 +350,6 @@ impl Pending {
 
     /// Returns the phase that the wait for the reply belongs to; `None` if the client has asked for it, as with `BLPOP`
     /// and `WAIT`.
-    #[doc(hidden)]
     pub fn phase(&self) -> Option<Phase> {
         self.phase
     }
@@ -368,13 +366,11 @@ impl Pending {
     }
 
     /// Returns whether the command needs [`Pending::resume`].
-    #[doc(hidden)]
     pub fn needs_session(&self) -> bool {
         self.second_step.is_some()
     }
 
     /// Waits until the command needs its session again, if it does, and goes on with it. This precedes [`Pending::wait`].
-    #[doc(hidden)]
     pub async fn resume(&mut self, session: &mut Session) {
         if let Some(step) = self.second_step.take() {
             self.reply = step(session, self.reply.as_mut().await);

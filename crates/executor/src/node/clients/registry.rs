@@ -19,7 +19,6 @@ pub struct Registry {
     counts: Arc<StateCounts>,
     sampled: Mutex<BufferTotals>,
     /// Internal: told when replies of other nodes overdraw the pool. They arrive too fast for a periodic check.
-    #[doc(hidden)]
     pub overdrawn: Notify,
 }
 
@@ -56,13 +55,11 @@ impl Registry {
     }
 
     /// Returns the numbers of connections that are blocked, have subscriptions, and watch keys.
-    #[doc(hidden)]
     pub fn state_counts(&self) -> [usize; 3] {
         self.counts.read()
     }
 
     /// Returns the totals of the buffers. Those of many connections are from the last [`Registry::sample`].
-    #[doc(hidden)]
     pub fn buffer_totals(&self) -> BufferTotals {
         if self.len() <= MEASURED_MAX {
             self.sample(|_| {});
@@ -71,7 +68,6 @@ impl Registry {
     }
 
     /// Visits all connections, and measures their buffers on the way.
-    #[doc(hidden)]
     pub fn sample(&self, mut visit: impl FnMut(&Client)) {
         let mut totals = BufferTotals::default();
         for client in self.all() {

@@ -111,7 +111,6 @@ impl ClusterView {
     }
 
     /// Returns the number of replicas of the database with the fewest.
-    #[doc(hidden)]
     pub fn fewest_replicas(&self) -> usize {
         let policies = self.topology.policies.values().map(|it| it.replicas);
         policies
@@ -120,7 +119,6 @@ impl ClusterView {
     }
 
     /// Returns whether some database stops without a majority of its replicas. Otherwise, a single one serves them all.
-    #[doc(hidden)]
     pub fn needs_majority(&self) -> bool {
         let topology = &self.topology;
         let takes_one = |it: &Policy| {

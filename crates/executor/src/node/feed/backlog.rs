@@ -39,14 +39,12 @@ impl Chunk {
     }
 
     /// Withholds a chunk that begins with a `SELECT` from one replica.
-    #[doc(hidden)]
     pub fn except_for(self, replica: &Replica) -> Chunk {
         let excepted = Some(replica.client.id);
         Chunk { excepted, ..self }
     }
 
     /// Restricts a chunk that begins with a `SELECT` to Coterie, or to all other servers.
-    #[doc(hidden)]
     pub fn where_coterie(self, is_coterie: bool) -> Chunk {
         let is_coterie = Some(is_coterie);
         Chunk { is_coterie, ..self }
@@ -139,7 +137,6 @@ impl Writer {
         Some(())
     }
 
-    #[doc(hidden)]
     pub fn transaction(&mut self, commands: &[Told<'_>]) {
         let Some(first) = commands.first() else {
             return;

@@ -44,7 +44,6 @@ pub struct Replica {
     /// Whether it tells how far it has come. A tool that has sent `SYNC` knows no offsets.
     pub acknowledges: bool,
     /// Whether it has announced itself as Coterie.
-    #[doc(hidden)]
     pub is_coterie: bool,
     /// Whether it has its copy.
     pub is_online: AtomicBool,
@@ -364,7 +363,6 @@ impl Feeds {
     }
 
     /// Returns whether a replica at the same address was ever found to lack a module.
-    #[doc(hidden)]
     pub fn has_lacked(&self, replica: &Replica, module: Module) -> bool {
         self.failed_probes
             .lock()

@@ -101,7 +101,6 @@ impl Module {
     };
 
     /// Returns the one that has a data type.
-    #[doc(hidden)]
     pub fn of_type(name: &str) -> Option<Module> {
         MODULES.into_iter().find(|it| it.types.contains(&name))
     }
@@ -130,7 +129,6 @@ impl Module {
     }
 
     /// Returns whether it stands for a later version of another.
-    #[doc(hidden)]
     pub fn is_version(self) -> bool {
         [Module::SERIES_WITH_IGNORE, Module::SERIES_WITH_NAN].contains(&self)
     }

@@ -14,7 +14,6 @@ use coterie_protocol::DatabaseId;
 use super::Node;
 use crate::store::marks::Subscription;
 pub use catalog::{Catalog, IndexName, StoredIndex};
-#[doc(hidden)]
 pub use lexicon::{Groups, Lexicon, SearchMetadata, Words};
 
 /// Keeps the indexes that a catalog defines. A build without search has none, and only stores the catalog.
@@ -23,7 +22,6 @@ pub trait Indexer: Any + Send + Sync {
     fn adopt(&self, node: &Node, catalog: &Catalog);
 
     /// Expands queries by the synonyms of a lexicon from now on. The same holds as for [`Indexer::adopt`].
-    #[doc(hidden)]
     fn adopt_synonyms(&self, _lexicon: &Lexicon) {}
 
     /// Saves the indexes that have changed, as part of a checkpoint. Blocks, and logs its own errors.
@@ -36,7 +34,6 @@ pub trait Indexer: Any + Send + Sync {
     fn has_sizes(&self) -> bool;
 
     /// Returns the number of indexes that are being built, and have the memory for it.
-    #[doc(hidden)]
     fn building(&self, _node: &Node) -> usize {
         0
     }
@@ -59,19 +56,16 @@ pub struct Indexes {
 
 impl Indexes {
     /// Notes that the node is being resynchronized, and may have to rebuild its indexes.
-    #[doc(hidden)]
     pub fn expect_rebuild(&self) {
         self.are_rebuilt.store(false, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn are_rebuilt(&self) -> bool {
         self.are_rebuilt.load(Relaxed)
     }
 
     /// Returns the number of indexes that a node which has caught up has yet to rebuild. Once that was zero, further builds
     /// don't count: a new index is built on all nodes at once.
-    #[doc(hidden)]
     pub fn check_rebuild(&self, node: &Node) -> usize {
         let indexer = self.indexer.get().filter(|_| !self.are_rebuilt());
         let count = indexer.map_or(0, |it| it.building(node));
@@ -85,7 +79,6 @@ impl Indexes {
     }
 
     /// Returns it with the lexicon in force.
-    #[doc(hidden)]
     pub fn metadata(&self) -> SearchMetadata {
         SearchMetadata::clone(&self.metadata.load())
     }
@@ -111,7 +104,6 @@ impl Indexes {
 
 impl Node {
     /// Puts a catalog in force, and keeps the lexicon. This may block.
-    #[doc(hidden)]
     pub fn put_catalog(&self, catalog: Catalog) {
         self.put_search_metadata(SearchMetadata {
             catalog: Arc::new(catalog),
@@ -120,7 +112,6 @@ impl Node {
     }
 
     /// Puts a catalog and a lexicon in force. This may block.
-    #[doc(hidden)]
     pub fn put_search_metadata(&self, metadata: SearchMetadata) {
         if let Some(indexer) = self.indexes.indexer.get() {
             if metadata.lexicon.synonyms != self.indexes.metadata().lexicon.synonyms {

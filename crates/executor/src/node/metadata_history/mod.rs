@@ -54,7 +54,6 @@ fn recorder(node: &Node) -> &Recorder {
 
 impl Node {
     /// Must follow each change of metadata.
-    #[doc(hidden)]
     pub fn note_metadata(&self) {
         let mut queue = recorder(self).queue.lock();
         if !queue.is_open {

@@ -49,7 +49,6 @@ impl RemoteMonitors {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     /// Tells the other nodes whether this one has monitors.
     pub fn announce_monitors(&self) {

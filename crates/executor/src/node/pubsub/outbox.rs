@@ -53,7 +53,6 @@ pub struct TooSlow;
 
 impl Outbox {
     /// Has its messages, and the charges of its client, count as working memory.
-    #[doc(hidden)]
     pub fn attach(&self, pool: &Arc<MemoryPool>) {
         self.queue.lock().memory = Some(pool.reservation(Consumer::Client));
     }
@@ -180,13 +179,11 @@ impl Outbox {
     }
 
     /// The same, but stops before a large message.
-    #[doc(hidden)]
     pub fn take_small(&self, out: &mut Vec<u8>, enough: usize) {
         self.take_while(out, enough, |it| !is_large(it));
     }
 
     /// Removes the oldest message if it is large.
-    #[doc(hidden)]
     pub fn take_large(&self) -> Option<Bytes> {
         if self.bytes() <= SMALL_BYTES {
             return None;

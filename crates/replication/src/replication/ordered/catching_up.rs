@@ -25,7 +25,6 @@ pub enum Lag {
 
 impl Replication {
     /// Internal: returns how this node's replica of a partition stands. Never blocks.
-    #[doc(hidden)]
     pub fn lag(&self, partition: PartitionId) -> Lag {
         if !self.is_led(partition) {
             return if self.is_stalled(partition) {

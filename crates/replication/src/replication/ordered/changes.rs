@@ -24,7 +24,6 @@ pub(super) struct LeaderChanges {
 
 impl Replication {
     /// Has changes of leader recorded in this log.
-    #[doc(hidden)]
     pub fn audit_in(&self, audit: Arc<AuditLog>) {
         self.ordered.changes.audit.get_or_init(|| audit);
     }

@@ -50,7 +50,6 @@ impl Replication {
     }
 
     /// Internal: returns whether this node has a replica of a partition whose election has stalled.
-    #[doc(hidden)]
     pub fn is_stalled(&self, partition: PartitionId) -> bool {
         let limit = STALLED_AFTER + self.transport.tolerance();
         let known = self.ordered.elections.leaderless.lock();

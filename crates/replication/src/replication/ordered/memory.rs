@@ -33,7 +33,6 @@ impl Replication {
     }
 
     /// Returns whether a full disk keeps this node far above its memory limit, and commits need it nevertheless.
-    #[doc(hidden)]
     pub fn is_overfull_and_needed(&self) -> bool {
         self.engine.tiering().is_overfull() && !self.may_fall_behind()
     }
@@ -62,7 +61,6 @@ impl Replication {
     }
 
     /// Returns the size of this node's data at which another replica is full, as [`Self::share_eviction`] has found it.
-    #[doc(hidden)]
     pub fn limit_of_peers(&self) -> Option<u64> {
         *self.ordered.symptoms.limit_of_peers.lock()
     }

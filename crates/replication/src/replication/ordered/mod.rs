@@ -38,7 +38,6 @@ mod batches;
 pub mod catching_up;
 mod changes;
 mod committed;
-#[doc(hidden)]
 pub mod early_replies;
 mod elections;
 mod flow_control;

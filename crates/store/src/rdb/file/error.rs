@@ -77,7 +77,6 @@ impl From<DecodeError> for Problem {
 
 impl FileError {
     /// Describes the record.
-    #[doc(hidden)]
     pub fn place(&self) -> String {
         let key = self.key.as_ref().map(|(database, name)| {
             let shown = name[..name.len().min(SHOWN_BYTES_MAX)].escape_ascii();

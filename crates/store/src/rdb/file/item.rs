@@ -56,7 +56,6 @@ impl<'a> Item<'a> {
     }
 
     /// Returns the database and the RESP of a command that Valkey has put among the keys.
-    #[doc(hidden)]
     pub fn command(&self) -> Option<(u64, &[u8])> {
         match self {
             Item::Foreign {
@@ -106,13 +105,11 @@ impl<'a> Key<'a> {
     }
 
     /// Returns whether this continues a module value, and is no value by itself.
-    #[doc(hidden)]
     pub fn is_module_part(&self) -> bool {
         self.kind == kinds::MODULE && self.elements_before() > 0
     }
 
     /// Returns the name of its type and the version of its encoding, if it belongs to a module.
-    #[doc(hidden)]
     pub fn module_encoding(&self) -> Option<(String, u16)> {
         let id =
             (self.kind == kinds::MODULE).then(|| Reader::new(&self.encoded, 0).number().ok())??;
@@ -165,7 +162,6 @@ impl<'a> Key<'a> {
     ///
     /// # Errors
     /// The given one, if no server writes such a value.
-    #[doc(hidden)]
     pub fn as_foreign(&self, error: FileError) -> Result<Item<'static>, FileError> {
         let kind = match (error.problem, self.module_encoding()) {
             _ if self.preceding.is_some() => return Err(error),

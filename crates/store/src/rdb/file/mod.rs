@@ -29,13 +29,10 @@ use long::Long;
 use walk::{Stop, Walk};
 
 pub use error::{FileError, Problem};
-#[doc(hidden)]
 pub use filter::ModuleFilter;
-#[doc(hidden)]
 pub use item::NO_EVICT;
 pub use item::{Item, Key};
 pub use piece::Piece;
-#[doc(hidden)]
 pub use trailer::Trailer;
 
 const HEADER_BYTES: usize = 9;

@@ -50,7 +50,6 @@ impl UnreadableKey {
     }
 
     /// Returns whether only its snapshot was lost.
-    #[doc(hidden)]
     pub fn is_interrupted(&self) -> bool {
         matches!(self.reason, Reason::Read(ReadError::Interrupted))
     }
@@ -59,13 +58,11 @@ impl UnreadableKey {
         Self::of_reader(database, key, error.into())
     }
 
-    #[doc(hidden)]
     pub fn of_reader(database: DatabaseId, key: &[u8], error: ReadError) -> Self {
         Self::because(database, key, Reason::Read(error))
     }
 
     /// Returns the error for a value that has to be encoded whole, in more bytes than the pool has.
-    #[doc(hidden)]
     pub fn too_large(database: DatabaseId, key: &[u8], bytes: usize) -> Self {
         Self::because(database, key, Reason::WorkingMemory(bytes))
     }

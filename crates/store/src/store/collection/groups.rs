@@ -86,13 +86,11 @@ impl Group {
     }
 
     /// Times and IDs of the pending entries that were last delivered at or after a time, the oldest first.
-    #[doc(hidden)]
     pub fn delivered_since(&self, since_ms: u64) -> impl Iterator<Item = (u64, StreamId)> {
         self.by_delivery.range((since_ms, StreamId::MIN)..).copied()
     }
 
     /// Number of [`Group::consumers`].
-    #[doc(hidden)]
     pub fn consumer_count(&self) -> usize {
         self.consumer_count
     }

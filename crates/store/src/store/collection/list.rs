@@ -41,7 +41,6 @@ impl Position {
     }
 
     /// Returns the positions of a new list with this many elements.
-    #[doc(hidden)]
     pub fn of_new_list(count: usize, actor: Actor) -> impl Iterator<Item = Self> {
         (0..count as i64).map(move |index| Position::new(index * STEP, actor))
     }

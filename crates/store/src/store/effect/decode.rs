@@ -115,7 +115,6 @@ impl<'a> Effects<'a> {
     }
 
     /// Returns how many versions were skipped before the effects that were read since the last call.
-    #[doc(hidden)]
     #[inline]
     pub fn take_skipped(&mut self) -> u64 {
         std::mem::take(&mut self.skipped)

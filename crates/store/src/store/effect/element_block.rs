@@ -25,7 +25,6 @@ type Coded<'a> = (usize, &'a [u8]);
 
 /// A block to read.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct ElementBlock<'a> {
     kind: Kind,
     count: u16,
@@ -35,14 +34,12 @@ pub struct ElementBlock<'a> {
 impl<'a> Effect<'a> {
     /// Returns the work of applying it, in insertions of an element. A block of a list or stream is inserted whole.
     #[inline]
-    #[doc(hidden)]
     pub fn steps(&self) -> usize {
         self.element_block().map_or(1, |it| it.count.into())
     }
 
     /// Returns the block of a hash, set or sorted set that it sets.
     #[inline]
-    #[doc(hidden)]
     pub fn element_block(&self) -> Option<ElementBlock<'a>> {
         let Effect::BlockSet {
             kind: kind @ (Kind::Hash | Kind::Set | Kind::SortedSet),

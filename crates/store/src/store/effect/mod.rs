@@ -218,7 +218,6 @@ pub enum Effect<'a> {
         at: u64,
     },
     /// An existing field of a hash expires at this time, or never. Not in replicated partitions.
-    #[doc(hidden)]
     FieldExpireAt {
         /// The key.
         key: &'a [u8],
@@ -248,7 +247,6 @@ pub enum Effect<'a> {
     },
     /// The key takes the value and expiry away from another key of its partition. It stands between a `Delete` of the key and
     /// one of the other key, for readers that only ask which keys change. Not in replicated partitions.
-    #[doc(hidden)]
     Rename {
         /// The key.
         key: &'a [u8],

@@ -61,7 +61,6 @@ impl Subscription {
     }
 
     /// Returns its prefixes, of which a key has at most one.
-    #[doc(hidden)]
     pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
         self.prefixes.iter().map(|it| &**it)
     }

@@ -87,7 +87,6 @@ impl Partial {
     pub const TAG: Tag = Tag(0);
 
     /// Returns the unfinished copies of any value, and the value within.
-    #[doc(hidden)]
     pub fn split(value: &dyn Value) -> (&[u64], &dyn Value) {
         value
             .downcast::<Partial>()

@@ -111,7 +111,6 @@ impl Partition {
     }
 
     /// Keeps other keys from changing the number of this one. Returns whether that takes a new pin.
-    #[doc(hidden)]
     pub fn pin_births(&mut self, database: DatabaseId, key: &[u8]) -> bool {
         let (hash, pins) = (self.hash(key), self.births.pins.len());
         (self.births).pin(database, hash, self.births.of(database, hash));
@@ -119,7 +118,6 @@ impl Partition {
     }
 
     /// Drops the pins of the keys that were not watched since the last call.
-    #[doc(hidden)]
     pub fn age_birth_pins(&mut self) {
         let pins = &mut self.births.pins;
         pins.retain(|it| std::mem::take(&mut it.is_recent));

@@ -16,7 +16,6 @@ pub(super) struct Journal {
     counts: (u64, u64),
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Must precede the first change that may be undone.
     pub fn begin_journal(&mut self) {

@@ -339,7 +339,6 @@ impl Partition {
     }
 
     /// Returns a reply with references to the sources that were just applied; `None` if it has none of their strings.
-    #[doc(hidden)]
     pub fn encode_reply(&self, reply: &[u8]) -> Option<Vec<u8>> {
         self.ordered.as_ref()?.operations.dictionary.encode(reply)
     }
@@ -382,7 +381,6 @@ impl Partition {
     }
 
     /// Appends only the requests that were executed after a version.
-    #[doc(hidden)]
     pub fn encode_requests_after(&self, version: Version, out: &mut Vec<u8>) {
         if let Some(ordered) = &self.ordered {
             ordered.operations.encode_since(version.successor(), out);

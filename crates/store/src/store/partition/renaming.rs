@@ -65,7 +65,6 @@ impl RenamedKeys {
     }
 }
 
-#[doc(hidden)]
 impl Entry {
     /// Returns whether its value is complete and refers to nothing on disk, so that it can move to any partition.
     pub fn is_in_memory(&self) -> bool {
@@ -73,7 +72,6 @@ impl Entry {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Applies an [`Effect::Rename`].
     #[cold]

@@ -314,7 +314,6 @@ impl Partition {
     }
 
     /// Returns whether a key, or else a field of it, is not even there as an expired one.
-    #[doc(hidden)]
     pub fn is_absent(&self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) -> bool {
         self.entry(database, key).is_none_or(|entry| {
             field.is_some_and(|field| {

@@ -107,7 +107,6 @@ impl Partition {
         self.hold_tombstones(self.is_walked());
     }
 
-    #[doc(hidden)]
     pub fn is_walked(&self) -> bool {
         self.observers.walks.are_running.contains(&true)
     }

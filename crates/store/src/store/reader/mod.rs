@@ -79,7 +79,6 @@ impl Origin<'_> {
 }
 
 /// See the module.
-#[doc(hidden)]
 pub struct ValueReader {
     key: Box<[u8]>,
     kind: Kind,
@@ -107,7 +106,6 @@ enum Cursor {
 
 impl Entry {
     /// Whether the value should be read in parts. That of a stub is loaded whole.
-    #[doc(hidden)]
     pub fn is_large(&self) -> bool {
         self.is_collection_above(LARGE_COLLECTION_BYTES.get())
             || self.is_large_module()
@@ -115,7 +113,6 @@ impl Entry {
     }
 
     /// Whether it is large and a string.
-    #[doc(hidden)]
     pub fn is_large_string(&self) -> bool {
         self.text_readers().is_some() && self.value().len() > LARGE_STRING_BYTES.get()
     }
@@ -123,14 +120,12 @@ impl Entry {
 
 impl Partition {
     /// Whether an entry is large, and may be copied in parts. Replicas merge only whole strings and module values.
-    #[doc(hidden)]
     pub fn has_parts(&self, entry: &Entry) -> bool {
         entry.is_large() && (!self.is_replicated() || entry.own_collection().is_some())
     }
 
     /// Returns a reader of the state that recovery needs of such an entry. If replicas merge it, that consists of stamped
     /// effects, which need no snapshot and may include later changes.
-    #[doc(hidden)]
     pub fn state_reader(
         &self,
         (database, entry): (DatabaseId, &Entry),

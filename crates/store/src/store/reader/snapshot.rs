@@ -284,7 +284,6 @@ impl Entry {
 
     /// Whether a reader depends on the value staying in memory.
     #[inline]
-    #[doc(hidden)]
     pub fn is_being_read(&self) -> bool {
         self.readers().is_some_and(Readers::is_any)
     }

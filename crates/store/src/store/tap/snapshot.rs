@@ -86,7 +86,6 @@ impl Snapshot {
     }
 
     /// Leaves large keys to [`Snapshot::take_large`], instead of the encoder.
-    #[doc(hidden)]
     pub fn with_readers(self, pool: Arc<MemoryPool>) -> Self {
         Snapshot {
             pool: Some(pool),
@@ -95,7 +94,6 @@ impl Snapshot {
     }
 
     /// Takes the large keys that were added since the last call.
-    #[doc(hidden)]
     pub fn take_large(&self) -> Vec<LargeKey> {
         std::mem::take(&mut self.unread.lock().large)
     }

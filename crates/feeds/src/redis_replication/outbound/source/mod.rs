@@ -141,7 +141,6 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
 }
 
 /// Returns the requirements of a copy's keys so far, which go with the [`Answer`] to an [`Ask::Piece`].
-#[doc(hidden)]
 pub fn requirements(node: &Node, feed: u64, copy: u64) -> Result<Vec<Requirement>, SourceError> {
     let source = sources(node).lock().get(&feed).cloned();
     Ok(source.ok_or(Broken::Closed)?.walk(copy)?.requirements())

@@ -114,7 +114,6 @@ impl ReplyQueue {
     }
 }
 
-#[doc(hidden)]
 impl Replication {
     /// Returns whether a node is likely to release early replies soon.
     pub fn takes_early_replies(&self, origin: &Peer) -> bool {
