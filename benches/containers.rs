@@ -3,12 +3,12 @@
 //!
 //! Times are per operation. Memory usage is printed first.
 
-use coterie::effect::StringEncoding;
-use coterie::store::containers::{
+use coterie_protocol::{Actor, Version};
+use coterie_store::store::containers::{
     Bound, Element, Keyed, Packed, ScoreIndex, Scored, Sequence, SortedSet,
 };
-use coterie::store::{Entry, Hashed, Parts};
-use coterie_protocol::{Actor, Version};
+use coterie_store::store::effect::StringEncoding;
+use coterie_store::store::{Entry, Hashed, Parts};
 use divan::counter::ItemsCount;
 use divan::{Bencher, black_box};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -188,7 +188,7 @@ fn sorted_set_range_of_10(bencher: Bencher<'_, '_>) {
 #[divan::bench(sample_count = 3, sample_size = 1)]
 fn index_build(bencher: Bencher<'_, '_>) {
     struct Nobody;
-    impl coterie::store::containers::Members for Nobody {
+    impl coterie_store::store::containers::Members for Nobody {
         fn member(&self, _: u32) -> &[u8] {
             &[]
         }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use coterie::wal::{Durability, Log, LogOffset, Options, RecordHeader};
+use coterie_disk::wal::{Durability, Log, LogOffset, Options, RecordHeader};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use divan::Bencher;
 use divan::counter::ItemsCount;

@@ -29,10 +29,9 @@
 
 #![warn(missing_docs)]
 
+pub mod config;
 pub mod tier;
 
-#[doc(inline)]
-pub use coterie_config::config;
 #[doc(inline)]
 pub use coterie_protocol::Frame;
 #[doc(inline)]
@@ -41,23 +40,17 @@ pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 #[doc(inline)]
 pub use config::{Config, Durability};
 pub use embed::{Builder, Database, Node, NotReady};
-#[doc(inline)]
 pub use running::NodeError;
 #[doc(inline)]
 pub use tier::ValueStore;
 
-// Internals that are public for the server binary, and for programs that use a released version.
+// For the server binary.
 #[doc(hidden)]
-pub mod http;
-#[doc(hidden)]
-pub mod running;
+pub use running::restart;
 
-// Without `no_inline`, rustdoc shows the items of a hidden glob.
-#[doc(hidden, no_inline)]
-pub use compat::paths::*;
-
-mod compat;
 mod embed;
+mod http;
+mod running;
 #[cfg(test)]
 mod simulation;
 

@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use coterie::config::{Config, Loaded, logging};
-use coterie::running::restart;
+use coterie::config::{Config, Loaded};
+use coterie::restart;
+use coterie_config::config::logging;
 use coterie_config::service;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};

@@ -2,7 +2,5 @@
 //!
 //! A node keeps them in local files, unless it is given another [`ValueStore`]. [`conformance`] tests such a store.
 
-#[doc(hidden)]
-pub use coterie_disk::tier::fuzzing;
 #[doc(inline)]
 pub use coterie_disk::tier::{BLOCK_BYTES, PendingRead, ValueStore, conformance};

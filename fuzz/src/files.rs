@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use coterie::engine::{Engine, RecoveryError};
-use coterie::store::View;
-use coterie::wal::checkpoint::Checkpoint;
-use coterie::wal::{self, LogOffset};
+use coterie_disk::wal::checkpoint::Checkpoint;
+use coterie_disk::wal::{self, LogOffset};
+use coterie_engine::engine::{Engine, RecoveryError};
+use coterie_store::store::View;
 
 use crate::contents::{Contents, contents};
 use crate::effects::may_pad_much;

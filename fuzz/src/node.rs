@@ -4,15 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie::clock::Clock;
-use coterie::commands::session::Session;
-use coterie::commands::{self, Flags, table};
 use coterie::config::Config;
-use coterie::engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
-use coterie::node::{Node, clients::Client};
-use coterie::store::Carry;
-use coterie::wal::{self, LogOffset, Record};
+use coterie_base::clock::Clock;
+use coterie_commands::commands;
+use coterie_disk::wal::{self, LogOffset, Record};
+use coterie_engine::engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{Flags, execute_one, table};
+use coterie_executor::node::{Node, clients::Client};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, PartitionId, Partitions, frame};
+use coterie_store::store::Carry;
 use coterie_store::store::effect::{Effect, Effects};
 use tokio::runtime::{Builder, Runtime};
 
@@ -145,10 +146,11 @@ impl Fixture {
         } else {
             Duration::MAX
         };
-        let performed = commands::perform(&self.node, &mut self.session, &request);
+        let performed = execute_one(&self.node, &mut self.session, &request);
         let Ok(reply) = self
             .runtime
             .block_on(async { tokio::time::timeout(patience, performed).await })
+            .map(|reply| reply.bytes)
         else {
             self.session = session();
             return Vec::new();

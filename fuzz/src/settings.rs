@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use coterie::acl::file::{self, Users};
-use coterie::commands::known_commands;
 use coterie::config::{Config, Loaded};
+use coterie_commands::commands::known_commands;
+use coterie_config::acl::file::{self, Users};
 
 use crate::{Target, paragraphs, scratch};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use coterie::ValueStore;
-use coterie::tier::fuzzing::read_file;
+use coterie_disk::tier::fuzzing::read_file;
 use zstd::bulk::Compressor;
 
 use crate::Target;

@@ -17,6 +17,7 @@ use coterie_base::clock::{Clock, Steady};
 use coterie_base::lasting::lasting;
 use coterie_commands::commands;
 use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_commands::import::{FirstStart, NotStarted};
 use coterie_config::acl::DEFAULT_USER;
 use coterie_config::config::{Config, descriptors, redis_files};
 use coterie_config::tls::{CertificateError, Certificates};
@@ -41,9 +42,6 @@ use tokio::task::JoinSet;
 use crate::http::{self, Http, HttpError};
 use crate::tier::ValueStore;
 use cluster::{ClusterError, ClusterNode};
-pub use coterie_commands::import;
-pub use coterie_config::config::log_durability;
-use import::{FirstStart, NotStarted};
 
 /// A node that has its data, and accepts no clients yet.
 pub struct Prepared {

@@ -5,8 +5,8 @@ use std::thread;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use coterie::config::{Config, Loaded};
-use coterie::wal::{self, LogOffset};
 use coterie_client::{Batch, Client, Commands};
+use coterie_disk::wal::{self, LogOffset};
 use coterie_harness::{
     Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, api, free_port, site,
     wait_until,

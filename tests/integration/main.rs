@@ -30,7 +30,6 @@ mod redis_8;
 mod redis_crate;
 mod reference;
 mod regions;
-mod released;
 mod scenarios;
 mod search;
 mod start;

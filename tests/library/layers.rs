@@ -7,7 +7,6 @@ use std::sync::LazyLock;
 
 /// The layers, from the top. The longest name that fits a module counts.
 const LAYERS: &[&str] = &[
-    "compat",
     "simulation",
     "main",
     "embed",
@@ -71,14 +70,9 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("executor::commit", STREAMING),
     ("executor::delay", STREAMING),
     ("executor::retry", STREAMING),
-    // Former paths, which would hide where an item is.
-    ("commands::session", &["compat"]),
-    ("commands::perform", &["compat"]),
-    ("commands::execute", &["compat"]),
-    ("store::rdb", &["compat"]),
 ];
 /// The layers that drive requests as a connection does; the simulation and the tests of commands play connections.
-const STREAMING: &[&str] = &["executor", "server", "compat", "simulation", "tests"];
+const STREAMING: &[&str] = &["executor", "server", "simulation", "tests"];
 
 /// Returns the paths that follow the name of a crate: one, or those of a list in braces.
 fn paths(code: &str) -> Vec<String> {
@@ -317,21 +311,4 @@ fn imports_from_other_crates_follow_the_same_rules() {
         "a.rs:2: commands needs api",
     ];
     assert_eq!(wrong_imports("a.rs", "commands", text), expected);
-}
-
-/// The root of `coterie` has the lists of released items, which new items don't join.
-#[test]
-fn the_root_crate_imports_from_the_owning_crates() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for (file, text) in texts(&source) {
-        let own = path_starts(&text).filter(|&(_, is_own_crate)| is_own_crate);
-        for path in own.flat_map(|(at, _)| paths(&text[at..])) {
-            let Some(layer) = layer_of(&path) else {
-                continue;
-            };
-            let module = source.join(LAYERS[layer]);
-            let is_here = module.is_dir() || module.with_extension("rs").is_file();
-            assert!(is_here, "{file:?}: import {path} from its own crate");
-        }
-    }
 }

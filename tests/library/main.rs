@@ -2,7 +2,6 @@
 //!
 //! None of them may spawn a process, which would hold the lock of another test's data directory until its `exec`.
 
-mod earlier_paths;
 mod embedded;
 mod layers;
 mod packing;

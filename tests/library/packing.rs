@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use coterie::store::effect::Effect;
-use coterie::store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};
 use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{
+    AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes,
+};
 use proptest::prelude::*;
 
 const DATABASE: DatabaseId = DatabaseId(0);
@@ -390,17 +392,4 @@ fn changes_of_a_list_are_undone_across_its_unpacking() {
         assert_eq!(values(&key), all[..1020]);
         assert_eq!(key.entry().unwrap().expire_at(), Some(99));
     }
-}
-
-#[test]
-#[expect(deprecated, reason = "programs may still call them")]
-fn integers_can_still_be_read_as_slices() {
-    let keys =
-        [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List].map(|kind| filled(kind, 1, "", None));
-    let [hash, set, sorted, list] = keys.each_ref().map(|key| key.entry().unwrap());
-    let digits = &b"1000000"[..];
-    assert_eq!(hash.hash().unwrap().get(b"field:0"), Some(digits));
-    assert!(set.set().unwrap().iter().eq([digits]));
-    assert_eq!(sorted.sorted_set().unwrap().at(0), Some((digits, 1e6)));
-    assert!(list.list().unwrap().iter().eq([digits]));
 }

@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use coterie::running::import::{ImportError, Snapshot};
-use coterie::store::rdb::file::{FileError, FileReader, Item, Problem};
+use coterie_commands::import::{ImportError, Snapshot};
 use coterie_harness::{Options, Program, Server};
+use coterie_store::rdb::file::{FileError, FileReader, Item, Problem};
 use proptest::prelude::*;
 use proptest::sample::Index;
 

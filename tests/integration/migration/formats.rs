@@ -1,8 +1,8 @@
 //! The hash templates and `LMOVEM` of Redis 8.10, and the files of Valkey 9.2. The bytes are constructed, not recorded.
 
-use coterie::store::rdb::file::{FileReader, Item, Problem};
 use coterie_harness::Connection;
 use coterie_protocol::remote;
+use coterie_store::rdb::file::{FileReader, Item, Problem};
 use proptest::prelude::*;
 use proptest::sample::Index;
 

@@ -3,8 +3,8 @@
 
 use std::io::Write;
 
-use coterie::store::rdb::file::{FileReader, Item};
 use coterie_harness::{Connection, wait_until};
+use coterie_store::rdb::file::{FileReader, Item};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::source::Source;

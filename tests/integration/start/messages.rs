@@ -129,7 +129,7 @@ fn check_config_reads_the_data_directory_even_of_a_running_node() {
 
     std::fs::write(data.join("following"), "damaged").expect("a file");
     refuses("", "following is damaged");
-    let checkpoints = coterie::wal::checkpoint::Checkpoint::list(&data).expect("a directory");
+    let checkpoints = coterie_disk::wal::checkpoint::Checkpoint::list(&data).expect("a directory");
     let checkpoint = checkpoints.last().expect("a checkpoint");
     let mut bytes = std::fs::read(checkpoint).expect("a file");
     let value = bytes.windows(6).position(|it| it == b"intact");

@@ -8,21 +8,6 @@
 //! 3. environment variables (`COTERIE_TCP_BACKLOG=511`),
 //! 4. flags (`--tcp-backlog 511` or `--tcp-backlog=511`),
 //! 5. `CONFIG SET` while the server runs.
-//!
-//! An embedding program assigns to the fields of [`Config::default`], or reads these sources with [`Config::load`], which
-//! also checks the range of each value:
-//!
-//! ```
-//! # use coterie_config as coterie;
-//! use coterie::config::{Config, Loaded};
-//!
-//! let flags = ["--maxmemory", "1gb"].map(Into::into);
-//! let Loaded::Run(config) = Config::load(flags, [])? else {
-//!     unreachable!("only flags such as --help print a text");
-//! };
-//! assert_eq!(config.maxmemory, 1 << 30);
-//! # Ok::<(), coterie::config::ConfigError>(())
-//! ```
 
 // One static table (the `table` module) names every parameter once; the fields of `Config`, the file, the
 // environment, the flags, `--help`, the example file and `CONFIG GET|SET|REWRITE` all come from it. Names, ranges and
