@@ -113,6 +113,7 @@ impl Fixture {
                     Effect::BlockSet { .. }
                         | Effect::RangeDelete { .. }
                         | Effect::FieldExpireAt { .. }
+                        | Effect::Copy { .. }
                         | Effect::Rename { .. }
                 );
                 let Some(key) = effect.key().filter(|_| !needs_order) else {

@@ -180,7 +180,7 @@ fn filled(kind: Kind, count: usize, prefix: &str, at: Option<u64>) -> Key {
             _ => {
                 let push =
                     insert_changes(key.entry().and_then(Entry::list), index, &[item], Actor(0));
-                key.apply(&push[0].effect(KEY));
+                key.apply(&push[0].to_effect(KEY));
             }
         }
     }
@@ -247,8 +247,8 @@ proptest! {
             let index = match place { ..10 => 0, 10..20 => last, _ => last / 2 };
             if let Some(value) = value {
                 for change in insert_changes(key.entry().and_then(Entry::list), index, &[&value], Actor(0)) {
-                    key.apply_and_undo(&change.effect(KEY));
-                    key.apply(&change.effect(KEY));
+                    key.apply_and_undo(&change.to_effect(KEY));
+                    key.apply(&change.to_effect(KEY));
                 }
                 model.insert(index, value);
             } else if last > 0 {
@@ -294,7 +294,7 @@ fn pushes_of_several_values_fill_blocks_at_either_end() {
         for round in 0..100 {
             let list = key.entry().and_then(Entry::list);
             for change in insert_changes(list, round * step, &[&[b'v'; 70][..]; 50], Actor(0)) {
-                key.apply(&change.effect(KEY));
+                key.apply(&change.to_effect(KEY));
             }
         }
         key.entry().unwrap().allocated_bytes()

@@ -120,16 +120,16 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             });
             printed
         }
-        Effect::BlockSet { kind, key, block } => match effect.copied_key() {
-            Some((database, source)) => write!(
-                output,
-                " copy {} from {} {}",
-                text(key),
-                database.0,
-                text(source)
-            ),
-            None => write!(output, " set-block {kind:?} {} {}", text(key), text(block)),
-        },
+        Effect::BlockSet { kind, key, block } => {
+            write!(output, " set-block {kind:?} {} {}", text(key), text(block))
+        }
+        Effect::Copy { key, within, from } => write!(
+            output,
+            " copy {} from {} {}",
+            text(key),
+            within.0,
+            text(from)
+        ),
         Effect::RangeDelete {
             kind,
             key,

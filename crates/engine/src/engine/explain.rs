@@ -6,7 +6,6 @@ use super::StartBody;
 use super::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
 use super::sections::{self};
 use crate::order::{Position, State};
-use crate::store::effect::AsEffect;
 use crate::store::intents;
 use crate::wal::Record;
 
@@ -70,12 +69,6 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
         _ => (it.actor, it.effects) = effects_of(record.kind, record.payload)?,
     }
     Some(it)
-}
-
-/// Returns the phase of a distributed transaction, if that is what an effect records.
-pub fn transaction_phase(effect: &impl AsEffect) -> Option<&'static str> {
-    let effect = &effect.as_effect();
-    intents::logged_phase(effect)
 }
 
 fn sections_of<'a>(record: &Record<'a>) -> Option<Vec<Record<'a>>> {

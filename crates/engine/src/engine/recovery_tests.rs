@@ -326,8 +326,13 @@ fn copy(transaction: &mut Transaction<'_>, to: DatabaseId, number: u8, from: Dat
     let mut others = (1..KEYS).map(|step| key_of((number + step) % KEYS));
     let source =
         others.find(|it| transaction.can_copy(it, key) && transaction.peek(from, it).is_some());
-    if let Some(source) = source.map(|it| store::CopiedKey::new(from, &it)) {
-        transaction.apply_all(to, &[Effect::Delete { key }, source.effect(key)]);
+    if let Some(source) = source {
+        let copy = Effect::Copy {
+            key,
+            within: from,
+            from: &source,
+        };
+        transaction.apply_all(to, &[Effect::Delete { key }, copy]);
     }
 }
 

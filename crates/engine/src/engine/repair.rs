@@ -137,7 +137,7 @@ impl Repair {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::CopiedKey;
+    use crate::store::effect::Effect;
 
     #[test]
     fn only_a_copy_to_its_own_key_fails_a_repair() {
@@ -150,8 +150,8 @@ mod tests {
         };
         for (from, to) in [("a", "b"), ("own", "b"), ("a", "own")] {
             let mut effects = Vec::new();
-            let source = CopiedKey::new(database, from.as_bytes());
-            source.effect(to.as_bytes()).encode(&mut effects);
+            let (key, within, from) = (to.as_bytes(), database, from.as_bytes());
+            Effect::Copy { key, within, from }.encode(&mut effects);
             let change = LoggedChange::untimed(Position::from_bits((0, 0)), &effects);
             assert_eq!(repair.apply(&change).is_none(), to == "own");
         }

@@ -20,7 +20,7 @@ use crate::engine::links::Links;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
 use crate::store::View;
-use crate::store::effect::{AsEffect, Effect};
+use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::module::Tag;
 use crate::wal::NoRoom;
@@ -129,8 +129,7 @@ impl Call<'_, '_> {
 
     /// Makes sure, before the first change, that the log and the pool have room for these effects and `more` bytes. For commands
     /// whose effects are larger than their arguments.
-    pub fn reserve(&mut self, effects: &[impl AsEffect], more: usize) -> CommandResult {
-        let effects = &*AsEffect::as_effects(effects);
+    pub fn reserve(&mut self, effects: &[Effect<'_>], more: usize) -> CommandResult {
         self.reserve_bytes(self.bytes_in_log(effects) + more)
     }
 
@@ -175,8 +174,7 @@ impl Call<'_, '_> {
 
     /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.
     #[inline]
-    pub fn edit(&mut self, effect: &impl AsEffect) -> CommandResult {
-        let effect = &effect.as_effect();
+    pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
         self.allow_edit(effect)?;
         if self.transaction.is_replicated() {
             self.reserve(std::slice::from_ref(effect), 0)?;
@@ -259,6 +257,7 @@ pub fn bytes_max(effect: &Effect<'_>) -> usize {
         Effect::FieldUntil { field, value, .. } => field.len() + value.len(),
         Effect::ElementDelete { element, .. } => element.len(),
         Effect::BlockSet { block, .. } => block.len(),
+        Effect::Copy { from, .. } => size_of::<u16>() + from.len(),
         Effect::RangeDelete { first, last, .. } => first.len() + last.len(),
         Effect::AttributeSet { name, value, .. } => name.len() + value.len(),
         Effect::AttributeDelete { name, .. } => name.len(),

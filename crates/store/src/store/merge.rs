@@ -10,7 +10,7 @@ use super::keyspace::Keyspace;
 use super::partition::{ElementsBefore, Garbage, KeyBefore, Partition};
 use super::replica::Replica;
 use super::state::{KeyState, began_anew, latest_of, next_field_part, next_part};
-use crate::store::effect::{AsEffect, Effect, Kind, StringEncoding};
+use crate::store::effect::{Effect, Kind, StringEncoding};
 
 impl Partition {
     /// Whether the partition is replicated.
@@ -167,19 +167,7 @@ impl Partition {
     }
 
     /// Merges a change. This is commutative and idempotent: order and repetition of changes make no difference.
-    #[inline]
     pub fn merge(
-        &mut self,
-        database: DatabaseId,
-        effect: &impl AsEffect,
-        stamp: Stamp,
-        access: &AccessClock,
-    ) -> Merged {
-        let effect = &effect.as_effect();
-        self.merge_effect(database, effect, stamp, access)
-    }
-
-    fn merge_effect(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -190,7 +178,7 @@ impl Partition {
         if let Some((key, field)) = effect.item()
             && self.marks_items(database, key)
         {
-            let merge = |it: &mut Self| it.merge_effect(database, effect, stamp, access);
+            let merge = |it: &mut Self| it.merge(database, effect, stamp, access);
             return self.changing_items((database, key), field.as_slice(), merge);
         }
         let latest = self.clock.last();

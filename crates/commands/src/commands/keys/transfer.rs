@@ -7,7 +7,7 @@ use coterie_executor::executor::working_memory::reserve;
 use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_store::store::effect::{Effect, EncodedValue};
-use coterie_store::store::{CopiedKey, Entry, Kind};
+use coterie_store::store::{Entry, Kind};
 
 use crate::commands::whole_values::{make_room, write_encoded};
 
@@ -116,10 +116,14 @@ fn copy_by_name(
     from: &[u8],
     to @ (database, key): Name<'_>,
 ) -> CommandResult {
-    let source = CopiedKey::new(call.database, from);
+    let copy = Effect::Copy {
+        key,
+        within: call.database,
+        from,
+    };
     call.reserve_bytes(name_bytes(from, to))?;
     call.transaction
-        .apply_all(database, &[Effect::Delete { key }, source.effect(key)]);
+        .apply_all(database, &[Effect::Delete { key }, copy]);
     Ok(())
 }
 

@@ -166,8 +166,13 @@ fn a_standalone_history_outlasts_checkpoints_and_restarts_up_to_its_size() {
 fn a_key_that_is_copied_by_name_ends_the_history_of_its_partition() {
     let directory = tempdir().unwrap();
     let engine = retaining(directory.path());
-    let (mut before, source) = (now(&engine), crate::store::CopiedKey::new(DATABASE, b"b"));
-    write(&engine, NOW_MS, &[put("b", b"", None), source.effect(b"c")]);
+    let mut before = now(&engine);
+    let copy = Effect::Copy {
+        key: b"c",
+        within: DATABASE,
+        from: b"b",
+    };
+    write(&engine, NOW_MS, &[put("b", b"", None), copy]);
     let mut after = now(&engine);
     write(&engine, NOW_MS, &[put("c", b"", None)]);
     assert_eq!(read(&engine, &mut before), "0 Lost");

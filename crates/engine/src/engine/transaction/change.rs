@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::Transaction;
 use super::record::Undo;
-use crate::store::effect::{AsEffect, Effect, Kind, StringEncoding};
+use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::{Entry, element_effect, tap};
 use crate::wal::NoRoom;
 
@@ -47,14 +47,12 @@ impl Transaction<'_> {
 
     /// Applies a change to a key.
     #[inline]
-    pub fn apply(&mut self, database: DatabaseId, effect: &impl AsEffect) {
-        let effect = &effect.as_effect();
+    pub fn apply(&mut self, database: DatabaseId, effect: &Effect<'_>) {
         self.apply_all(database, std::slice::from_ref(effect));
     }
 
     /// Applies a change to a key that consists of several effects.
-    pub fn apply_all(&mut self, database: DatabaseId, effects: &[impl AsEffect]) {
-        let effects = &*AsEffect::as_effects(effects);
+    pub fn apply_all(&mut self, database: DatabaseId, effects: &[Effect<'_>]) {
         self.apply_counting(database, effects);
     }
 
@@ -227,8 +225,7 @@ impl Transaction<'_> {
 
     /// Records the request that made the changes, an [`Effect::Operation`]. Only in ordered partitions, after the request's
     /// last change.
-    pub fn note_operation(&mut self, database: DatabaseId, operation: &impl AsEffect) {
-        let operation = &operation.as_effect();
+    pub fn note_operation(&mut self, database: DatabaseId, operation: &Effect<'_>) {
         debug_assert!(!self.is_replicated());
         let Some(key) = operation.key() else { return };
         let index = self.guard(key);
@@ -339,8 +336,7 @@ impl Transaction<'_> {
     }
 
     /// Applies a change to a whole database, in a transaction that locks every partition.
-    pub fn apply_everywhere(&mut self, database: DatabaseId, effect: &impl AsEffect) {
-        let effect = &effect.as_effect();
+    pub fn apply_everywhere(&mut self, database: DatabaseId, effect: &Effect<'_>) {
         debug_assert!(self.covers_everything());
         if let Effect::Clear = effect {
             return self.clear(database);

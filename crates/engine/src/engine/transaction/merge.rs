@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, DatabaseId, Stamp};
 
 use super::Transaction;
-use crate::store::effect::{AsEffect, Effect, Kind, StringEncoding};
+use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::{Entry, module};
 
 impl Transaction<'_> {
@@ -182,8 +182,7 @@ impl Transaction<'_> {
 
     /// Returns the length of the value that these effects edit in place; 0 if they edit nothing. In a replicated
     /// partition, the log needs this much room for them.
-    pub fn edited_bytes(&self, database: DatabaseId, effects: &[impl AsEffect]) -> usize {
-        let effects = &*AsEffect::as_effects(effects);
+    pub fn edited_bytes(&self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         if let Some(value) = self.edited_module(database, effects) {
             return value.encoded_bytes_max();
         }

@@ -99,6 +99,7 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
         }
         // The first changes no key. In place of the others, the feed has whole values.
         Effect::Operation { .. }
+        | Effect::Copy { .. }
         | Effect::Rename { .. }
         | Effect::FieldExpireAt { .. }
         | Effect::Count { .. }

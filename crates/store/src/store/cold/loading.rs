@@ -37,6 +37,7 @@ impl Effect<'_> {
         match *self {
             Effect::Splice { .. }
             | Effect::ModuleEdit { .. }
+            | Effect::Copy { .. }
             | Effect::Count { .. }
             | Effect::Sketch { .. } => Some(Kind::String),
             Effect::ElementSet { kind, .. }

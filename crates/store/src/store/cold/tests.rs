@@ -5,9 +5,7 @@ use coterie_protocol::{Actor, PartitionId, Partitions, Stamp, Version};
 use super::testing::{Disk, load_all, recovered};
 use super::*;
 use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{
-    AccessClock, Attribute, CopiedKey, Entry, Kind, Merged, Score, StreamId, element_effect,
-};
+use crate::store::{AccessClock, Attribute, Entry, Kind, Merged, Score, StreamId, element_effect};
 
 const DATABASE: DatabaseId = DatabaseId(0);
 const ID: PartitionId = PartitionId(0);
@@ -308,7 +306,14 @@ fn a_damaged_shelf_that_is_in_memory_is_saved_in_every_database() {
     let address = disk.append(KEY, &copy.encode());
     assert!(guard.install_shelf(DATABASE, KEY, &copy, address));
     guard.swap(DATABASE, DatabaseId(1));
-    apply(&mut guard, CopiedKey::new(DatabaseId(1), KEY).effect(KEY));
+    apply(
+        &mut guard,
+        Effect::Copy {
+            key: KEY,
+            within: DatabaseId(1),
+            from: KEY,
+        },
+    );
     for database in [DATABASE, DatabaseId(1)] {
         for shelf in guard.find_shelved(database, KEY).unwrap().cold_shelves() {
             shelf.load(Wait::Block).unwrap();

@@ -30,7 +30,8 @@
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
-//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`, `element_block.rs`); with kind 0, the database (2 bytes) and key to copy |
+//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`, `element_block.rs`) |
+//! | 25 | `Copy` | 0, key, and as one string the other key's database (2 bytes) and the other key |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
 //! | 27 | states the [time](super::Timing) of all effects; only at the start | time (8 bytes) |
 //! | 28 | sets the partition's time back to that; only after 27 | the time before (8 bytes) |
@@ -149,6 +150,14 @@ impl Effect<'_> {
                 out.extend_from_slice(&[25, kind as u8]);
                 put_bytes(out, key);
                 put_bytes(out, block);
+            }
+            Effect::Copy { key, within, from } => {
+                let within = within.0.to_le_bytes();
+                out.extend_from_slice(&[25, 0]);
+                put_bytes(out, key);
+                put_varint(out, (within.len() + from.len()) as u64);
+                out.extend_from_slice(&within);
+                out.extend_from_slice(from);
             }
             Effect::Rename { key, within, from } => {
                 out.push(32);

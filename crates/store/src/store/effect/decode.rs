@@ -257,13 +257,16 @@ impl<'a> Effects<'a> {
                     let kind = Kind::from_u8(self.byte()?)?;
                     let (key, block) = (self.bytes()?, self.bytes()?);
                     let effect = Effect::BlockSet { kind, key, block };
-                    if let Some(block) = effect.element_block() {
+                    if kind == Kind::String {
+                        let (within, from) = block.split_first_chunk()?;
+                        let within = DatabaseId(u16::from_le_bytes(*within));
+                        Effect::Copy { key, within, from }
+                    } else if let Some(block) = effect.element_block() {
                         // Whoever applies foreign effects has named their half. Most others only look at keys.
-                        (self.half.is_none() || block.is_valid()).then_some(())?;
-                    } else if effect.copied_key().is_none() {
-                        BlockView::checked(kind, block)?;
+                        (self.half.is_none() || block.is_valid()).then_some(effect)?
+                    } else {
+                        BlockView::checked(kind, block).map(|_| effect)?
                     }
-                    effect
                 }
                 32 => Effect::Rename {
                     key: self.bytes()?,

@@ -8,13 +8,10 @@
 mod codec;
 mod decode;
 mod element_block;
-pub mod released;
 #[cfg(test)]
 mod tests;
 mod timing;
 mod whole_value;
-
-use std::borrow::Cow;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
@@ -236,7 +233,7 @@ pub enum Effect<'a> {
         element: &'a [u8],
     },
     /// Several elements are set, each as by [`Effect::ElementSet`] or [`Effect::FieldUntil`]. Not in replicated
-    /// partitions. With [`Kind::String`], the key becomes a copy of [another](Effect::copied_key) instead.
+    /// partitions.
     BlockSet {
         /// Type of the collection.
         kind: Kind,
@@ -244,6 +241,15 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// Neighbouring elements of a list or stream, packed as in memory, or else an [`ElementBlock`].
         block: &'a [u8],
+    },
+    /// The key gets a copy of the value and expiry of another key of its partition. Not in replicated partitions.
+    Copy {
+        /// The key.
+        key: &'a [u8],
+        /// Database of the other key.
+        within: DatabaseId,
+        /// The other key.
+        from: &'a [u8],
     },
     /// The key takes the value and expiry away from another key of its partition. It stands between a `Delete` of the key and
     /// one of the other key, for readers that only ask which keys change. Not in replicated partitions.
@@ -392,35 +398,6 @@ pub struct MovedFrom<'a> {
     pub effects: usize,
 }
 
-/// An [`Effect`], or the enum that was released under that name and can't get new variants. Released functions take both.
-pub trait AsEffect: Sized {
-    /// Returns the effect that it stands for.
-    fn as_effect(&self) -> Effect<'_>;
-
-    /// The same for several.
-    fn as_effects(all: &[Self]) -> Cow<'_, [Effect<'_>]> {
-        all.iter().map(Self::as_effect).collect()
-    }
-}
-
-impl AsEffect for Effect<'_> {
-    #[inline(always)]
-    fn as_effect(&self) -> Effect<'_> {
-        *self
-    }
-
-    #[inline(always)]
-    fn as_effects(all: &[Self]) -> Cow<'_, [Effect<'_>]> {
-        Cow::Borrowed(all)
-    }
-}
-
-impl<E: AsEffect> AsEffect for &E {
-    fn as_effect(&self) -> Effect<'_> {
-        E::as_effect(self)
-    }
-}
-
 /// Error for bytes that are not an effect: a program error or a newer format, since records are checksummed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("malformed effect at byte {at} of a record")]
@@ -441,6 +418,7 @@ impl<'a> Effect<'a> {
                 | Effect::ModuleEdit { .. }
                 | Effect::ElementSet { .. }
                 | Effect::BlockSet { .. }
+                | Effect::Copy { .. }
                 | Effect::Rename { .. }
                 | Effect::FieldUntil { .. }
                 | Effect::FieldExpireAt { .. }
@@ -470,6 +448,7 @@ impl<'a> Effect<'a> {
             | Effect::Splice { .. }
             | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
+            | Effect::Copy { .. }
             | Effect::Rename { .. }
             | Effect::RangeDelete { .. }
             | Effect::Swap { .. } => half == Half::Ordered,
@@ -497,6 +476,7 @@ impl<'a> Effect<'a> {
             | Effect::FieldExpireAt { key, .. }
             | Effect::ElementDelete { key, .. }
             | Effect::BlockSet { key, .. }
+            | Effect::Copy { key, .. }
             | Effect::Rename { key, .. }
             | Effect::RangeDelete { key, .. }
             | Effect::AttributeSet { key, .. }

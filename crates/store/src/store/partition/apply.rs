@@ -9,7 +9,7 @@ use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
 use crate::store::collection::{Bounds, Collection, SmallMut};
-use crate::store::effect::{AsEffect, Effect, Effects, Kind, MalformedEffect, StringEncoding};
+use crate::store::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::store::entry::{Entry, Parts, element_effect};
 use crate::store::keyspace::Keyspace;
 
@@ -17,19 +17,7 @@ impl Partition {
     /// Applies a change. The same effects in the same order result in the same state on any node. Versions
     /// increase for each key. Other keys may have later ones in a replay: from a checkpoint, or from requests
     /// that went on beside a long command.
-    #[inline]
     pub fn apply(
-        &mut self,
-        database: DatabaseId,
-        effect: &impl AsEffect,
-        version: Version,
-        access: &AccessClock,
-    ) {
-        let effect = &effect.as_effect();
-        self.apply_effect(database, effect, version, access)
-    }
-
-    fn apply_effect(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -42,7 +30,7 @@ impl Partition {
         {
             // Fields that have expired get marks of their own.
             field.inspect(|_| self.remove_expired(database, key, version));
-            let apply = |it: &mut Self| it.apply_effect(database, effect, version, access);
+            let apply = |it: &mut Self| it.apply(database, effect, version, access);
             return self.changing_items((database, key), field.as_slice(), apply);
         }
         if self.is_tapped() {
@@ -87,9 +75,9 @@ impl Partition {
                     entry.splice(offset as usize, bytes)
                 });
             }
-            Effect::BlockSet {
-                kind: Kind::String, ..
-            } => self.copy_key(database, effect, (version, access)),
+            Effect::Copy { key, within, from } => {
+                self.copy_key((within, from), (database, key), version, access)
+            }
             Effect::Rename { key, within, from } => {
                 self.rename((within, from), (database, key), version)
             }
@@ -285,7 +273,7 @@ impl Partition {
             return self.update(database, key, version, |_| ());
         };
         let set = element_effect(Kind::Hash, key, (field, &value, at));
-        self.apply_effect(database, &set, version, access);
+        self.apply(database, &set, version, access);
     }
 
     /// Applies an effect that deletes a range of elements.

@@ -1,49 +1,24 @@
 //! The effect that gives a key the value of another key of its partition, which may be larger than memory.
 //!
 //! All other effects on a key depend on that key alone. So whoever copies a partition key by key may have to begin again after
-//! this one, as after [`Effect::Swap`]. [`Effect`] was released as exhaustive, which makes it a `BlockSet` of a type without blocks.
+//! this one, as after [`Effect::Swap`].
 
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
-use crate::store::effect::{Effect, Kind};
+use crate::store::effect::Effect;
 use crate::store::{AccessClock, Entry};
-
-/// The database and the name of the key that is copied.
-pub struct CopiedKey(Vec<u8>);
-
-impl CopiedKey {
-    pub fn new(database: DatabaseId, key: &[u8]) -> Self {
-        CopiedKey([&database.0.to_le_bytes()[..], key].concat())
-    }
-
-    /// Returns the effect that gives a key its value and expiry.
-    pub fn effect<'a>(&'a self, key: &'a [u8]) -> Effect<'a> {
-        Effect::BlockSet {
-            kind: Kind::String,
-            key,
-            block: &self.0,
-        }
-    }
-}
 
 impl<'a> Effect<'a> {
     /// Returns the other key of the partition whose value and expiry the effect copies or takes, if it does that.
     #[inline]
     pub fn copied_key(&self) -> Option<(DatabaseId, &'a [u8])> {
-        if let Effect::Rename { within, from, .. } = *self {
-            return Some((within, from));
+        match *self {
+            Effect::Copy { within, from, .. } | Effect::Rename { within, from, .. } => {
+                Some((within, from))
+            }
+            _ => None,
         }
-        let Effect::BlockSet {
-            kind: Kind::String,
-            block,
-            ..
-        } = *self
-        else {
-            return None;
-        };
-        let (database, key) = block.split_first_chunk()?;
-        Some((DatabaseId(u16::from_le_bytes(*database)), key))
     }
 
     /// Returns whether it gives keys the values of others, so that it can't be applied to only some keys.
@@ -65,22 +40,20 @@ impl<'a> Effect<'a> {
 }
 
 impl Partition {
-    /// Applies the effect. Blocks are shared, in memory as on disk.
+    /// Applies an [`Effect::Copy`]. Blocks are shared, in memory as on disk.
     #[cold]
     pub(super) fn copy_key(
         &mut self,
-        database: DatabaseId,
-        effect: &Effect<'_>,
-        (version, access): (Version, &AccessClock),
+        (within, source): (DatabaseId, &[u8]),
+        target: (DatabaseId, &[u8]),
+        version: Version,
+        access: &AccessClock,
     ) {
-        let Some((key, (within, source))) = effect.key().zip(effect.copied_key()) else {
-            return;
-        };
         self.swaps += 1;
         self.require_source(within, source);
         if let Some(mut copy) = self.find(within, source, 0).map(Entry::duplicate) {
             copy.set_access(access.initial());
-            self.put_moved((database, key), copy, version);
+            self.put_moved(target, copy, version);
         }
     }
 
@@ -99,10 +72,9 @@ mod tests {
     #[test]
     fn only_a_copy_from_a_missing_to_a_present_key_needs_a_restart() {
         let (present, missing) = (DatabaseId(0), DatabaseId(1));
-        let restarts = |from, to| {
-            CopiedKey::new(from, b"a")
-                .effect(b"b")
-                .needs_missing_key(to, |it, _| it == present)
+        let restarts = |within, to| {
+            let (key, from) = (b"b", b"a");
+            Effect::Copy { key, within, from }.needs_missing_key(to, |it, _| it == present)
         };
         assert!(restarts(missing, present));
         assert!(

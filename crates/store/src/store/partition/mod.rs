@@ -42,7 +42,6 @@ use ordered::Ordered;
 use time::{Time, note_removal};
 use used::UsedKeys;
 
-pub use copying::CopiedKey;
 pub use undo::Aside;
 pub(super) use undo::{ElementsBefore, KeyBefore};
 pub use unlogged::Expired;

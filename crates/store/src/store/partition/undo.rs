@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Stamp, Version};
 use super::{Partition, discard};
 use crate::seams::Limit;
 use crate::store::collection::{Bounds, Collection, Extent, SavedElements, Trims};
-use crate::store::effect::{AsEffect, Effect, Kind};
+use crate::store::effect::{Effect, Kind};
 use crate::store::entry::{Entry, SavedText};
 use crate::store::metadata::Expiry;
 use crate::store::register::Register;
@@ -155,18 +155,7 @@ impl Partition {
     /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
     /// which is then removed, if the change does not need it and copying would take long. In a replicated
     /// partition it is always a copy.
-    #[inline]
     pub fn set_aside(
-        &mut self,
-        database: DatabaseId,
-        effect: &impl AsEffect,
-        version: Version,
-    ) -> Aside {
-        let effect = &effect.as_effect();
-        self.save_before(database, effect, version)
-    }
-
-    fn save_before(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -341,6 +330,7 @@ fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
         }
         // The key is of another type, which the change replaces.
         Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => entry.kind() != *kind,
+        Effect::Copy { .. } => entry.kind() != Kind::String,
         Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
         Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
         _ => false,

@@ -233,6 +233,7 @@ impl KeyState {
             | Effect::Splice { .. }
             | Effect::ModuleEdit { .. }
             | Effect::BlockSet { .. }
+            | Effect::Copy { .. }
             | Effect::Rename { .. }
             | Effect::RangeDelete { .. }
             | Effect::Clear

@@ -37,7 +37,9 @@ pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>
             }
             out.say("SETRANGE", &[&digits(offset), bytes]);
         }
-        (Effect::ModulePut { .. } | Effect::Rename { .. }, _) => out.restate(),
+        (Effect::ModulePut { .. } | Effect::Copy { .. } | Effect::Rename { .. }, _) => {
+            out.restate()
+        }
         (Effect::BlockSet { kind, key, .. }, _)
             if old.is_none_or(|it| it.kind() == kind)
                 && let Some(block) = effect.element_block() =>
