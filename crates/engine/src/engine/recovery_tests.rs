@@ -186,14 +186,14 @@ impl<'d> World<'d> {
                     entry.load_shelves().expect("no value is lost");
                     let mut contents = Contents::of(entry);
                     let mut fields_until = BTreeMap::new();
-                    for (field, _, at) in entry.elements_until() {
-                        let Some(at) = at else { continue };
+                    entry.for_each_element(|field, _, at| {
+                        let Some(at) = at else { return };
                         if at < self.now_ms {
                             contents.elements.remove(field);
                         } else {
                             fields_until.insert(field.to_vec(), at);
                         }
-                    }
+                    });
                     if contents.kind == store::Kind::Hash && contents.elements.is_empty() {
                         continue;
                     }

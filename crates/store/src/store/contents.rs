@@ -20,14 +20,13 @@ impl Contents {
     /// Reads the contents of an entry. Panics if two ways to read them disagree.
     pub fn of(entry: &Entry) -> Self {
         let owned = |(name, value): (&[u8], &[u8])| (name.to_vec(), value.to_vec());
+        let mut elements = BTreeMap::new();
+        entry.for_each_element(|name, value, _| elements.extend([owned((name, value))]));
         let contents = Contents {
             kind: entry.kind(),
-            elements: entry.elements().map(owned).collect(),
+            elements,
             attributes: entry.attributes().map(owned).collect(),
         };
-        let mut visited = BTreeMap::new();
-        entry.for_each_element(|name, value, _| visited.extend([owned((name, value))]));
-        assert_eq!(visited, contents.elements);
         match contents.kind {
             Kind::SortedSet => contents.check_sorted_set(entry),
             Kind::List => {
@@ -79,14 +78,14 @@ impl Contents {
         let stream = entry.stream().unwrap();
         assert!(
             stream
-                .range(0..stream.len())
+                .entries(0..stream.len())
                 .map(|(id, _)| id.to_bytes())
                 .eq(self
                     .elements
                     .keys()
                     .map(|id| StreamId::from_bytes(id).to_bytes()))
         );
-        let (first, last) = (stream.first(), stream.last());
+        let (first, last) = (stream.entry(0), stream.last_entry());
         assert!(stream.last_id() >= last.map_or(StreamId::MIN, |(id, _)| id));
         assert_eq!(first.is_none(), self.elements.is_empty());
         let mut known = Vec::new();

@@ -74,12 +74,6 @@ impl Entry {
         self.newest_sibling().is_some()
     }
 
-    /// Returns the type that clients see, but [`Kind::String`] for a module value.
-    #[deprecated = "use `value_type`"]
-    pub fn visible_kind(&self) -> Kind {
-        self.value_type().kind()
-    }
-
     /// Returns the values of a string with their stamps, newest first. A plain string has one, and other types none.
     pub fn siblings(&self) -> Vec<(Stamp, &[u8])> {
         if self.stored_type() == Kind::String {

@@ -1,11 +1,8 @@
 //! The bytes of an element or value, which may be stored as a number.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
-
-use crate::lock::Mutex;
 
 /// Length of the longest 64-bit integer as text.
 const SPELLED_BYTES_MAX: usize = 20;
@@ -32,21 +29,6 @@ impl<'a> Text<'a> {
         let mut bytes = [0; SPELLED_BYTES_MAX];
         bytes[..text.len()].copy_from_slice(text);
         Text(Source::Spelled(text.len() as u8, bytes))
-    }
-
-    /// For the public methods that lend slices, which the server does not call: each distinct number is kept for good.
-    pub(crate) fn lent(self) -> &'a [u8] {
-        static LENT: Mutex<BTreeSet<&'static [u8]>> = Mutex::new(BTreeSet::new());
-        if let Source::Stored(bytes) = self.0 {
-            return bytes;
-        }
-        let mut lent = LENT.lock();
-        let kept = lent
-            .get(&*self)
-            .copied()
-            .unwrap_or_else(|| self.to_vec().leak());
-        lent.insert(kept);
-        kept
     }
 }
 

@@ -86,7 +86,8 @@ fn a_large_hash_keeps_its_order_also_after_further_changes() {
                 .unwrap();
             assert!(reseeded.collection().unwrap().get(&new).is_some());
             load_all(&mut cold);
-            assert!(entry(&cold).elements().eq(entry(&plain).elements()));
+            let [cold, plain] = [&cold, &plain].map(|it| entry(it).collection().unwrap().iter());
+            assert!(cold.eq(plain));
         }
     }
 }

@@ -6,7 +6,6 @@
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::lent::{Lending, entries_of};
 use super::views::Score;
 use crate::allocator::size_class;
 use crate::store::blocks::Blocks;
@@ -23,9 +22,8 @@ pub enum Elements {
     Sorted(Box<SortedSet<Entry>>),
     /// For lists and streams that replicas merge, whose elements have stamps.
     Sequence(Box<Sequence<Entry>>),
-    /// For other lists and streams. They have no entries: the collection changes the blocks itself, and methods that
-    /// return entries need a copy of all.
-    Blocks(Box<Lending>),
+    /// For other lists and streams. They have no entries: the collection reads and changes the blocks itself.
+    Blocks(Box<Blocks>),
 }
 
 /// Positions of lists and IDs of streams have at most 16 bytes, so that their order is that of a `u128`.
@@ -69,6 +67,15 @@ fn place_in(sequence: &Sequence<Entry>, element: &[u8]) -> Option<usize> {
         .then_some(index)
 }
 
+/// Copies each element into an entry of its own.
+fn entries_of(blocks: &Blocks) -> Sequence<Entry> {
+    let mut entries = Sequence::new();
+    for block in blocks.views() {
+        block.for_each(|element, value| entries.insert(Entry::element(element, value, None)));
+    }
+    entries
+}
+
 /// See [`Elements::place`].
 pub fn place_in_table(table: &Table<Entry>, element: &[u8]) -> u128 {
     position(xxh3_64_with_seed(element, table.seed())).into()
@@ -97,16 +104,8 @@ impl Elements {
     /// An empty container for elements without stamps.
     pub fn plain(kind: Kind, seed: u64) -> Self {
         match kind {
-            Kind::List | Kind::Stream => Elements::Blocks(Lending::new(Blocks::new(kind))),
+            Kind::List | Kind::Stream => Elements::Blocks(Box::new(Blocks::new(kind))),
             _ => Elements::new(kind, seed),
-        }
-    }
-
-    /// The entries of a list or stream, which are a copy if it is in blocks.
-    pub fn lent(&self) -> Option<&Sequence<Entry>> {
-        match self {
-            Elements::Blocks(blocks) => Some(blocks.entries()),
-            _ => self.sequence(),
         }
     }
 
@@ -146,9 +145,10 @@ impl Elements {
             Elements::Sorted(sorted) => {
                 sorted.find(xxh3_64_with_seed(element, sorted.seed()), element)
             }
-            Elements::Sequence(_) | Elements::Blocks(_) => {
-                let sequence = self.lent()?;
-                sequence.get(place_in(sequence, element)?)
+            Elements::Sequence(sequence) => sequence.get(place_in(sequence, element)?),
+            Elements::Blocks(_) => {
+                debug_assert!(false, "blocks have no entries");
+                None
             }
         }
     }
@@ -216,7 +216,7 @@ impl Elements {
             Elements::Table(all) => table = Some(all.iter()),
             Elements::Sorted(all) => sorted = Some(all.iter()),
             Elements::Sequence(all) => sequence = Some(all.iter()),
-            Elements::Blocks(all) => sequence = Some(all.entries().iter()),
+            Elements::Blocks(_) => debug_assert!(false, "blocks have no entries"),
         }
         let tables = table.into_iter().flatten();
         tables
@@ -271,7 +271,10 @@ impl Elements {
                 return next.map(u128::from);
             }
             Elements::Sequence(sequence) => sequence,
-            Elements::Blocks(blocks) => blocks.entries(),
+            Elements::Blocks(_) => {
+                debug_assert!(false, "blocks have no entries");
+                return None;
+            }
         };
         let rest = sequence.first_at(from)..sequence.len();
         let mut rest = sequence.range(rest);
@@ -302,7 +305,7 @@ impl Elements {
             Elements::Sequence(sequence) => {
                 size_class(size_of::<Sequence<Entry>>()) + sequence.allocated_bytes()
             }
-            Elements::Blocks(blocks) => size_class(size_of::<Lending>()) + blocks.allocated_bytes(),
+            Elements::Blocks(blocks) => size_class(size_of::<Blocks>()) + blocks.allocated_bytes(),
         }
     }
 }

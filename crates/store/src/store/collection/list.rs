@@ -14,7 +14,6 @@ use smallvec::SmallVec;
 
 use super::Form;
 use super::elements::order_of;
-use super::lent::lent_position;
 use crate::store::Text;
 use crate::store::blocks::{BlockView, Items, LIST_STEP as STEP, coded, decoded};
 use crate::store::containers::Sequence;
@@ -220,30 +219,6 @@ impl<'a> ListView<'a> {
         let items = Items::new(indices, move |index| self.block_at(index));
         let items = items.map(|item| (Position::of_name(item.name), item.value));
         items.chain(entries.into_iter().flatten().map(element_of))
-    }
-
-    /// Position of the element at an index. Prefer [`ListView::position_at`]: this needs a copy of the list.
-    pub fn position(self, index: usize) -> Option<&'a [u8]> {
-        let found = self.positioned(index..index.saturating_add(1)).next();
-        found.map(|(position, _)| position)
-    }
-
-    /// Positions and values in a range of indices, double-ended. Prefer [`ListView::positions_at`]: this needs a copy of
-    /// the list.
-    pub fn positioned(
-        self,
-        indices: Range<usize>,
-    ) -> impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> {
-        let lent = self.0.object().and_then(|list| list.elements.lent());
-        let small = self.stored(if lent.is_none() {
-            indices.clone()
-        } else {
-            0..0
-        });
-        let small =
-            small.map(move |(position, value)| (lent_position(position), self.text(value).lent()));
-        let entries = lent.map(|lent| lent.range(indices)).into_iter().flatten();
-        small.chain(entries.map(|entry| (entry.key(), entry.value())))
     }
 
     /// All values, in order.

@@ -4,14 +4,12 @@
 //! [`Entry`] of its own. Stream groups have an index besides, and in a replicated database there is a history. Commands
 //! read a collection through the view of its kind.
 
-mod deprecated;
 mod elements;
 mod expiry;
 mod form;
 mod groups;
 mod history;
 mod layout;
-mod lent;
 mod list;
 mod order;
 mod producers;
@@ -32,7 +30,6 @@ use self::expiry::Expiries;
 use self::groups::Groups;
 use self::history::History;
 pub(super) use self::history::Trims;
-use self::lent::Lending;
 use self::order::OrderIndex;
 use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::Entry;
@@ -380,7 +377,7 @@ impl Collection {
         let mut copy = Collection::new(self.kind, self.seed);
         copy.groups = self.groups.as_ref().map(|_| Box::default());
         match self.blocks() {
-            Some(blocks) => copy.elements = Elements::Blocks(Lending::new(blocks.clone())),
+            Some(blocks) => copy.elements = Elements::Blocks(Box::new(blocks.clone())),
             None => self
                 .elements
                 .iter()

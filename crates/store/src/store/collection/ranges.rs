@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::elements::Elements;
-use super::lent::Lending;
 use super::{Collection, Score};
 use crate::store::blocks::name_of;
 use crate::store::effect::{Effect, Kind};
@@ -87,7 +86,7 @@ impl Collection {
         self.readers.keep_shelves(first, last);
         let cut = blocks.remove_range(first, last);
         (cut.len() > 0)
-            .then(|| Collection::of(self.kind, Elements::Blocks(Lending::new(cut)), self.seed))
+            .then(|| Collection::of(self.kind, Elements::Blocks(Box::new(cut)), self.seed))
     }
 
     fn remove_ranks(&mut self, ranks: Range<usize>) -> Option<Collection> {

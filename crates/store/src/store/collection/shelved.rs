@@ -3,7 +3,6 @@
 use std::ops::{Bound, Range};
 
 use super::elements::Elements;
-use super::lent::Lending;
 use super::{Collection, Form, ListView, StreamId, StreamView};
 use crate::store::blocks::{Blocks, ColdShelf};
 
@@ -14,7 +13,7 @@ impl Part {
     pub fn of(blocks: Blocks) -> Self {
         Part(Collection::of(
             blocks.kind(),
-            Elements::Blocks(Lending::new(blocks)),
+            Elements::Blocks(Box::new(blocks)),
             0,
         ))
     }

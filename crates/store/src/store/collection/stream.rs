@@ -406,7 +406,7 @@ impl<'a> StreamView<'a> {
     pub fn fields(self, id: StreamId) -> Option<Fields<'a>> {
         match self.0.blocks() {
             Some(blocks) => blocks.find(id.name()).map(Item::fields),
-            None => self.get(id).map(Fields::encoded),
+            None => self.0.get(&id.to_bytes()).map(Fields::encoded),
         }
     }
 
@@ -439,21 +439,6 @@ impl<'a> StreamView<'a> {
             .chain(entries.into_iter().flatten().map(of_entry))
     }
 
-    /// The encoded fields of an entry. Prefer [`StreamView::fields`]: this needs a copy of the stream.
-    pub fn get(self, id: StreamId) -> Option<&'a [u8]> {
-        self.0.get(&id.to_bytes())
-    }
-
-    /// The first entry and its encoded fields. Prefer [`StreamView::entry`]: this needs a copy of the stream.
-    pub fn first(self) -> Option<(StreamId, &'a [u8])> {
-        self.range(0..self.len().min(1)).next()
-    }
-
-    /// The last entry and its encoded fields. Prefer [`StreamView::last_entry`]: this needs a copy of the stream.
-    pub fn last(self) -> Option<(StreamId, &'a [u8])> {
-        self.range(self.len().saturating_sub(1)..self.len()).next()
-    }
-
     /// Indices of the entries with IDs within these bounds.
     pub fn indices(self, min: Bound<StreamId>, max: Bound<StreamId>) -> Range<usize> {
         // Index of the first entry at or after an ID, and of the first entry after it.
@@ -473,17 +458,6 @@ impl<'a> StreamView<'a> {
             Bound::Excluded(max) => at(max),
         };
         start..end.max(start)
-    }
-
-    /// IDs and encoded fields in a range of indices, double-ended. Prefer [`StreamView::entries`]: this needs a copy of
-    /// the stream.
-    pub fn range(
-        self,
-        indices: Range<usize>,
-    ) -> impl DoubleEndedIterator<Item = (StreamId, &'a [u8])> {
-        let entries = self.0.elements.lent().map(|lent| lent.range(indices));
-        let entries = entries.into_iter().flatten();
-        entries.map(|entry: &Entry| (StreamId::from_bytes(entry.key()), entry.value()))
     }
 
     /// The consumer groups, in order of their names.

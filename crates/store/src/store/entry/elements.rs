@@ -331,33 +331,11 @@ impl Entry {
                 Some(small) => small
                     .records()
                     .for_each(|it| visit(&it.name(), &it.value(), it.expire_at())),
-                None => self
-                    .elements_until()
+                None => (self.collection().into_iter())
+                    .flat_map(Collection::iter_until)
                     .for_each(|(element, value, at)| visit(element, value, at)),
             },
         }
-    }
-
-    /// Like [`Entry::elements_until`], without the times.
-    pub fn elements(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.elements_until()
-            .map(|(element, value, _)| (element, value))
-    }
-
-    /// The elements that [`Entry::for_each_element`] visits. Prefer that: this needs a copy of a list or stream, and keeps
-    /// one of each packed number for good.
-    pub fn elements_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
-        let list = self.list().filter(|_| self.small().is_some());
-        let list = list.map_or_else(Vec::new, |list| list.positioned(0..list.len()).collect());
-        let list = list
-            .into_iter()
-            .map(|(element, value)| (element, value, None));
-        let small = self.small().into_iter().flat_map(Small::records);
-        let small = small.map(|it| (it.name().lent(), it.value().lent(), it.expire_at()));
-        let object = self.collection().into_iter();
-        small
-            .chain(list)
-            .chain(object.flat_map(Collection::iter_until))
     }
 
     /// Attributes of a stream with their values, named as in effects; empty for other types.

@@ -311,11 +311,11 @@ fn seen(partition: &Partition) -> BTreeMap<(u16, Vec<u8>), Seen> {
                 continue;
             }
             let mut contents = Contents::of(entry);
-            for (field, _, at) in entry.elements_until() {
+            entry.for_each_element(|field, _, at| {
                 if at.is_some_and(|at| at < NOW_MS + 100) {
                     contents.elements.remove(field);
                 }
-            }
+            });
             if contents.kind == Kind::Hash && contents.elements.is_empty() {
                 continue;
             }

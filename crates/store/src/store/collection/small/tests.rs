@@ -70,8 +70,9 @@ proptest! {
             let entry = partition.find(DATABASE, KEY, 0);
             let table_bytes = partition.keyspace(DATABASE).map_or(0, |keys| keys.table_bytes());
             prop_assert_eq!(partition.allocated_bytes(), table_bytes + entry.map_or(0, Entry::allocated_bytes));
-            let mut elements: Vec<_> = entry.iter().flat_map(|entry| entry.elements()).collect();
-            let mut expected: Vec<_> = plain.iter().collect();
+            let mut elements = Vec::new();
+            entry.inspect(|it| it.for_each_element(|name, value, _| elements.push((name.to_vec(), value.to_vec()))));
+            let mut expected: Vec<_> = plain.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
             elements.sort_unstable();
             expected.sort_unstable();
             prop_assert_eq!(elements, expected);
