@@ -1,58 +1,56 @@
 //! Classes of keyspace events (<https://redis.io/docs/latest/develop/use/keyspace-notifications/>).
 
-mod flags;
-mod iter;
 mod subkeys;
 
 pub use subkeys::Subkeys;
 
-/// Event classes and notification channels: the letters of `notify-keyspace-events`.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct EventClasses(u32);
-
-flags::define! {
-    /// `K`: published on the channel of the key.
-    KEYSPACE = 0;
-    /// `E`: published on the channel of the event.
-    KEYEVENT = 1;
-    /// `g`: commands for keys of any type (`del`, `expire`, `rename_from`, …).
-    GENERIC = 2;
-    /// `$`: strings.
-    STRING = 3;
-    /// `l`: lists.
-    LIST = 4;
-    /// `s`: sets.
-    SET = 5;
-    /// `h`: hashes.
-    HASH = 6;
-    /// `z`: sorted sets.
-    SORTED_SET = 7;
-    /// `x`: a key expired.
-    EXPIRED = 8;
-    /// `e`: a key was evicted.
-    EVICTED = 9;
-    /// `t`: streams.
-    STREAM = 10;
-    /// `m`: a missing key was read.
-    MISS = 11;
-    /// `d`: values of modules.
-    MODULE = 12;
-    /// `n`: a key was created.
-    NEW = 13;
-    /// `o`: the whole value of a key was replaced.
-    OVERWRITTEN = 14;
-    /// `c`: a value was replaced by one of another type.
-    TYPE_CHANGED = 15;
-    /// `a`: arrays.
-    ARRAY = 16;
-    /// `S`: published with its fields on the channel of the key.
-    SUBKEYSPACE = 17;
-    /// `T`: published with its fields on the channel of the event.
-    SUBKEYEVENT = 18;
-    /// `I`: published on the channel of each field.
-    SUBKEYSPACE_ITEM = 19;
-    /// `V`: published with its fields on the channel of the event and the key.
-    SUBKEYSPACE_EVENT = 20;
+bitflags::bitflags! {
+    /// Event classes and notification channels: the letters of `notify-keyspace-events`.
+    #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+    pub struct EventClasses: u32 {
+        /// `K`: published on the channel of the key.
+        const KEYSPACE = 1 << 0;
+        /// `E`: published on the channel of the event.
+        const KEYEVENT = 1 << 1;
+        /// `g`: commands for keys of any type (`del`, `expire`, `rename_from`, …).
+        const GENERIC = 1 << 2;
+        /// `$`: strings.
+        const STRING = 1 << 3;
+        /// `l`: lists.
+        const LIST = 1 << 4;
+        /// `s`: sets.
+        const SET = 1 << 5;
+        /// `h`: hashes.
+        const HASH = 1 << 6;
+        /// `z`: sorted sets.
+        const SORTED_SET = 1 << 7;
+        /// `x`: a key expired.
+        const EXPIRED = 1 << 8;
+        /// `e`: a key was evicted.
+        const EVICTED = 1 << 9;
+        /// `t`: streams.
+        const STREAM = 1 << 10;
+        /// `m`: a missing key was read.
+        const MISS = 1 << 11;
+        /// `d`: values of modules.
+        const MODULE = 1 << 12;
+        /// `n`: a key was created.
+        const NEW = 1 << 13;
+        /// `o`: the whole value of a key was replaced.
+        const OVERWRITTEN = 1 << 14;
+        /// `c`: a value was replaced by one of another type.
+        const TYPE_CHANGED = 1 << 15;
+        /// `a`: arrays.
+        const ARRAY = 1 << 16;
+        /// `S`: published with its fields on the channel of the key.
+        const SUBKEYSPACE = 1 << 17;
+        /// `T`: published with its fields on the channel of the event.
+        const SUBKEYEVENT = 1 << 18;
+        /// `I`: published on the channel of each field.
+        const SUBKEYSPACE_ITEM = 1 << 19;
+        /// `V`: published with its fields on the channel of the event and the key.
+        const SUBKEYSPACE_EVENT = 1 << 20;
+    }
 }
 
 impl EventClasses {
@@ -154,15 +152,16 @@ impl EventClasses {
     #[doc(hidden)]
     pub fn to_wire(self) -> u16 {
         let newer = Self::ON_THE_WIRE.iter().filter(|it| self.intersects(it.0));
-        newer.fold((self - Self::WAYS).bits(), |bits, it| bits | it.1)
+        newer.fold((self - Self::WAYS).bits() as u16, |bits, it| bits | it.1)
     }
 
     #[doc(hidden)]
     pub fn from_wire(bits: u16) -> EventClasses {
         let newer = Self::ON_THE_WIRE.iter().filter(|it| bits & it.1 != 0);
-        newer.fold(Self::from_bits_retain(bits) - Self::WAYS, |all, it| {
-            all | it.0
-        })
+        newer.fold(
+            Self::from_bits_retain(bits.into()) - Self::WAYS,
+            |all, it| all | it.0,
+        )
     }
 }
 

@@ -145,9 +145,6 @@ pub struct Running {
     end: watch::Sender<bool>,
 }
 
-// It was released with this auto trait, which its breakpoint lacks. The breakpoint's owner is counted but never accessed.
-impl std::panic::UnwindSafe for LongCommands {}
-
 impl LongCommands {
     /// Returns whether any is running.
     #[inline]

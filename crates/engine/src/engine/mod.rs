@@ -41,7 +41,6 @@ mod records;
 mod recovery;
 #[cfg(test)]
 mod recovery_tests;
-pub mod released;
 pub mod repair;
 mod replicated;
 #[cfg(test)]

@@ -24,7 +24,7 @@ impl Wanted {
     /// Creates a filter for events of these classes and, with `changes`, for every changed key.
     pub fn new(events: EventClasses, changes: bool) -> Self {
         let changes = if changes { CHANGES } else { 0 };
-        Wanted(events.all_bits() | changes)
+        Wanted(events.bits() | changes)
     }
 
     /// Returns whether no notices are wanted.
@@ -36,7 +36,7 @@ impl Wanted {
     /// Returns whether events of this class are wanted.
     #[inline]
     pub fn wants(self, class: EventClasses) -> bool {
-        self.0 & class.all_bits() != 0
+        self.0 & class.bits() != 0
     }
 
     /// Returns whether changed keys are wanted.

@@ -3,7 +3,6 @@
 mod memory;
 mod registry;
 
-use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -70,8 +69,6 @@ pub struct Client {
     pub is_too_slow: AtomicBool,
     /// The state that features keep for this client.
     pub extensions: super::extensions::Extensions,
-    /// Unused; released programs may name it.
-    pub watcher: Mutex<Option<Box<dyn Any + Send>>>,
     /// The counts of its registry.
     counts: OnceLock<Arc<StateCounts>>,
     /// Whether they include it. It changes under the lock of the details.
@@ -214,7 +211,6 @@ impl Client {
             }),
             is_too_slow: AtomicBool::new(false),
             extensions: Default::default(),
-            watcher: Mutex::new(None),
             counts: OnceLock::new(),
             is_counted: AtomicBool::new(false),
             silent: AtomicBool::new(false),

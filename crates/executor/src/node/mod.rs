@@ -148,8 +148,6 @@ pub struct Node {
     pub feeds: feed::Feeds,
     /// The state that features keep for themselves.
     pub extensions: extensions::Extensions,
-    /// Unused; released programs may name it.
-    pub change_feed: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     /// `MONITOR`.
     pub monitors: Monitors,
     /// `CLIENT PAUSE`.
@@ -275,7 +273,6 @@ impl Node {
             clients: Registry::default(),
             feeds: feed::Feeds::default(),
             extensions: Default::default(),
-            change_feed: OnceLock::new(),
             monitors: Monitors::default(),
             pause: Pause::default(),
             scripts: Arc::default(),

@@ -1,7 +1,6 @@
 //! Encodes a list or stream that may be larger than memory, a shelf at a time.
 
 use std::io;
-use std::panic::AssertUnwindSafe;
 
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen};
 use super::stream::{Node, put_attributes, put_state};
@@ -123,7 +122,7 @@ pub struct Payloads<'a> {
     /// `None` after the last one.
     entry: Option<&'a Entry>,
     pass: Option<(Pass, ValueReader)>,
-    module: Option<AssertUnwindSafe<exact::Values>>,
+    module: Option<exact::Values>,
     part_bytes: usize,
     index: usize,
 }
@@ -138,7 +137,7 @@ impl<'a> Payloads<'a> {
             pass,
             module: entry
                 .module()
-                .map(|it| AssertUnwindSafe(exact::Values::of(it.clone(), part_bytes))),
+                .map(|it| exact::Values::of(it.clone(), part_bytes)),
             part_bytes,
             index: 0,
         }

@@ -22,7 +22,7 @@ const FLOAT: u64 = 3;
 const DOUBLE: u64 = 4;
 pub(super) const TEXT: u64 = 5;
 
-/// A decoded value of any type. [`Value`] was released as exhaustive.
+/// A decoded value of any type.
 pub enum AnyValue {
     Core(Value),
     Module(Arc<dyn module::Value>),

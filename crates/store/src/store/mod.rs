@@ -87,7 +87,6 @@ pub use partition::Walker;
 pub use partition::{Aside, Garbage, Gone, Partition};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};
-pub use reader::released::{Sliced, Slices};
 pub use table::{Hashed, POSITION_BITS, position};
 pub use text::Text;
 
@@ -402,7 +401,7 @@ impl Store {
         self.actor.store(u32::from(actor.0) + 1, Ordering::Release);
     }
 
-    /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests and released programs.
+    /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests.
     pub fn set_replicated(&self, actor: Option<Actor>) {
         let number = actor.map_or(0, |actor| u32::from(actor.0) + 1);
         self.actor.store(number, Ordering::Release);

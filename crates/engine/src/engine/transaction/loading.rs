@@ -14,7 +14,7 @@ use crate::tier::Loaded;
 /// Size of the loaded values that stay in memory from one command of a transaction to the next.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
-/// State of a transaction that has met cold values. It has no cells, because `Transaction` was released as `Sync`.
+/// State of a transaction that has met cold values.
 #[derive(Default)]
 pub(super) struct Loading {
     reads_under_locks: AtomicBool,

@@ -301,16 +301,11 @@ impl Feed {
     }
 }
 
-/// Unused; released programs may name it.
-#[derive(Default)]
-pub struct Sources(());
-
 /// The feed of a node.
 pub struct Feeds {
     current: Mutex<Option<Arc<Feed>>, { place::TABLE }>,
     /// Random; the end of the present feed's id, or of the next one's.
     unique: Mutex<u128>,
-    pub sources: Sources,
     /// The addresses of replicas with the modules whose probes they have failed, in any feed.
     failed_probes: Mutex<BTreeSet<((String, u16), Module)>>,
     /// Changes when a replica acknowledges an offset, or leaves.
@@ -324,7 +319,6 @@ impl Default for Feeds {
         Feeds {
             current: Mutex::new(None),
             unique: Mutex::new(rand::random()),
-            sources: Sources::default(),
             failed_probes: Mutex::default(),
             acknowledged: watch::Sender::default(),
             syncs: Default::default(),

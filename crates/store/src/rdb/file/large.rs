@@ -1,7 +1,6 @@
 //! Turns a large module value into parts, since it may fit neither a request nor a record of the log.
 
 use std::borrow::Cow;
-use std::panic::AssertUnwindSafe;
 
 use super::{FileError, Key};
 use crate::rdb::module::{decode_as, type_of};
@@ -33,8 +32,7 @@ pub(super) fn record_bytes_max(first: u8) -> usize {
 /// The parts that are left of a key.
 pub(super) struct Large {
     key: Key<'static>,
-    // `FileReader` was released as unwind safe, and this is only a snapshot.
-    values: AssertUnwindSafe<exact::Values>,
+    values: exact::Values,
 }
 
 impl Large {
@@ -56,7 +54,7 @@ impl Large {
                     dialect: Dialect::Redis,
                     ..key.without_value()
                 },
-                values: AssertUnwindSafe(exact::Values::of(value, PART_BYTES)),
+                values: exact::Values::of(value, PART_BYTES),
             }),
         })
     }

@@ -34,9 +34,6 @@ pub struct ShelfSource {
     keys: Mutex<BTreeSet<Arc<[u8]>>>,
 }
 
-// Collections and their views were released as unwind safe. They only read through this, and keep counters in it.
-impl std::panic::RefUnwindSafe for ShelfSource {}
-
 impl ShelfSource {
     pub fn new(values: Arc<dyn ColdSource>) -> Arc<Self> {
         Arc::new(ShelfSource {

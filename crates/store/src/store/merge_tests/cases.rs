@@ -41,7 +41,7 @@ fn counts_of_two_actors_add_up() {
     }
     // A write starts a new base; additions to the old one are lost, and reported as such.
     a.merge(database, &put(b"k", b"100"), at(9, 1), &access());
-    let late = b.count(database, b"k", Actor(2), -1);
+    let late = b.next_count(database, b"k", Actor(2), -1);
     assert_eq!(
         a.merge(database, &late, at(10, 2), &access()),
         Merged::Superseded
@@ -77,8 +77,8 @@ fn sketches_of_two_actors_are_joined() {
             Some(_) => (b"xab", b"xcd", b"xabcd"),
         };
         let (one, two) = (of(one), of(two));
-        let first = a.sketch(database, b"k", &one);
-        let second = b.sketch(database, b"k", &two);
+        let first = a.next_sketch(database, b"k", &one);
+        let second = b.next_sketch(database, b"k", &two);
         a.merge(database, &first, at(6, 1), &access());
         // A single sketch is returned unchanged.
         assert_eq!(seen(&mut a), one);
@@ -96,7 +96,7 @@ fn sketches_of_two_actors_are_joined() {
         assert_same(&a, &late);
         // A replica that has both sketches combines them into one, and a deletion removes them.
         let third = of(&[all, b"e"].concat());
-        let next = b.sketch(database, b"k", &third);
+        let next = b.next_sketch(database, b"k", &third);
         b.merge(database, &next, at(8, 2), &access());
         assert_eq!(seen(&mut b), third);
         b.merge(database, &Effect::Delete { key: b"k" }, at(9, 2), &access());

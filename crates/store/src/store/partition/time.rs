@@ -16,8 +16,6 @@ pub(super) struct Time {
     reached_ms: u64,
     /// The time of the effects that are being applied, if their versions are ahead of it.
     pub of_change_ms: Option<u64>,
-    /// The limit of [`Partition::set_time`].
-    limit_ms: u64,
     /// Whether a leader has removed expired keys since its last change, which other replicas still have.
     pub is_untold: bool,
 }
@@ -26,7 +24,6 @@ impl Time {
     pub const ZERO: Time = Time {
         reached_ms: 0,
         of_change_ms: None,
-        limit_ms: u64::MAX,
         is_untold: false,
     };
 
@@ -80,14 +77,6 @@ impl Partition {
         self.time.of_change_ms = time_ms;
     }
 
-    /// Lets changes find nothing expired after a time, unless they state their own or the partition is ordered. Released
-    /// programs call this; the server states the time of each change.
-    pub fn set_time(&mut self, now_ms: u64) {
-        if !self.is_ordered() {
-            self.time.limit_ms = now_ms;
-        }
-    }
-
     /// Goes to the time of a logged change, before its effects are applied. A replica's `own` version of it can be ahead of
     /// the leader's, if it has had changes that were not committed.
     #[inline]
@@ -117,7 +106,7 @@ impl Partition {
 
     /// Returns the time at which an effect with this version finds keys expired.
     pub(super) fn time_of(&self, version: Version) -> u64 {
-        let of_version = version.millis().min(self.time.limit_ms);
+        let of_version = version.millis();
         match self.is_sealed() {
             true => 0,
             false => self.time.of_change_ms.unwrap_or(of_version),

@@ -5,7 +5,6 @@
 
 mod elements;
 mod item;
-pub(super) mod released;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -88,10 +87,6 @@ pub struct ValueReader {
     limits: Slice,
     cursor: Cursor,
 }
-
-// Released types that contain a reader have these auto traits, which its locks lack.
-impl std::panic::UnwindSafe for ValueReader {}
-impl std::panic::RefUnwindSafe for ValueReader {}
 
 enum Cursor {
     /// A copy of a value that is one part.

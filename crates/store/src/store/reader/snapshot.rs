@@ -215,10 +215,6 @@ impl Snapshot {
 #[derive(Default)]
 pub struct Readers(OnceBox<Snapshots>);
 
-// The views of collections were released with these auto traits, which a lock lacks.
-impl std::panic::UnwindSafe for Readers {}
-impl std::panic::RefUnwindSafe for Readers {}
-
 impl Readers {
     /// Begins a snapshot. Unless it `may_fail`, it overdraws a full pool.
     pub fn add(&self, unread: Unread, pool: &Arc<MemoryPool>, may_fail: bool) -> Snapshot {
