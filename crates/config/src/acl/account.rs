@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 
 use super::command_set::CommandSet;
 use super::request::AccessRequest;
-use super::selector::{Denied, Forbidden};
+use super::selector::Denied;
 use super::user::User;
 
 /// A user's name with its present rules, shared by all connections that are logged in as that user.
@@ -84,15 +84,10 @@ impl Account {
     /// # Errors
     /// The request is denied: see [`User::check`].
     pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
-        self.admit(request).map_err(Forbidden::denied)
-    }
-
-    /// As [`check`](Self::check), but tells a database from a command.
-    pub fn admit(&self, request: &impl AccessRequest) -> Result<(), Forbidden> {
         if self.withholds(request.command()) {
-            return Err(Forbidden::Other(Denied::Command));
+            return Err(Denied::Command);
         }
-        self.user().admit(request)
+        self.user().check(request)
     }
 
     /// Whether the user can log in without a password.

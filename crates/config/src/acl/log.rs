@@ -18,6 +18,8 @@ pub enum Reason {
     Channel,
     /// Login with this name and password.
     Authentication,
+    /// Access to a database.
+    Database,
 }
 
 impl Reason {
@@ -28,6 +30,7 @@ impl Reason {
             Reason::Key => "key",
             Reason::Channel => "channel",
             Reason::Authentication => "auth",
+            Reason::Database => "database",
         }
     }
 }
@@ -53,9 +56,6 @@ impl Context {
         }
     }
 }
-
-/// Earlier name of [`LogEntry`].
-pub type Entry = LogEntry;
 
 /// One or more denied requests of the same kind.
 #[derive(Clone, Debug)]
@@ -99,22 +99,16 @@ pub struct Numbered {
 /// Log entries, the latest first.
 #[derive(Default)]
 pub struct Log {
-    /// Each with the name of its reason.
-    entries: VecDeque<(&'static str, Numbered)>,
+    entries: VecDeque<Numbered>,
     next_id: u64,
 }
 
 impl Log {
     /// Adds an entry, or merges it with a similar one. Removes the oldest if there are more than `max`.
-    pub fn add(&mut self, entry: LogEntry, max: usize) {
-        self.add_as(entry.reason.name(), entry, max);
-    }
-
-    /// The same for a reason that the released [`Reason`] may have no variant for.
-    pub fn add_as(&mut self, reason: &'static str, mut entry: LogEntry, max: usize) {
-        let like = |old: &(&str, Numbered)| old.0 == reason && old.1.entry.is_like(&entry);
+    pub fn add(&mut self, mut entry: LogEntry, max: usize) {
+        let like = |old: &Numbered| old.entry.is_like(&entry);
         let (id, created_ms) = if let Some(index) = self.entries.iter().take(SCANNED).position(like)
-            && let Some((_, old)) = self.entries.remove(index)
+            && let Some(old) = self.entries.remove(index)
         {
             entry.count += old.entry.count;
             (old.id, old.created_ms)
@@ -127,24 +121,12 @@ impl Log {
             created_ms,
             entry,
         };
-        self.entries.push_front((reason, numbered));
+        self.entries.push_front(numbered);
         self.entries.truncate(max);
     }
 
     /// Returns up to `count` of the latest entries.
-    pub fn latest(&self, count: usize) -> Vec<LogEntry> {
-        let latest = self.entries.iter().take(count);
-        latest.map(|it| it.1.entry.clone()).collect()
-    }
-
-    /// Returns up to `count` of the latest entries, with their numbers.
-    pub fn latest_numbered(&self, count: usize) -> Vec<Numbered> {
-        let latest = self.entries.iter().take(count);
-        latest.map(|it| it.1.clone()).collect()
-    }
-
-    /// The same, each after the name of its reason.
-    pub fn latest_with_reasons(&self, count: usize) -> Vec<(&'static str, Numbered)> {
+    pub fn latest(&self, count: usize) -> Vec<Numbered> {
         self.entries.iter().take(count).cloned().collect()
     }
 
@@ -179,7 +161,7 @@ mod tests {
         let told: Vec<_> = log
             .latest(9)
             .into_iter()
-            .map(|it| (it.object, it.count))
+            .map(|it| (it.entry.object, it.entry.count))
             .collect();
         assert_eq!(
             told,

@@ -29,7 +29,7 @@ pub use known::KnownCommands;
 pub use password::PasswordHash;
 pub use request::{Access, AccessRequest};
 pub use rule_error::RuleError;
-pub use selector::{Denied, Forbidden, Selector};
+pub use selector::{Denied, Selector};
 pub use split::{has_spaces, merge_selectors};
 pub use user::User;
 

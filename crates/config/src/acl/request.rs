@@ -48,7 +48,5 @@ pub trait AccessRequest {
 
     /// Numbers of the databases that it uses, each after the place of the argument that names it, or else 0. If that is
     /// unknown, only selectors without a limit on databases allow it.
-    fn databases(&self) -> Option<Vec<(usize, u32)>> {
-        None
-    }
+    fn databases(&self) -> Option<Vec<(usize, u32)>>;
 }

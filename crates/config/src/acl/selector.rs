@@ -67,31 +67,14 @@ impl KeyPattern {
 /// Why a request is denied.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Denied {
+    /// The database that the argument at this index names is not allowed. Index 0 stands for one that the command implies.
+    Database(usize),
     /// The command is not allowed.
     Command,
     /// The key at this index of the arguments is not allowed.
     Key(usize),
     /// The channel at this index of the arguments is not allowed.
     Channel(usize),
-}
-
-/// Why a request is denied, including the reason that the released [`Denied`] has no variant for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Forbidden {
-    /// The database that the argument at this index names is not allowed. Index 0 stands for one that the command implies.
-    Database(usize),
-    /// The databases are allowed, but something else is not.
-    Other(Denied),
-}
-
-impl Forbidden {
-    /// Returns the nearest released reason.
-    pub(super) fn denied(self) -> Denied {
-        match self {
-            Forbidden::Database(_) => Denied::Command,
-            Forbidden::Other(denied) => denied,
-        }
-    }
 }
 
 /// Permissions for commands, keys, channels and databases, all of which a request needs.
@@ -272,20 +255,12 @@ impl Selector {
 
     /// Checks whether a request is allowed.
     pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
-        self.admit(request).map_err(Forbidden::denied)
-    }
-
-    pub(super) fn admit(&self, request: &impl AccessRequest) -> Result<(), Forbidden> {
         if let Databases::Only(allowed) = &self.databases {
-            let used = request.databases().ok_or(Forbidden::Database(0))?;
+            let used = request.databases().ok_or(Denied::Database(0))?;
             if let Some((place, _)) = used.iter().find(|it| !allowed.contains(&it.1)) {
-                return Err(Forbidden::Database(*place));
+                return Err(Denied::Database(*place));
             }
         }
-        self.check_in_database(request).map_err(Forbidden::Other)
-    }
-
-    fn check_in_database(&self, request: &impl AccessRequest) -> Result<(), Denied> {
         let command = request.command();
         let is_free = self.commands.is_everything || request.is_always_allowed();
         if !is_free && !self.commands.contains(command) {

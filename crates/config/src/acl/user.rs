@@ -5,7 +5,7 @@ use super::known::KnownCommands;
 use super::password::PasswordHash;
 use super::request::AccessRequest;
 use super::rule_error::RuleError;
-use super::selector::{Denied, Forbidden, Selector};
+use super::selector::{Denied, Selector};
 use super::split::{merge_selectors, parenthesized};
 
 /// A user's login data and permissions.
@@ -152,13 +152,9 @@ impl User {
     /// The request is denied. If some selector allows the command itself, the error names the missing
     /// permission; of several selectors, it is a channel rather than a key, and the last one of the request.
     pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
-        self.admit(request).map_err(Forbidden::denied)
-    }
-
-    pub(super) fn admit(&self, request: &impl AccessRequest) -> Result<(), Forbidden> {
-        let mut relevant = Forbidden::Database(0);
+        let mut relevant = Denied::Database(0);
         for selector in self.all_selectors() {
-            match selector.admit(request) {
+            match selector.check(request) {
                 Ok(()) => return Ok(()),
                 Err(denied) => relevant = relevant.max(denied),
             }

@@ -189,9 +189,7 @@ pub struct Statistics {
     /// Number of connections closed because of `client-output-buffer-limit`.
     pub output_limit_closings: AtomicU64,
     /// Number of denied requests, by their [`Reason`](crate::acl::log::Reason).
-    pub denied: [AtomicU64; 4],
-    /// Number of requests that were denied for their database.
-    pub denied_databases: AtomicU64,
+    pub denied: [AtomicU64; 5],
     /// Totals of the slow log.
     pub slow_commands: SlowCommands,
     /// Number of error replies by error code, the first word.
@@ -238,7 +236,6 @@ impl Statistics {
             query_limit_closings: zero(),
             output_limit_closings: zero(),
             denied: Default::default(),
-            denied_databases: zero(),
             slow_commands: SlowCommands::default(),
             errors: Mutex::default(),
             rates: Rates::default(),
@@ -319,10 +316,7 @@ impl Statistics {
             &self.slow_commands.microseconds,
             &self.slow_commands.microseconds_max,
         ];
-        let all = all
-            .into_iter()
-            .chain(&self.denied)
-            .chain([&self.denied_databases]);
+        let all = all.into_iter().chain(&self.denied);
         all.for_each(|counter| counter.store(0, Relaxed));
         *self.baseline.lock() = baseline;
         *self.memory_exceeded.lock() = Spell::default();

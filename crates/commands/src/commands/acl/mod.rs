@@ -126,16 +126,16 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         .acl
         .log
         .lock()
-        .latest_with_reasons(usize::try_from(count).unwrap_or(0));
+        .latest(usize::try_from(count).unwrap_or(0));
     call.reply.array(entries.len());
     let reply = &mut *call.reply;
-    for (reason, numbered) in entries {
+    for numbered in entries {
         let entry = numbered.entry;
         reply.map(10);
         reply.bulk(b"count");
         reply.integer(entry.count as i64);
         for (name, value) in [
-            ("reason", reason.as_bytes()),
+            ("reason", entry.reason.name().as_bytes()),
             ("context", entry.context.name().as_bytes()),
             ("object", &entry.object),
             ("username", &entry.username),
@@ -174,7 +174,7 @@ fn dryrun(call: &mut Control<'_, '_>) -> CommandResult {
         return Err(CommandError::Arity(command.spec.name.into()));
     }
     let database = call.session.origin.database;
-    match account.admit(&Checked::new(call.node, database, (command, request))) {
+    match account.check(&Checked::new(call.node, database, (command, request))) {
         Ok(()) => call.reply.ok(),
         Err(denied) => {
             let denial = Denial::new(call.node, name, command, denied);

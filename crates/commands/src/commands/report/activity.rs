@@ -134,7 +134,7 @@ fn later(node: &Node, totals: &Totals) -> Vec<Field> {
         denied("acl_access_denied_cmd", Reason::Command),
         denied("acl_access_denied_key", Reason::Key),
         denied("acl_access_denied_channel", Reason::Channel),
-        count("acl_access_denied_db", &statistics.denied_databases),
+        denied("acl_access_denied_db", Reason::Database),
     ]
 }
 

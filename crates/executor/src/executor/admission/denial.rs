@@ -2,7 +2,7 @@
 
 use coterie_protocol::Request;
 
-use crate::acl::{Denied, Dialect, Forbidden};
+use crate::acl::{Denied, Dialect};
 use crate::executor::CommandError;
 use crate::executor::table::Command;
 use crate::node::Node;
@@ -23,11 +23,11 @@ pub struct Denial<'a> {
     dialect: Dialect,
     user: &'a [u8],
     command: &'static str,
-    denied: Forbidden,
+    denied: Denied,
 }
 
 impl<'a> Denial<'a> {
-    pub fn new(node: &Node, user: &'a [u8], command: &Command, denied: Forbidden) -> Self {
+    pub fn new(node: &Node, user: &'a [u8], command: &Command, denied: Denied) -> Self {
         Denial {
             dialect: dialect(node),
             user,
@@ -44,14 +44,10 @@ impl<'a> Denial<'a> {
     /// Returns the error for a queued command, whose user has lost the permission since.
     pub fn in_exec(&self) -> CommandError {
         let reason = match self.denied {
-            Forbidden::Database(_) => "no permission",
-            Forbidden::Other(Denied::Command) => {
-                "no permission to execute the command or subcommand"
-            }
-            Forbidden::Other(Denied::Key(_)) => "no permission to touch the specified keys",
-            Forbidden::Other(Denied::Channel(_)) => {
-                "no permission to access one of the channels used as arguments"
-            }
+            Denied::Database(_) => "no permission",
+            Denied::Command => "no permission to execute the command or subcommand",
+            Denied::Key(_) => "no permission to touch the specified keys",
+            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
         };
         let line = format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
@@ -62,10 +58,10 @@ impl<'a> Denial<'a> {
 
     /// Returns the error for a script.
     pub fn in_script(&self) -> String {
-        let (Dialect::Redis7, Forbidden::Other(denied)) = (self.dialect, self.denied) else {
-            return format!("ERR ACL failure in script: {}", self.reason());
-        };
-        let what = match denied {
+        let in_general = || format!("ERR ACL failure in script: {}", self.reason());
+        let what = match self.denied {
+            _ if self.dialect != Dialect::Redis7 => return in_general(),
+            Denied::Database(_) => return in_general(),
             Denied::Command => "run this command or subcommand",
             Denied::Key(_) => "access at least one of the keys mentioned in the command arguments",
             Denied::Channel(_) => "publish to the channel mentioned in the command",
@@ -79,15 +75,12 @@ impl<'a> Denial<'a> {
             Dialect::Redis7 => b"This user".to_vec(),
             Dialect::Redis8 => [b"User ", self.user].concat(),
         };
-        let denied = match self.denied {
-            Forbidden::Database(place) => {
+        let (verb, name, noun) = match self.denied {
+            Denied::Database(place) => {
                 text.extend(b" has no permissions to access database ");
                 text.extend(request.arg(place));
                 return text;
             }
-            Forbidden::Other(denied) => denied,
-        };
-        let (verb, name, noun) = match denied {
             Denied::Command => ("run", self.command.as_bytes(), "command"),
             Denied::Key(place) => ("access", request.arg(place), "key"),
             Denied::Channel(place) => ("access", request.arg(place), "channel"),
@@ -100,10 +93,8 @@ impl<'a> Denial<'a> {
 
     fn reason(&self) -> String {
         let (user, command) = (String::from_utf8_lossy(self.user), self.command);
-        let Forbidden::Other(denied) = self.denied else {
-            return NO_DATABASE.to_owned();
-        };
-        let noun = match denied {
+        let noun = match self.denied {
+            Denied::Database(_) => return NO_DATABASE.to_owned(),
             Denied::Command => None,
             Denied::Key(_) => Some("key"),
             Denied::Channel(_) => Some("channel"),

@@ -23,7 +23,7 @@ use super::delay::Delay;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
-use crate::acl::Forbidden;
+use crate::acl::Denied;
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::node::metadata_lease::MetadataState;
@@ -57,7 +57,7 @@ impl Source {
 enum Verdict {
     Delayed(Delay),
     /// Its user lacks a permission, which belongs in `ACL LOG`.
-    Denied(Forbidden),
+    Denied(Denied),
     Refused(CommandError),
 }
 

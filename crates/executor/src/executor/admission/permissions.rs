@@ -1,7 +1,6 @@
 //! Checks commands against the permissions of their user, and logs refusals.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use coterie_protocol::{DatabaseId, Request};
 
@@ -9,7 +8,7 @@ use super::Source;
 use super::access::{Checked, asks_for_notices};
 use super::denial::{Denial, dialect};
 use crate::acl::log::{Context, LogEntry, Reason};
-use crate::acl::{Account, Denied, Dialect, Forbidden, User};
+use crate::acl::{Account, Denied, Dialect, User};
 use crate::executor::session::Session;
 use crate::executor::session::client_info::describe;
 use crate::executor::table::{self, Command};
@@ -41,7 +40,7 @@ pub(super) fn check_from(
     session: &Session,
     (command, request): (&Command, Request<'_>),
     source: Source,
-) -> Result<(), Forbidden> {
+) -> Result<(), Denied> {
     let Some(account) = restricted(session) else {
         return Ok(());
     };
@@ -51,7 +50,7 @@ pub(super) fn check_from(
         // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
         Source::Unblocked if session.request.operation.is_some() => Ok(()),
         Source::Unblocked if dialect(node) == Dialect::Redis7 => Ok(()),
-        _ => account.admit(&Checked::new(
+        _ => account.check(&Checked::new(
             node,
             database_of(session, source),
             (command, request),
@@ -103,7 +102,7 @@ pub(super) fn refuse(
     node: &Node,
     session: &Session,
     (command, request): (&Command, Request<'_>),
-    denied: Forbidden,
+    denied: Denied,
     source: Source,
 ) -> CommandError {
     let denial = Denial::new(node, user_name(session), command, denied);
@@ -118,21 +117,7 @@ pub(super) fn refuse(
         }
         _ => (context(session), denial.error()),
     };
-    match denied {
-        Forbidden::Database(place) => {
-            // As in Valkey, the command stands for a database that no argument names.
-            let object = match place {
-                0 => command.spec.name.as_bytes(),
-                _ => request.arg(place),
-            };
-            let entry = LogEntry {
-                object: object.to_vec(),
-                ..entry(node, session, request, context)
-            };
-            keep_as(node, "database", &node.statistics.denied_databases, entry);
-        }
-        Forbidden::Other(denied) => note(node, session, command, request, denied, context),
-    }
+    note(node, session, command, request, denied, context);
     error
 }
 
@@ -148,7 +133,7 @@ pub fn admit_again(
     request: Request<'_>,
 ) -> CommandResult {
     let command = table::find(request)?;
-    let checked = account.admit(&Checked::new(node, database, (command, request)));
+    let checked = account.check(&Checked::new(node, database, (command, request)));
     checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
 }
 
@@ -236,6 +221,9 @@ pub fn note(
     context: Context,
 ) {
     let (reason, object) = match denied {
+        // As in Valkey, the command stands for a database that no argument names.
+        Denied::Database(0) => (Reason::Database, command.spec.name.as_bytes()),
+        Denied::Database(place) => (Reason::Database, request.arg(place)),
         Denied::Command => (Reason::Command, command.spec.name.as_bytes()),
         Denied::Key(place) => (Reason::Key, request.arg(place)),
         Denied::Channel(place) => (Reason::Channel, request.arg(place)),
@@ -265,12 +253,8 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
 
 fn keep(node: &Node, entry: LogEntry) {
     let denied = &node.statistics.denied[entry.reason as usize];
-    keep_as(node, entry.reason.name(), denied, entry);
-}
-
-fn keep_as(node: &Node, reason: &'static str, denied: &AtomicU64, entry: LogEntry) {
     let max = node.config.load().acllog_max_len;
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     denied.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    node.acl.log.lock().add_as(reason, entry, max);
+    node.acl.log.lock().add(entry, max);
 }

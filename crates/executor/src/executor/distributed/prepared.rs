@@ -37,8 +37,8 @@ pub async fn await_prepared<E>(
             .intents_mut()
             .into_iter()
             .flat_map(|it| it.logged());
-        let prepared = logged.filter(|(intent, _)| matters(intent));
-        Some(Vec::from_iter(prepared.map(|(intent, _)| intent.owner.id)))
+        let prepared = logged.filter(|intent| matters(intent));
+        Some(Vec::from_iter(prepared.map(|intent| intent.owner.id)))
     };
     // With the transactions of each, once its lock was free.
     let suspects = partitions.filter(|id| may_have_intents(node, *id));
