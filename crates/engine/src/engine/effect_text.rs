@@ -5,9 +5,8 @@ use std::io::Write;
 use coterie_protocol::{DatabaseId, Stamp};
 use coterie_store::store::replies::Source;
 
-use super::explain;
 use crate::store::effect::{Effect, Stamped};
-use crate::store::{ValueType, element_effect};
+use crate::store::{ValueType, element_effect, intents};
 
 /// Writes the effects of a record, given the database and stamp of the first. Keys and values are cut after `limit` bytes.
 pub fn print_effects(
@@ -157,7 +156,7 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
         }
         Effect::Operation {
             id, settled, reply, ..
-        } => match explain::transaction_phase(effect) {
+        } => match intents::logged_phase(effect) {
             Some(phase) => write!(output, " transaction {} {phase}", id.number),
             None => write!(
                 output,

@@ -6,7 +6,6 @@ use super::StartBody;
 use super::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
 use super::sections::{self};
 use crate::order::{Position, State};
-use crate::store::intents;
 use crate::wal::Record;
 
 /// The decoded payload of a record.

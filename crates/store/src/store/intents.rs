@@ -5,7 +5,7 @@
 
 #[cfg(test)]
 mod model;
-pub mod status;
+pub mod phase;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use super::effect::{
 };
 pub use super::staged_events::Event;
 use super::{Entry, Half};
-use status::Status;
+use phase::Evidence;
+pub use phase::Phase;
 
 /// Origin and kind that no request has.
 const ORIGIN: Actor = Actor(u16::MAX);
@@ -50,22 +51,6 @@ pub struct Owner {
     pub coordinator: Actor,
     /// The time of the first attempt, and a number that breaks ties. Lower means older.
     pub birth: (u64, u64),
-}
-
-/// How far a transaction has come in a partition. Other partitions are named by one of their keys.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Phase {
-    /// It executes commands, and may be aborted at any time.
-    Active {
-        /// What its next message must quote (X2).
-        token: u64,
-        /// When the first of its keys expires, in Unix milliseconds.
-        valid_until: u64,
-    },
-    /// Only its home partition can decide it.
-    Prepared { home: Vec<u8> },
-    /// This is its home, and these participants may not know yet that it has committed.
-    Committed { participants: Vec<Vec<u8>> },
 }
 
 /// The uncommitted changes of a key.
@@ -173,7 +158,7 @@ impl KeySet {
 }
 
 /// The state of one transaction in a partition. This is a stored format.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct Intent {
     pub owner: Owner,
     /// The database and key by which its messages are routed here.
@@ -182,7 +167,7 @@ pub struct Intent {
     pub phase: Phase,
     pub locks: KeySet,
     pub changes: Changes,
-    #[serde(with = "super::staged_events")]
+    #[serde(deserialize_with = "super::staged_events::deserialize")]
     pub events: Vec<Event>,
     /// Whether its home could not be asked, so that waiting for its locks is of no use.
     #[serde(skip)]
@@ -203,17 +188,53 @@ impl Intent {
             .chain([self.database])
     }
 
+    /// Moves on to a logged phase. Once it has committed, it keeps neither its changes nor its locks.
+    pub fn enter(&mut self, phase: Phase) {
+        if phase.evidence() == Evidence::Commit {
+            (self.locks, self.changes) = (KeySet::default(), Changes::new());
+            self.events.clear();
+        }
+        self.phase = phase;
+    }
+
+    /// Encodes its fields in their order. A phase beyond the first three follows them, and the nearest of those takes its place.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_vec(self).expect("plain data can be encoded")
+        #[derive(Serialize)]
+        struct Events<'a>(#[serde(serialize_with = "super::staged_events::serialize")] &'a [Event]);
+
+        let basic = self.phase.nearest_basic(&self.anchor);
+        let (phase, events) = (basic.as_ref().unwrap_or(&self.phase), Events(&self.events));
+        let fields = (
+            self.owner,
+            self.database,
+            &self.anchor,
+            phase,
+            &self.locks,
+            &self.changes,
+            events,
+        );
+        let state = match basic {
+            Some(_) => postcard::to_vec(&(fields, &self.phase)),
+            None => postcard::to_vec(&fields),
+        };
+        state.expect("plain data can be encoded")
+    }
+
+    pub fn decode(state: &[u8]) -> Option<Intent> {
+        let (mut intent, rest) = postcard::take_from_bytes::<Intent>(state).ok()?;
+        if !rest.is_empty() {
+            intent.phase = postcard::from_bytes(rest).ok()?;
+        }
+        Some(intent)
     }
 
     /// If an effect is about an intent, returns the id of its owner, and its new state unless it has ended.
     #[inline]
-    pub fn decode(effect: &Effect<'_>) -> Option<(u64, Option<Intent>)> {
+    pub fn logged_by(effect: &Effect<'_>) -> Option<(u64, Option<Intent>)> {
         let Effect::Operation { reply, .. } = effect else {
             return None;
         };
-        Some((Self::owner_in(effect)?, postcard::from_bytes(reply).ok()))
+        Some((Self::owner_in(effect)?, Self::decode(reply)))
     }
 
     /// Returns only that id.
@@ -232,9 +253,13 @@ impl Intent {
         effects.any(|(_, it)| Self::owner_in(&it).is_some() && !Mark::Unsynced.is_on(&it))
     }
 
-    /// Returns the effect that stores its encoded state, or removes it if that is empty.
+    /// Returns the effect that stores it, given its [encoding](Self::encode).
     pub fn effect<'a>(&'a self, state: &'a [u8]) -> Effect<'a> {
-        operation(self.owner.id, &self.anchor, state, Mark::Plain)
+        let mark = match self.phase.is_applied() {
+            true => Mark::Unsynced,
+            false => Mark::Plain,
+        };
+        operation(self.owner.id, &self.anchor, state, mark)
     }
 
     /// Returns the effect that removes it. A standby has to tell an abort from a commit, which waits for its decision.
@@ -269,9 +294,9 @@ fn operation<'a>(id: u64, key: &'a [u8], state: &'a [u8], mark: Mark) -> Effect<
 
 /// Names the phase that an effect records, if it is about an intent.
 pub fn logged_phase(effect: &Effect<'_>) -> Option<&'static str> {
-    Some(match Status::logged_by(effect)?.1.map(|it| it.1) {
-        Some(Status::Decided { .. }) => "committed",
-        Some(Status::Applied { .. } | Status::HomeApplied { .. }) => "applied",
+    Some(match Intent::logged_by(effect)?.1.map(|it| it.phase) {
+        Some(Phase::Decided { .. }) => "committed",
+        Some(Phase::Applied { .. } | Phase::HomeApplied { .. }) => "applied",
         Some(_) => "prepared",
         None => "finished",
     })
@@ -286,8 +311,6 @@ pub struct Intents {
     pub all: BTreeMap<u64, Intent>,
     /// In their order of arrival.
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
-    /// The status of each logged one.
-    statuses: BTreeMap<u64, Status>,
     /// Those that have committed, and only wait for their cleanup. A busy partition has hundreds.
     committed: BTreeSet<u64>,
     fencing_token: Option<u64>,
@@ -341,14 +364,13 @@ impl Intents {
 
     /// Applies an effect if it is about an intent. Returns whether it is.
     pub(super) fn note(&mut self, effect: &Effect<'_>) -> bool {
-        match Status::logged_by(effect) {
-            Some((id, Some((intent, status)))) => {
-                match intent.phase {
-                    Phase::Committed { .. } => self.committed.insert(id),
+        match Intent::logged_by(effect) {
+            Some((id, Some(intent))) => {
+                match intent.phase.evidence() {
+                    Evidence::Commit => self.committed.insert(id),
                     _ => self.committed.remove(&id),
                 };
                 self.all.insert(id, intent);
-                self.statuses.insert(id, status);
             }
             Some((id, None)) => drop(self.remove(id)),
             None => return false,
@@ -356,14 +378,15 @@ impl Intents {
         true
     }
 
-    /// Returns the status of a transaction; `None` unless it is logged here.
-    pub fn status(&self, id: u64) -> Option<&Status> {
-        self.statuses.get(&id)
+    /// Returns the phase of a transaction; `None` unless it is logged here.
+    pub fn logged_phase(&self, id: u64) -> Option<&Phase> {
+        let logged = self.all.get(&id).filter(|it| !it.is_active());
+        logged.map(|it| &it.phase)
     }
 
     /// Returns the logged intents.
-    pub fn logged(&self) -> impl Iterator<Item = (&Intent, &Status)> {
-        (self.statuses.iter()).filter_map(|(id, status)| Some((self.all.get(id)?, status)))
+    pub fn logged(&self) -> impl Iterator<Item = &Intent> {
+        self.all.values().filter(|it| !it.is_active())
     }
 
     /// Returns whether any is active or prepared.
@@ -375,7 +398,6 @@ impl Intents {
     pub fn remove(&mut self, id: u64) -> Option<Intent> {
         self.waiters.remove(&id);
         self.memory.remove(&id);
-        self.statuses.remove(&id);
         self.committed.remove(&id);
         self.all.remove(&id)
     }
@@ -414,9 +436,10 @@ impl Intents {
 
     /// Appends the logged intents as effects.
     pub(super) fn encode_all(&self, out: &mut Vec<u8>) {
-        for (intent, status) in self.logged() {
+        for intent in self.logged() {
             encode_database(intent.database, out);
-            intent.effect(&status.encode(intent)).encode(out);
+            let state = intent.encode();
+            operation(intent.owner.id, &intent.anchor, &state, Mark::Plain).encode(out);
         }
     }
 }

@@ -13,7 +13,8 @@ use super::{Change, Item};
 use crate::engine::records::Payload;
 use crate::store::Half;
 use crate::store::effect::Effects;
-use crate::store::intents::status::{Evidence, Status, committed};
+use crate::store::intents::Intent;
+use crate::store::intents::phase::{Evidence, Phase, committed};
 
 /// What a change says of the distributed transaction with this id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -38,17 +39,17 @@ impl TransactionRecord {
         let (id, logged) = Effects::new(DatabaseId::DEFAULT, effects)
             .of(Half::Ordered)
             .map_while(Result::ok)
-            .find_map(|(_, effect)| Status::logged_by(&effect))?;
-        Some(logged.map_or(Self::Ended(id), |(_, status)| Self::with(id, &status)))
+            .find_map(|(_, effect)| Intent::logged_by(&effect))?;
+        Some(logged.map_or(Self::Ended(id), |it| Self::with(id, &it.phase)))
     }
 
-    /// Returns the one that gives a transaction a status.
-    pub(in crate::engine) fn with(id: u64, status: &Status) -> Self {
-        match status {
-            Status::Active | Status::Prepared { .. } => Self::Prepared(id),
-            Status::HomePrepared { participants } => Self::HomePrepared(id, participants.len()),
-            Status::Applied { .. } | Status::HomeApplied { .. } => Self::Applied(id),
-            Status::Decided { .. } => Self::Decided(id),
+    /// Returns the one that gives a transaction a phase.
+    pub(in crate::engine) fn with(id: u64, phase: &Phase) -> Self {
+        match phase {
+            Phase::Active { .. } | Phase::Prepared { .. } => Self::Prepared(id),
+            Phase::HomePrepared { participants } => Self::HomePrepared(id, participants.len()),
+            Phase::Applied { .. } | Phase::HomeApplied { .. } => Self::Applied(id),
+            Phase::Decided { .. } => Self::Decided(id),
         }
     }
 

@@ -175,8 +175,7 @@ impl Rebuilt {
                     loading.restored(item.version);
                     let intents = loading.partition.intents_mut();
                     let logged = intents.into_iter().flat_map(|it| it.logged());
-                    let held =
-                        logged.map(|(it, status)| TransactionRecord::with(it.owner.id, status));
+                    let held = logged.map(|it| TransactionRecord::with(it.owner.id, &it.phase));
                     self.tracer.trace.base.extend(held);
                     true
                 }

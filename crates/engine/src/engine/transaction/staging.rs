@@ -10,7 +10,7 @@ use crate::engine::{Engine, Moment, Notice, Scope};
 use crate::lock::Mutex;
 use crate::store::effect::{Effect, Effects, MalformedEffect};
 use crate::store::events::EventClasses;
-use crate::store::intents::status::committed;
+use crate::store::intents::phase::committed;
 use crate::store::intents::{Changes, Event, Intent, Intents, Staged};
 use crate::store::{Departure, Entry};
 
@@ -224,8 +224,8 @@ impl Engine {
     /// Ends the intents of all partitions on the last node of a cluster, which has their decisions too.
     pub(in crate::engine) fn conclude_alone(&self, tables: &[Intents]) {
         let all = || tables.iter().flat_map(Intents::logged);
-        let committed = committed(all().map(|(it, status)| (it.owner.id, status.evidence())));
-        for (intent, _) in all() {
+        let committed = committed(all().map(|it| (it.owner.id, it.phase.evidence())));
+        for intent in all() {
             let commits = committed.contains(&intent.owner.id);
             let now_ms = self
                 .store

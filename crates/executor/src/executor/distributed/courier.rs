@@ -16,7 +16,7 @@ use crate::executor::{Pipeline, execute};
 use crate::node::Node;
 use crate::node::distributed::Cleanup;
 use crate::seams::plant;
-use crate::store::intents::status::Answer;
+use crate::store::intents::phase::Answer;
 
 /// How long committed transactions are collected before their intents are ended.
 const CLEAN_UP_AFTER: Duration = Duration::from_millis(100);

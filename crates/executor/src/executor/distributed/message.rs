@@ -59,7 +59,7 @@ pub(crate) enum Message {
         #[serde(with = "byte_string")]
         reply: Vec<u8>,
     },
-    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](crate::store::intents::status::Answer).
+    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](crate::store::intents::phase::Answer).
     Resolve(u64),
     /// Ends an intent in any phase.
     Finish { id: u64, commits: bool },

@@ -14,7 +14,7 @@ use super::tentative::{Tentative, invoke, keys_of};
 use crate::executor::working_memory::reserve;
 use crate::executor::{Call, CommandError, CommandResult, reply_limit, table};
 use crate::store::events::EventClasses;
-use crate::store::intents::status::{Instruction, Status};
+use crate::store::intents::phase::Instruction;
 use crate::store::intents::{Changes, Intent, Intents, KeySet, Phase};
 
 pub(super) const LOST: CommandError = CommandError::line(ABORTED);
@@ -41,14 +41,14 @@ pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
         Message::EarlyPrepare => Err(LOST),
         Message::Release(handle) => release(call, handle),
         Message::Prepare { handle, home } => {
-            phases::prepare(call, (handle, unsent()?), &Status::Prepared { home })
+            phases::prepare(call, (handle, unsent()?), Phase::Prepared { home })
         }
         Message::PrepareHome {
             handle,
             participants,
         } => {
-            let vote = Status::HomePrepared { participants };
-            phases::prepare(call, (handle, unsent()?), &vote)
+            let vote = Phase::HomePrepared { participants };
+            phases::prepare(call, (handle, unsent()?), vote)
         }
         Message::Commit(handle) => {
             phases::decide(call, (handle, unsent()?), Vec::new()).map(|()| call.reply.ok())
@@ -64,7 +64,7 @@ pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
         Message::Apply(id) => phases::obey(call, id, Instruction::Apply).map(|()| call.reply.ok()),
         Message::Conclude { id, commits } => {
             phases::obey(call, id, Instruction::Conclude { commits })?;
-            let has_committed = intents(call).is_ok_and(|it| it.status(id).is_some());
+            let has_committed = intents(call).is_ok_and(|it| it.logged_phase(id).is_some());
             answer(call, &has_committed)
         }
         Message::Finish { id, commits } => {

@@ -9,16 +9,16 @@ use super::tentative::load_for_replay;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::seams::plant;
 use crate::store::effect::Effect;
-use crate::store::intents::status::{Answer, Instruction, Status, Transition};
+use crate::store::intents::phase::{Answer, Instruction, Phase, Transition};
 use crate::store::intents::{Intent, absence};
 
 /// Votes for a transaction (X3). The request may be a repetition.
 pub(super) fn prepare(
     call: &mut Call<'_, '_>,
     (handle, unsent): (Handle, Unsent),
-    vote: &Status,
+    vote: Phase,
 ) -> CommandResult {
-    if intents(call)?.status(handle.id).is_none() {
+    if intents(call)?.logged_phase(handle.id).is_none() {
         let Some(mut intent) = to_log(call, handle, unsent)? else {
             log_absence(call, handle.id)?;
             call.reply.error(ABORTED);
@@ -47,7 +47,7 @@ pub(super) fn decide(
     conclude(call, &intent, true)?;
     plant!(ForgetsDecisionEarly, return Ok(()));
     if !participants.is_empty() {
-        log(call, intent, &Status::Decided { participants });
+        log(call, intent, Phase::Decided { participants });
     }
     Ok(())
 }
@@ -57,7 +57,7 @@ pub(super) fn resolve(call: &mut Call<'_, '_>, id: u64) -> CommandResult {
     let Ok(table) = intents(call) else {
         return answer(call, &Answer::Absent);
     };
-    let found = Answer::of(table.status(id));
+    let found = Answer::of(table.logged_phase(id));
     plant!(AbortsWithoutFence, return answer(call, &found));
     table.fence(id);
     if found == Answer::Absent {
@@ -69,22 +69,22 @@ pub(super) fn resolve(call: &mut Call<'_, '_>, id: u64) -> CommandResult {
 /// Takes a logged intent to its next phase, unless it is past that.
 pub(super) fn obey(call: &mut Call<'_, '_>, id: u64, instruction: Instruction) -> CommandResult {
     let due = intents(call).ok().and_then(|table| {
-        let transition = table.status(id)?.after(instruction)?;
+        let transition = table.logged_phase(id)?.after(instruction)?;
         Some((table.all.get(&id)?.clone(), transition))
     });
     match due {
         None => {}
-        Some((intent, Transition::Commit(status))) => {
-            make_room(call, &intent, encode(&status).len().saturating_mul(2))?;
+        Some((intent, Transition::Commit(phase))) => {
+            make_room(call, &intent, encode(&phase).len().saturating_mul(2))?;
             conclude(call, &intent, true)?;
             plant!(
                 DropsEvidence,
-                if matches!(status, Status::Applied { .. }) {
+                if matches!(phase, Phase::Applied { .. }) {
                     (call.transaction).note_operation(intent.database, &intent.end(true));
                     return Ok(());
                 }
             );
-            log(call, intent, &status);
+            log(call, intent, phase);
         }
         Some((intent, Transition::End { commits })) => {
             make_room(call, &intent, 0)?;
@@ -132,10 +132,9 @@ fn conclude(call: &mut Call<'_, '_>, intent: &Intent, commits: bool) -> CommandR
     Ok(())
 }
 
-fn log(call: &mut Call<'_, '_>, intent: Intent, status: &Status) {
-    let intent = status.impose(intent);
-    let state = status.encode(&intent);
-    (call.transaction).note_operation(intent.database, &status.effect(&intent, &state));
+fn log(call: &mut Call<'_, '_>, mut intent: Intent, phase: Phase) {
+    intent.enter(phase);
+    (call.transaction).note_operation(intent.database, &intent.effect(&intent.encode()));
 }
 
 /// Has a majority sync that there is no vote. One that only an earlier leader has logged could else return with a power loss (X5).

@@ -21,7 +21,7 @@ use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::Replication;
-use crate::store::intents::status::{Evidence, Status};
+use crate::store::intents::phase::{Evidence, Phase};
 use crate::store::intents::{Intents, Owner};
 
 /// Interval of the search.
@@ -36,7 +36,7 @@ struct Suspect {
     owner: Owner,
     database: DatabaseId,
     anchor: Vec<u8>,
-    status: Status,
+    phase: Phase,
 }
 
 /// Resolves abandoned intents for as long as the node runs.
@@ -58,7 +58,7 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
                 .get(&name)
                 .map_or(1, |it: &u32| it.saturating_add(1));
             seen.insert(name, searches);
-            let needed = match suspect.status.evidence() {
+            let needed = match suspect.phase.evidence() {
                 Evidence::Commit => SEARCHES_WITHOUT_LOCKS,
                 _ => SEARCHES,
             };
@@ -91,12 +91,12 @@ fn search(node: &Node) -> Vec<Suspect> {
         let searched = if leads { term } else { Term::ZERO };
         shared.searched_terms[partition.index()].store(searched.to_bits(), Release);
         if let Some(table) = guard.intents_mut().filter(|_| is_any) {
-            found.extend(table.all.iter().map(|(id, it)| Suspect {
+            found.extend(table.all.values().map(|it| Suspect {
                 partition,
                 owner: it.owner,
                 database: it.database,
                 anchor: it.anchor.clone(),
-                status: table.status(*id).cloned().unwrap_or(Status::Active),
+                phase: it.phase.clone(),
             }));
         }
     }
@@ -116,17 +116,17 @@ async fn resolve(node: Arc<Node>, suspect: Suspect) {
         return;
     }
     let (id, own) = (suspect.owner.id, [suspect.anchor]);
-    let is_finished = match suspect.status {
-        Status::Active => {
+    let is_finished = match suspect.phase {
+        Phase::Active { .. } => {
             return change(&node, suspect.partition, |it| it.abort_if_active(id)).await;
         }
-        Status::Prepared { home } | Status::Applied { home } => {
+        Phase::Prepared { home } | Phase::Applied { home } => {
             finish(&courier, id, &home, &own).await.is_some()
         }
         // Even a decision in this node's memory may not be committed yet.
-        Status::HomePrepared { participants }
-        | Status::HomeApplied { participants }
-        | Status::Decided { participants } => {
+        Phase::HomePrepared { participants }
+        | Phase::HomeApplied { participants }
+        | Phase::Decided { participants } => {
             match finish(&courier, id, &own[0], &participants).await {
                 Some(commits) => !commits || courier.finish(id, true, &own).await,
                 None => false,

@@ -62,7 +62,7 @@ impl Applier {
             intents.extend(
                 view.intents
                     .iter()
-                    .map(|(id, status)| ((partition, *id), Stage::of(status, layout))),
+                    .map(|(id, phase)| ((partition, *id), Stage::of(phase, layout))),
             );
         }
         let progress = Progress::of(&views);

@@ -11,7 +11,7 @@ use crate::changes::{Cursor, Item, Progress};
 use crate::staged_copy::PACKED_FRACTION;
 use crate::store::effect::{Effect, Effects, encode_database};
 use crate::store::intents::Intent;
-use crate::store::intents::status::Status;
+use crate::store::intents::phase::Phase;
 use crate::store::region::Name;
 use crate::store::{Databases, Half};
 
@@ -32,16 +32,16 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    pub fn of(status: &Status, layout: Partitions) -> Stage {
+    pub fn of(phase: &Phase, layout: Partitions) -> Stage {
         let one = |key: &Vec<u8>| layout.partition_of_key(key);
         let all = |keys: &[Vec<u8>]| keys.iter().map(one).collect();
-        match status {
-            Status::Prepared { home } => Stage::Prepared(one(home)),
-            Status::Applied { home } => Stage::Applied(one(home)),
-            Status::HomePrepared { participants } => Stage::HomePrepared(all(participants)),
-            Status::HomeApplied { participants } => Stage::HomeApplied(all(participants)),
-            Status::Decided { participants } => Stage::Decided(all(participants)),
-            Status::Active => Stage::Aborted,
+        match phase {
+            Phase::Prepared { home } => Stage::Prepared(one(home)),
+            Phase::Applied { home } => Stage::Applied(one(home)),
+            Phase::HomePrepared { participants } => Stage::HomePrepared(all(participants)),
+            Phase::HomeApplied { participants } => Stage::HomeApplied(all(participants)),
+            Phase::Decided { participants } => Stage::Decided(all(participants)),
+            Phase::Active { .. } => Stage::Aborted,
         }
     }
 }
@@ -226,13 +226,13 @@ impl Target<'_> {
         operation: &Effect<'_>,
         state: &[u8],
     ) -> Result<(), ApplyError> {
-        let Some((id, logged)) = Status::logged_by(operation) else {
+        let Some((id, logged)) = Intent::logged_by(operation) else {
             return Ok(());
         };
         let stage = match logged {
-            Some((intent, status)) => {
+            Some(intent) => {
                 intent.databases().try_for_each(|it| self.check(it))?;
-                Stage::of(&status, self.layout)
+                Stage::of(&intent.phase, self.layout)
             }
             None if !state.is_empty() => return Err(ApplyError::Malformed),
             None if Intent::is_abort(operation) => Stage::Aborted,

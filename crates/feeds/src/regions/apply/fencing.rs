@@ -16,7 +16,7 @@ use crate::changes::{Cursor, Scope, Start, Subscription};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::seams::plant;
-use crate::store::intents::status::committed;
+use crate::store::intents::phase::committed;
 use crate::store::region::{Access, Token};
 
 /// Interval at which a claim looks whether the cluster's own transactions have ended.

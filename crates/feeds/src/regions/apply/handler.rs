@@ -14,7 +14,7 @@ use crate::seams::plant;
 use crate::store::Half;
 use crate::store::effect::{Effect, Effects};
 use crate::store::intents::Intent;
-use crate::store::intents::status::{Evidence, Status};
+use crate::store::intents::phase::{Evidence, Phase};
 use crate::store::region::{Access, Mark, Name, Token};
 
 /// Handles a message.
@@ -80,9 +80,9 @@ fn store_mark(call: &mut Call<'_, '_>, key: &[u8], mark: &Mark) {
 }
 
 /// Returns the primary's intents.
-fn intents(call: &Call<'_, '_>, key: &[u8]) -> Result<Vec<(Intent, Status)>, CommandError> {
+fn intents(call: &Call<'_, '_>, key: &[u8]) -> Result<Vec<Intent>, CommandError> {
     let all = call.transaction.region(key).intents();
-    all.map(|(_, state)| Status::decode(state).ok_or(MALFORMED))
+    all.map(|(_, state)| Intent::decode(state).ok_or(MALFORMED))
         .collect()
 }
 
@@ -106,11 +106,11 @@ fn view(call: &mut Call<'_, '_>, key: &[u8], staged: Vec<u8>) -> CommandResult {
         mark: call.transaction.region(key).mark(),
         intents: intents(call, key)?
             .into_iter()
-            .map(|(intent, status)| (intent.owner.id, status))
+            .map(|intent| (intent.owner.id, intent.phase))
             .collect(),
         is_prepared: call.transaction.intents().is_some_and(|it| {
             it.logged()
-                .any(|it| !matches!(it.1, Status::Decided { .. }))
+                .any(|it| !matches!(it.phase, Phase::Decided { .. }))
         }),
         staged,
     };
@@ -284,8 +284,8 @@ fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandRes
     let bytes = sizes.sum();
     call.reserve_bytes(bytes)?;
     let mut prepared = intents(call, key)?;
-    prepared.retain(|(_, status)| status.evidence() != Evidence::Commit);
-    for (intent, _) in prepared {
+    prepared.retain(|it| it.phase.evidence() != Evidence::Commit);
+    for mut intent in prepared {
         if !intent
             .changes
             .keys()
@@ -296,8 +296,8 @@ fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandRes
         let (id, participants) = (intent.owner.id, Vec::new());
         let commits = committed.contains(&id);
         (call.transaction.conclude(&intent, commits)).map_err(|_| MALFORMED)?;
-        let decided = Status::Decided { participants };
-        let state = commits.then(|| decided.encode(&decided.impose(intent)));
+        intent.enter(Phase::Decided { participants });
+        let state = commits.then(|| intent.encode());
         store(call, key, Name::Intent(id), &state.unwrap_or_default());
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use coterie_protocol::PartitionId;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::store::intents::status::Status;
+use crate::store::intents::phase::Phase;
 use crate::store::region::{Mark, Token};
 
 /// The command for [`Message::Read`].
@@ -95,7 +95,7 @@ impl Serialize for Blob<'_> {
 pub(super) struct View {
     pub mark: Mark,
     /// The primary's intents, by the ids of their transactions.
-    pub intents: Vec<(u64, Status)>,
+    pub intents: Vec<(u64, Phase)>,
     /// Whether a transaction of this cluster may still change keys, if only again after a power loss.
     pub is_prepared: bool,
     pub staged: Vec<u8>,

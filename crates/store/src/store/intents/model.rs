@@ -1,12 +1,12 @@
 //! Explores one transaction of three partitions in every order of its messages, failovers and power losses.
 //!
-//! A coordinator and any number of recoveries use the rules of [`super::status`]. Each may stop for good at any point, and a
+//! A coordinator and any number of recoveries use the rules of [`super::phase`]. Each may stop for good at any point, and a
 //! message may arrive after its sender has given up.
 
 use std::collections::{HashMap, HashSet};
 
-use super::status::Instruction::{Apply, Conclude, Finish};
-use super::status::{Answer, Instruction, Status, Transition, committed};
+use super::phase::Instruction::{Apply, Conclude, Finish};
+use super::phase::{Answer, Instruction, Phase, Transition, committed};
 
 const HOME: usize = 0;
 const PARTITIONS: usize = 3;
@@ -39,7 +39,7 @@ enum Bug {
 /// The logged state of a partition.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug)]
 struct Logged {
-    status: Option<Status>,
+    phase: Option<Phase>,
     has_changes: bool,
     /// Whether the table of requests has the reply to its prepare (R10).
     has_voted: bool,
@@ -75,14 +75,14 @@ struct World {
 
 fn vote_of(index: usize) -> Logged {
     let key = |index| vec![index as u8];
-    let status = match index {
-        HOME => Status::HomePrepared {
+    let phase = match index {
+        HOME => Phase::HomePrepared {
             participants: OTHERS.map(key).collect(),
         },
-        _ => Status::Prepared { home: key(HOME) },
+        _ => Phase::Prepared { home: key(HOME) },
     };
     Logged {
-        status: Some(status),
+        phase: Some(phase),
         has_changes: false,
         has_voted: true,
     }
@@ -114,27 +114,26 @@ impl Model {
 
     fn ask(&self, partition: &mut Partition) -> Answer {
         partition.is_active &= self.has(Bug::NoFence);
-        if partition.current.status.is_none() {
+        if partition.current.phase.is_none() {
             self.sync_unless(Bug::UnsyncedFence, partition);
         }
-        Answer::of(partition.current.status.as_ref())
+        Answer::of(partition.current.phase.as_ref())
     }
 
     fn instruct(&self, partition: &mut Partition, instruction: Instruction) {
         let logged = &mut partition.current;
-        match logged.status.as_ref().and_then(|it| it.after(instruction)) {
+        match logged.phase.as_ref().and_then(|it| it.after(instruction)) {
             None => {}
-            Some(Transition::Commit(status)) if status.is_applied() => {
-                let drops =
-                    self.has(Bug::DropsEvidence) && matches!(status, Status::Applied { .. });
-                (logged.status, logged.has_changes) = ((!drops).then_some(status), true);
+            Some(Transition::Commit(phase)) if phase.is_applied() => {
+                let drops = self.has(Bug::DropsEvidence) && matches!(phase, Phase::Applied { .. });
+                (logged.phase, logged.has_changes) = ((!drops).then_some(phase), true);
             }
-            Some(Transition::Commit(status)) => {
-                (logged.status, logged.has_changes) = (Some(status), true);
+            Some(Transition::Commit(phase)) => {
+                (logged.phase, logged.has_changes) = (Some(phase), true);
                 self.sync_unless(Bug::UnsyncedDecision, partition);
             }
             Some(Transition::End { commits }) => {
-                (logged.status, logged.has_changes) = (None, logged.has_changes || commits);
+                (logged.phase, logged.has_changes) = (None, logged.has_changes || commits);
                 self.sync_unless(Bug::UnsyncedEnd, partition);
             }
         }
@@ -193,7 +192,7 @@ impl Model {
             },
             Recovery::Concluding(commits) => step(HOME, &|home| {
                 self.instruct(home, Conclude { commits });
-                finishing(home.current.status.is_some())
+                finishing(home.current.phase.is_some())
             }),
             Recovery::Finishing(commits, done) => {
                 for index in OTHERS {
@@ -270,7 +269,7 @@ impl World {
     }
 
     fn has_ended(&self) -> bool {
-        self.partitions.iter().all(|it| it.current.status.is_none())
+        self.partitions.iter().all(|it| it.current.phase.is_none())
     }
 
     /// Adds what can happen to a partition: a failover with or without a stray vote, and a power loss.
@@ -293,12 +292,12 @@ impl World {
 
     /// Checks that a restore or a promotion at this moment has all changes or none, as the client was told.
     fn check(&self) -> Result<(), &'static str> {
-        let statuses = self.partitions.iter().flat_map(|it| &it.current.status);
-        let commits = !committed(statuses.map(|it| (0, it.evidence()))).is_empty();
+        let phases = self.partitions.iter().flat_map(|it| &it.current.phase);
+        let commits = !committed(phases.map(|it| (0, it.evidence()))).is_empty();
         let changed = self
             .partitions
             .each_ref()
-            .map(|it| it.current.has_changes || commits && it.current.status.is_some());
+            .map(|it| it.current.has_changes || commits && it.current.phase.is_some());
         match changed[HOME] {
             home if changed.contains(&!home) => Err("split"),
             false if self.is_acknowledged() => Err("lost"),

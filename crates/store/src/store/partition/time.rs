@@ -106,10 +106,9 @@ impl Partition {
 
     /// Returns the time at which an effect with this version finds keys expired.
     pub(super) fn time_of(&self, version: Version) -> u64 {
-        let of_version = version.millis();
         match self.is_sealed() {
             true => 0,
-            false => self.time.of_change_ms.unwrap_or(of_version),
+            false => self.time.of_change_ms.unwrap_or(version.millis()),
         }
     }
 

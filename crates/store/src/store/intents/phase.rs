@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Changes, Intent, KeySet, Mark, Phase, operation};
-use crate::store::effect::Effect;
-
 /// Partitions, each named by one of its keys.
 type Participants = Vec<Vec<u8>>;
 
-/// How far a transaction has come in a partition. This is a stored format.
-///
-/// It extends [`Phase`], which is released and can get no variants. Logged phases have the same encoding in both.
+/// How far a transaction has come in a partition. Other partitions are named by one of their keys. This is a stored format.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Status {
+pub enum Phase {
     /// It is not logged, and may be aborted at any time.
-    Active,
+    Active {
+        /// What its next message must quote (X2).
+        token: u64,
+        /// When the first of its keys expires, in Unix milliseconds.
+        valid_until: u64,
+    },
     /// A participant has voted for it, and learns the outcome from the home.
     Prepared { home: Vec<u8> },
     /// The home has committed it, and has synced that. These participants may not know yet.
@@ -44,7 +44,7 @@ pub enum Instruction {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Transition {
     /// The staged changes are applied, and the intent stays without them or its locks.
-    Commit(Status),
+    Commit(Phase),
     End {
         commits: bool,
     },
@@ -69,20 +69,20 @@ pub enum Evidence {
     Commit,
 }
 
-impl Status {
+impl Phase {
     /// Returns what an instruction does to a logged intent; `None` if it comes too late.
     pub fn after(&self, instruction: Instruction) -> Option<Transition> {
         use Instruction::{Apply, Conclude, Finish};
         let next = match (self.clone(), instruction) {
-            (Status::Prepared { home }, Apply) => Status::Applied { home },
-            (Status::HomePrepared { participants }, Apply) => Status::HomeApplied { participants },
-            (Status::HomePrepared { .. }, Conclude { commits: false }) => {
+            (Phase::Prepared { home }, Apply) => Phase::Applied { home },
+            (Phase::HomePrepared { participants }, Apply) => Phase::HomeApplied { participants },
+            (Phase::HomePrepared { .. }, Conclude { commits: false }) => {
                 return Some(Transition::End { commits: false });
             }
             (
-                Status::HomePrepared { participants } | Status::HomeApplied { participants },
+                Phase::HomePrepared { participants } | Phase::HomeApplied { participants },
                 Conclude { .. },
-            ) => Status::Decided { participants },
+            ) => Phase::Decided { participants },
             (_, Finish { commits }) => return Some(Transition::End { commits }),
             _ => return None,
         };
@@ -91,88 +91,44 @@ impl Status {
 
     /// Returns whether its changes are applied, but may not be synced.
     pub fn is_applied(&self) -> bool {
-        matches!(self, Status::Applied { .. } | Status::HomeApplied { .. })
+        matches!(self, Phase::Applied { .. } | Phase::HomeApplied { .. })
     }
 
     pub fn evidence(&self) -> Evidence {
         match self {
-            Status::Active => Evidence::None,
-            Status::Prepared { .. } => Evidence::Vote,
-            Status::HomePrepared { participants } => Evidence::HomeVote {
+            Phase::Active { .. } => Evidence::None,
+            Phase::Prepared { .. } => Evidence::Vote,
+            Phase::HomePrepared { participants } => Evidence::HomeVote {
                 others: participants.len(),
             },
             _ => Evidence::Commit,
         }
     }
 
-    /// Returns an intent as it is logged with this status.
-    pub fn impose(&self, mut intent: Intent) -> Intent {
-        intent.phase = match self.clone() {
-            Status::Active => return intent,
-            Status::Prepared { home } => Phase::Prepared { home },
-            Status::HomePrepared { .. } => Phase::Prepared {
-                home: intent.anchor.clone(),
-            },
-            Status::Applied { .. } => Phase::Committed {
-                participants: Vec::new(),
-            },
-            Status::Decided { participants } | Status::HomeApplied { participants } => {
-                Phase::Committed { participants }
-            }
-        };
-        if let Phase::Committed { .. } = intent.phase {
-            (intent.locks, intent.changes) = (KeySet::default(), Changes::new());
-            intent.events.clear();
-        }
-        intent
-    }
-
-    /// Encodes an intent that has this status. The status follows it unless the phase says as much.
-    pub fn encode(&self, intent: &Intent) -> Vec<u8> {
-        let state = intent.encode();
+    /// Returns the nearest of the first three phases, unless it is one of them. Stored formats began with only those.
+    pub(super) fn nearest_basic(&self, anchor: &[u8]) -> Option<Phase> {
         match self {
-            Status::Active | Status::Prepared { .. } | Status::Decided { .. } => state,
-            _ => postcard::serialize_with_flavor(self, state).expect("plain data can be encoded"),
+            Phase::Active { .. } | Phase::Prepared { .. } | Phase::Decided { .. } => None,
+            Phase::HomePrepared { .. } => Some(Phase::Prepared {
+                home: anchor.to_vec(),
+            }),
+            Phase::Applied { .. } => Some(Phase::Decided {
+                participants: Vec::new(),
+            }),
+            Phase::HomeApplied { participants } => Some(Phase::Decided {
+                participants: participants.clone(),
+            }),
         }
-    }
-
-    pub fn decode(state: &[u8]) -> Option<(Intent, Status)> {
-        let (intent, rest) = postcard::take_from_bytes::<Intent>(state).ok()?;
-        let status = match intent.phase.clone() {
-            _ if !rest.is_empty() => postcard::from_bytes(rest).ok()?,
-            Phase::Active { .. } => Status::Active,
-            Phase::Prepared { home } => Status::Prepared { home },
-            Phase::Committed { participants } => Status::Decided { participants },
-        };
-        Some((intent, status))
-    }
-
-    /// Returns the effect that stores an intent with this status, given its [encoding](Self::encode).
-    pub fn effect<'a>(&self, intent: &'a Intent, state: &'a [u8]) -> Effect<'a> {
-        let mark = match self.is_applied() {
-            true => Mark::Unsynced,
-            false => Mark::Plain,
-        };
-        operation(intent.owner.id, &intent.anchor, state, mark)
-    }
-
-    /// If an effect is about an intent, returns the id of its owner, and its new state unless it has ended.
-    #[inline]
-    pub fn logged_by(effect: &Effect<'_>) -> Option<(u64, Option<(Intent, Status)>)> {
-        let Effect::Operation { reply, .. } = effect else {
-            return None;
-        };
-        Some((Intent::owner_in(effect)?, Status::decode(reply)))
     }
 }
 
 impl Answer {
     /// Returns the answer of a partition that has fenced the transaction (X5).
-    pub fn of(status: Option<&Status>) -> Answer {
-        match status {
-            None | Some(Status::Active) => Answer::Absent,
-            Some(Status::Decided { .. }) => Answer::Decided,
-            Some(Status::HomePrepared { participants }) => Answer::Voted(participants.clone()),
+    pub fn of(phase: Option<&Phase>) -> Answer {
+        match phase {
+            None | Some(Phase::Active { .. }) => Answer::Absent,
+            Some(Phase::Decided { .. }) => Answer::Decided,
+            Some(Phase::HomePrepared { participants }) => Answer::Voted(participants.clone()),
             Some(_) => Answer::Voted(Vec::new()),
         }
     }
@@ -210,31 +166,55 @@ mod tests {
     use coterie_protocol::DatabaseId;
 
     use super::*;
-    use crate::store::intents::{Intents, Owner};
+    use crate::store::intents::{Changes, Intent, Intents, KeySet, Owner};
 
-    fn intent(status: &Status) -> Intent {
-        status.impose(Intent {
+    fn intent(phase: Phase) -> Intent {
+        Intent {
             owner: Owner::default(),
             database: DatabaseId::DEFAULT,
-            anchor: b"own".to_vec(),
-            phase: Phase::Active {
-                token: 1,
-                valid_until: 2,
-            },
+            anchor: b"a".to_vec(),
+            phase,
             locks: KeySet::default(),
             changes: Changes::new(),
             events: Vec::new(),
             is_in_doubt: false,
-        })
+        }
     }
 
     #[test]
-    fn older_versions_read_the_statuses_and_answers_that_they_know() {
-        let (home, participants) = (b"home".to_vec(), vec![b"other".to_vec()]);
-        for status in [Status::Prepared { home }, Status::Decided { participants }] {
-            let intent = intent(&status);
-            assert_eq!(status.encode(&intent), intent.encode());
-            assert_eq!(postcard::to_vec(&status), postcard::to_vec(&intent.phase));
+    fn older_versions_read_the_phases_and_answers_that_they_know() {
+        let (home, others) = (|| b"h".to_vec(), || vec![b"o".to_vec()]);
+        let phases: [(Phase, &[u8], &[u8]); _] = [
+            (Phase::Prepared { home: home() }, b"\x01\x01h", b""),
+            (
+                Phase::Decided {
+                    participants: others(),
+                },
+                b"\x02\x01\x01o",
+                b"",
+            ),
+            (
+                Phase::HomePrepared {
+                    participants: others(),
+                },
+                b"\x01\x01a",
+                b"\x03\x01\x01o",
+            ),
+            (Phase::Applied { home: home() }, b"\x02\x00", b"\x04\x01h"),
+            (
+                Phase::HomeApplied {
+                    participants: others(),
+                },
+                b"\x02\x01\x01o",
+                b"\x05\x01\x01o",
+            ),
+        ];
+        let head = postcard::to_vec(&(Owner::default(), DatabaseId::DEFAULT, &b"a"[..])).unwrap();
+        for (phase, known, trailer) in phases {
+            let state = intent(phase.clone()).encode();
+            // The zeros are the locks, changes and events.
+            assert_eq!(state, [&head[..], known, &[0; 4], trailer].concat());
+            assert_eq!(Intent::decode(&state).unwrap().phase, phase);
         }
         assert_eq!(
             postcard::to_vec(&(Answer::Absent, Answer::Decided)),
@@ -243,27 +223,27 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_keeps_the_status_and_only_applying_needs_no_sync() {
+    fn a_checkpoint_keeps_the_phase_and_only_applying_needs_no_sync() {
         let (home, others) = (b"home".to_vec(), || vec![b"other".to_vec()]);
         let participants = others();
-        for (status, is_synced) in [
-            (Status::HomePrepared { participants }, true),
-            (Status::Applied { home }, false),
+        for (phase, is_synced) in [
+            (Phase::HomePrepared { participants }, true),
+            (Phase::Applied { home }, false),
             (
-                Status::HomeApplied {
+                Phase::HomeApplied {
                     participants: others(),
                 },
                 false,
             ),
         ] {
-            let (intent, mut intents) = (intent(&status), Intents::default());
-            let (state, mut record, mut saved) = (status.encode(&intent), Vec::new(), Vec::new());
-            status.effect(&intent, &state).encode(&mut record);
+            let (intent, mut intents) = (intent(phase), Intents::default());
+            let (state, mut record, mut saved) = (intent.encode(), Vec::new(), Vec::new());
+            intent.effect(&state).encode(&mut record);
             assert_eq!(Intent::is_among(&record), is_synced);
-            intents.note(&status.effect(&intent, &state));
+            intents.note(&intent.effect(&state));
             intents.encode_all(&mut saved);
             assert!(saved.ends_with(&state));
-            assert_eq!(intents.status(0), Some(&status));
+            assert_eq!(intents.logged_phase(0), Some(&intent.phase));
         }
     }
 }
