@@ -221,10 +221,6 @@ fn nothing_is_decided_by_the_name_of_a_command() {
         "admission/access.rs",
         "admission/metadata.rs",
         "api/console.rs",
-        // The description is released, and can get no fields for these.
-        "spec/databases.rs",
-        "statistics/audit.rs",
-        "transactions/parts.rs",
     ];
     for (path, text) in sources().iter().flat_map(|source| texts(source)) {
         let text: String = text.split_whitespace().collect();

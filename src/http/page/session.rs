@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use coterie_config::acl::{Access, AccessRequest};
 use coterie_executor::executor::Flags;
-use coterie_executor::executor::spec::databases::Reach;
+use coterie_executor::executor::spec::Databases;
 use coterie_executor::executor::table::{self, Command};
 use coterie_executor::node::ports::PortKind;
 use coterie_executor::node::region::Role;
@@ -50,7 +50,7 @@ impl AccessRequest for Bare {
     }
 
     fn databases(&self) -> Option<Vec<(usize, u32)>> {
-        (Reach::of(self.0.spec) != Reach::All).then(Vec::new)
+        (self.0.spec.databases != Databases::All).then(Vec::new)
     }
 }
 

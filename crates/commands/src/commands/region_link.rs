@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::acl;
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Keys, Locks, Secrets};
+use crate::executor::spec::{
+    Argument, CommandSpec, Databases, Docs, Flags, Handler, Keys, Locks, Secrets,
+};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::region_link::HeardBarrier;
 use crate::regions::apply::{self, handler, message};
@@ -99,6 +101,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::ADMIN)
             .union(Flags::NO_MULTI)
             .union(Flags::ABOUT_CONNECTION),
+        databases: Databases::All,
         docs: Docs {
             summary: "Streams all changes to a standby region, which sends this command by itself.",
             group: "server",

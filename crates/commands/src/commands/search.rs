@@ -9,7 +9,7 @@ use coterie_search::suggestions::commands as suggestions;
 
 use crate::commands::help::help;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+    Argument, Audit, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
     Secrets,
 };
 use crate::executor::{Call, CommandError, CommandResult, Control, Deferred};
@@ -107,7 +107,7 @@ const fn build(head: Head, handler: Change) -> CommandSpec {
 const fn remove(head: Head, handler: Change) -> CommandSpec {
     let mut spec = change(head, handler);
     spec.categories = spec.categories.union(Categories::DANGEROUS);
-    spec
+    spec.audited(Audit::Flush)
 }
 
 const fn container(
@@ -228,6 +228,7 @@ const CONFIG_PARTS: &[CommandSpec] = &[
     },
     CommandSpec {
         secrets: Secrets::None,
+        audit: Some(Audit::Settings),
         ..command(("ft.config|set", 4, "Changes a setting of search.", &[Argument::new("name", "string"), Argument::new("value", "string")]), Handler::Agreed(settings::set), ADMIN)
     },
     command(("ft.config|help", 2, "Lists the subcommands.", &[]), Handler::Control(config_help), Flags::empty()),

@@ -12,7 +12,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::executor::forward::ask_others;
 use crate::executor::session::Session;
-use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Databases, Docs, Flags, Handler, Secrets,
+};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::Safety;
@@ -68,6 +70,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Deferred(wait_for_redis_replicas),
         flags: Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_MULTI),
         secrets: Secrets::None,
+        databases: Databases::All,
         docs: Docs {
             summary: "Waits until enough Redis replicas of this node have every write that the cluster has acknowledged.",
             group: "server",

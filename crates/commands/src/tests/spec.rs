@@ -5,9 +5,9 @@ use coterie_protocol::OwnedRequest;
 
 use crate::commands::table::register;
 use crate::executor::spec::{
-    Argument, Channels, CommandSpec, Flags, Handler, KeyFlags, Keys, Parts, Plain, Secrets,
+    Argument, Categories, Channels, CommandSpec, Databases, Flags, Handler, KeyFlags, Keys, Parts,
+    Plain, Secrets,
 };
-use crate::executor::statistics::audit::{is_dangerous, kind_of};
 use crate::executor::table;
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
@@ -163,11 +163,24 @@ fn each_dangerous_command_is_audited_or_known_to_change_nothing_of_the_kind() {
         let mut exempt = NOT_AUDITED.split(' ').chain(REFUSED.split(' '));
         let is_exempt = exempt.any(|it| [spec.name, family].contains(&it))
             || spec.flags.contains(Flags::INTERNAL);
+        let is_dangerous = spec.flags.contains(Flags::ADMIN)
+            || (spec.categories).intersects(Categories::DANGEROUS | Categories::ADMIN);
         assert_eq!(
-            kind_of(spec).is_some(),
-            is_dangerous(spec) && !is_exempt,
+            spec.audit.is_some(),
+            is_dangerous && !is_exempt,
             "{}",
             spec.name
         );
     }
+}
+
+#[test]
+fn our_administrative_commands_need_all_databases() {
+    let ours =
+        all().filter(|it| it.name.starts_with("coterie.") && it.flags.contains(Flags::ADMIN));
+    let limited = ours.filter(|it| it.databases != Databases::All);
+    assert_eq!(
+        Vec::from_iter(limited.map(|it| it.name)),
+        ["coterie.policy|set"]
+    );
 }

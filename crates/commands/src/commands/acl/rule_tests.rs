@@ -9,7 +9,7 @@ use super::known_commands;
 use crate::acl::file::{self, Users};
 use crate::acl::{Account, Acl, Denied, Dialect, User, merge_selectors};
 use crate::executor::admission::access::Checked;
-use crate::executor::spec::databases::Reach;
+use crate::executor::spec::Databases;
 use crate::executor::{Flags, table};
 
 fn parse(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
@@ -250,7 +250,8 @@ fn only_known_commands_need_no_database() {
     let free = specs.filter(|it| {
         it.subcommands.is_empty()
             && !it.flags.contains(Flags::INTERNAL)
-            && Reach::of(it) == Reach::None
+            && it.databases == Databases::Unsaid
+            && !it.uses_data()
     });
     let unknown = Vec::from_iter(free.map(|it| it.name).filter(|it| !is_known(it)));
     assert_eq!(unknown, [""; 0]);

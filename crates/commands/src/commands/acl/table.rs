@@ -3,7 +3,7 @@
 use super::files::{load_command, save_command};
 use super::users::{deluser, getuser, list, setuser, users};
 use super::{cat, dryrun, genpass, help, log, whoami};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, Audit, CommandSpec, Docs, Flags, Handler, Secrets};
 
 const PLAIN: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
 const ADMIN: Flags = PLAIN.union(Flags::ADMIN);
@@ -44,6 +44,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             handler: Handler::Agreed(deluser),
             flags: ADMIN,
             secrets: Secrets::None,
+            audit: Some(Audit::Users),
             docs: Docs {
                 summary: "Removes users, and closes their connections.",
                 complexity: "O(1) amortized time considering the typical user.",
@@ -129,6 +130,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             arity: 2,
             handler: Handler::Deferred(load_command),
             flags: ADMIN,
+            audit: Some(Audit::Users),
             docs: Docs {
                 summary: "Replaces all users by those of the ACL file.",
                 complexity: "O(N). Where N is the number of configured users.",
@@ -163,6 +165,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Deferred(save_command),
             flags: ADMIN,
+            audit: Some(Audit::Users),
             docs: Docs {
                 summary: "Writes all users to the ACL file.",
                 complexity: "O(N). Where N is the number of configured users.",
@@ -176,7 +179,8 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Agreed(setuser),
             flags: ADMIN,
-            secrets: Secrets::From(2),
+            secrets: Secrets::UserRules,
+            audit: Some(Audit::Users),
             docs: Docs {
                 summary: "Adds a user, or changes its rules.",
                 complexity: "O(N). Where N is the number of rules provided.",

@@ -1,7 +1,9 @@
 //! Table of the `CLIENT` subcommands.
 
 use super::filter::LATER_FILTERS;
-use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, Precedes, Secrets,
+};
 
 /// Flags of most subcommands, which concern the caller's own connection.
 const OWN: Flags = Flags::NOSCRIPT
@@ -46,6 +48,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         name: "client|caching",
         arity: 3,
         handler: Handler::Control(super::tracking::caching),
+        precedes: Precedes::Repeatably,
         docs: Docs {
             summary: "Chooses whether the keys of the next command are tracked.",
             since: "6.0.0",
@@ -208,6 +211,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         name: "client|no-touch",
         arity: 3,
         handler: Handler::Control(super::no_touch),
+        precedes: Precedes::Repeatably,
         docs: Docs {
             summary: "Chooses whether commands of this connection count as use of their keys.",
             since: "7.2.0",
@@ -234,6 +238,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         name: "client|reply",
         arity: 3,
         handler: Handler::Control(super::reply),
+        precedes: Precedes::Repeatably,
         docs: Docs {
             summary: "Chooses whether commands of this connection are answered.",
             since: "3.2.0",
@@ -284,6 +289,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         name: "client|tracking",
         arity: -3,
         handler: Handler::Control(super::tracking::tracking),
+        precedes: Precedes::Irrevocably,
         docs: Docs {
             summary: "Turns invalidation messages on or off, for a client-side cache.",
             since: "6.0.0",

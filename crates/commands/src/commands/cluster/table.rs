@@ -3,7 +3,7 @@
 use super::refusal::refuse;
 use super::slot_stats::ORDER_ARGUMENTS;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
+    Argument, Categories, CommandSpec, Databases, Docs, Flags, Handler, Locks, Secrets,
 };
 use crate::executor::{CommandResult, Control};
 
@@ -171,6 +171,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         },
         locks: Locks::All,
         flags: PLAIN,
+        databases: Databases::Selected,
         ..tells(
             "cluster|countkeysinslot",
             Handler::Deferred(super::keys::count),
@@ -188,6 +189,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         },
         locks: Locks::All,
         flags: PLAIN,
+        databases: Databases::Selected,
         ..tells(
             "cluster|getkeysinslot",
             Handler::Deferred(super::keys::get),
@@ -257,6 +259,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             ..DOCS
         },
         locks: Locks::All,
+        databases: Databases::Selected,
         ..tells(
             "cluster|slot-stats",
             Handler::Deferred(super::slot_stats::slot_stats),

@@ -1,7 +1,7 @@
 //! Table of the configuration commands.
 
 use super::{get, help, reset_statistics, rewrite, set};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::spec::{Argument, Audit, CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
@@ -54,6 +54,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
                 .union(Flags::STALE),
             secrets: Secrets::Settings(2),
             tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+            audit: Some(Audit::Settings),
             docs: Docs {
                 summary: "Changes settings while the server runs, all of them or none.",
                 since: "2.0.0",
@@ -107,6 +108,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
                 .union(Flags::NOSCRIPT)
                 .union(Flags::LOADING)
                 .union(Flags::STALE),
+            audit: Some(Audit::Settings),
             docs: Docs {
                 summary: "Writes the current settings to the configuration file.",
                 since: "2.8.0",

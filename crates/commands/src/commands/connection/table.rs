@@ -1,6 +1,8 @@
 //! Table of the connection commands.
 
-use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Databases, Docs, Flags, Handler, Secrets,
+};
 
 /// Flags of commands that a client may call in any state.
 const ANYTIME: Flags = Flags::NOSCRIPT
@@ -63,6 +65,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Control(super::select),
         flags: WHILE_LOADING.union(Flags::ABOUT_CONNECTION),
         categories: Categories::CONNECTION,
+        databases: Databases::Selects,
         docs: Docs {
             summary: "Chooses the database of this connection.",
             arguments: &[Argument {

@@ -1,8 +1,8 @@
 //! Table of the commands that Redis does not have.
 
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
-    Secrets,
+    Argument, Audit, Categories, CommandSpec, Databases, Docs, Flags, Handler, KeyFlags, KeySpec,
+    Keys, Locks, Secrets,
 };
 
 const DOCS: Docs = Docs {
@@ -58,6 +58,11 @@ pub(crate) const fn command(
         arity,
         handler,
         flags,
+        // An administrative one can replace or copy all data.
+        databases: match flags.contains(Flags::ADMIN) {
+            true => Databases::All,
+            false => Databases::Unsaid,
+        },
         secrets: Secrets::None,
         docs: Docs {
             summary,
@@ -193,14 +198,17 @@ const BACKUP: &[CommandSpec] = &[
         "Returns the definitions and aliases of all indexes.",
         &[],
     ),
-    command(
-        "coterie.backup|metadata",
-        3,
-        Handler::Deferred(super::backup::metadata),
-        BACKS_UP,
-        "Returns the history of users, libraries, indexes, policies and settings.",
-        &[Argument::new("time", "integer")],
-    ),
+    CommandSpec {
+        returns_all_values: true,
+        ..command(
+            "coterie.backup|metadata",
+            3,
+            Handler::Deferred(super::backup::metadata),
+            BACKS_UP,
+            "Returns the history of users, libraries, indexes, policies and settings.",
+            &[Argument::new("time", "integer")],
+        )
+    },
     command(
         "coterie.backup|cursors",
         2,
@@ -217,42 +225,54 @@ const BACKUP: &[CommandSpec] = &[
         "Returns a hash of the WAL's records before an offset.",
         &[Argument::new("offset", "integer")],
     ),
-    command(
-        "coterie.backup|base",
-        3,
-        Handler::Deferred(super::backup::base),
-        BACKS_UP,
-        "Prepares a snapshot of a partition for reading.",
-        &[PARTITION],
-    ),
-    command(
-        "coterie.backup|snapshot",
-        3,
-        Handler::Deferred(super::backup::snapshot),
-        BACKS_UP,
-        "Prepares the next part of a partition's snapshot for reading.",
-        &[PARTITION],
-    ),
-    command(
-        "coterie.backup|log",
-        5,
-        Handler::Deferred(super::backup::log),
-        BACKS_UP,
-        "Prepares the next changes of some partitions for reading.",
-        &[
-            Argument::new("from", "integer"),
-            Argument::new("until", "integer"),
-            Argument::new("partitions", "string"),
-        ],
-    ),
-    command(
-        "coterie.backup|read",
-        2,
-        Handler::Control(super::backup::read),
-        BACKS_UP,
-        "Returns the next chunk of what was prepared.",
-        &[],
-    ),
+    CommandSpec {
+        returns_all_values: true,
+        ..command(
+            "coterie.backup|base",
+            3,
+            Handler::Deferred(super::backup::base),
+            BACKS_UP,
+            "Prepares a snapshot of a partition for reading.",
+            &[PARTITION],
+        )
+    },
+    CommandSpec {
+        returns_all_values: true,
+        ..command(
+            "coterie.backup|snapshot",
+            3,
+            Handler::Deferred(super::backup::snapshot),
+            BACKS_UP,
+            "Prepares the next part of a partition's snapshot for reading.",
+            &[PARTITION],
+        )
+    },
+    CommandSpec {
+        returns_all_values: true,
+        ..command(
+            "coterie.backup|log",
+            5,
+            Handler::Deferred(super::backup::log),
+            BACKS_UP,
+            "Prepares the next changes of some partitions for reading.",
+            &[
+                Argument::new("from", "integer"),
+                Argument::new("until", "integer"),
+                Argument::new("partitions", "string"),
+            ],
+        )
+    },
+    CommandSpec {
+        returns_all_values: true,
+        ..command(
+            "coterie.backup|read",
+            2,
+            Handler::Control(super::backup::read),
+            BACKS_UP,
+            "Returns the next chunk of what was prepared.",
+            &[],
+        )
+    },
     command(
         "coterie.backup|cut",
         2,
@@ -352,7 +372,8 @@ const NODE: &[CommandSpec] = &[
         CHANGES,
         "Moves the partitions of a node to other nodes.",
         &[NODE_ID],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.node|recover",
         -2,
@@ -360,7 +381,8 @@ const NODE: &[CommandSpec] = &[
         CHANGES.union(Flags::NO_MULTI),
         "Plans or carries out the recovery from a lost majority.",
         &[Argument::new("plan-id", "string").optional()],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.node|remove",
         3,
@@ -368,7 +390,8 @@ const NODE: &[CommandSpec] = &[
         CHANGES,
         "Removes a node from the cluster.",
         &[NODE_ID],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.node|replace",
         4,
@@ -379,7 +402,8 @@ const NODE: &[CommandSpec] = &[
             Argument::new("old-node-id", "string"),
             Argument::new("new-node-id", "string"),
         ],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.node|restart",
         -2,
@@ -387,7 +411,8 @@ const NODE: &[CommandSpec] = &[
         CHANGES.union(Flags::NO_MULTI),
         "Shuts this node down gracefully and starts it again.",
         &[Argument::word("force", "FORCE").optional()],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.node|resume",
         3,
@@ -395,7 +420,8 @@ const NODE: &[CommandSpec] = &[
         CHANGES,
         "Cancels the draining or the replacement of a node.",
         &[NODE_ID],
-    ),
+    )
+    .audited(Audit::Cluster),
 ];
 
 const CONFIG: &[CommandSpec] = &[
@@ -423,7 +449,8 @@ const CONFIG: &[CommandSpec] = &[
             ),
             Argument::new("name", "string"),
         ],
-    ),
+    )
+    .audited(Audit::Settings),
     command(
         "coterie.config|sources",
         2,
@@ -465,7 +492,8 @@ const LAYOUT: &[CommandSpec] = &[
                 Argument::word("auto", "AUTO"),
             ],
         )],
-    ),
+    )
+    .audited(Audit::Cluster),
 ];
 
 const UPGRADE: &[CommandSpec] = &[
@@ -492,7 +520,8 @@ const UPGRADE: &[CommandSpec] = &[
         CHANGES,
         "Makes an upgrade permanent.",
         &[],
-    ),
+    )
+    .audited(Audit::Cluster),
 ];
 
 const POLICY: &[CommandSpec] = &[
@@ -515,24 +544,28 @@ const POLICY: &[CommandSpec] = &[
             &[DATABASE],
         )
     },
-    command(
-        "coterie.policy|set",
-        -5,
-        Handler::Deferred(super::policy::set),
-        CHANGES,
-        "Changes how a database is replicated.",
-        &[
-            DATABASE,
-            Argument::block(
-                "name_value",
-                &[
-                    Argument::new("name", "string"),
-                    Argument::new("value", "string"),
-                ],
-            )
-            .flagged(&["multiple"]),
-        ],
-    ),
+    CommandSpec {
+        databases: Databases::Configures,
+        audit: Some(Audit::Settings),
+        ..command(
+            "coterie.policy|set",
+            -5,
+            Handler::Deferred(super::policy::set),
+            CHANGES,
+            "Changes how a database is replicated.",
+            &[
+                DATABASE,
+                Argument::block(
+                    "name_value",
+                    &[
+                        Argument::new("name", "string"),
+                        Argument::new("value", "string"),
+                    ],
+                )
+                .flagged(&["multiple"]),
+            ],
+        )
+    },
 ];
 
 const CONSISTENCY_ARGUMENTS: &[Argument] = &[Argument::one_of(

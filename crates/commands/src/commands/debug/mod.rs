@@ -22,7 +22,7 @@ use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
 use crate::executor::cold::unreadable;
 use crate::executor::reply::encoded;
-use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::spec::{CommandSpec, Databases, Docs, Flags, Handler, Locks, Secrets};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint_in_turn;
@@ -42,6 +42,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         .union(Flags::LOADING)
         .union(Flags::STALE),
     secrets: Secrets::None,
+    databases: Databases::All,
     docs: Docs {
         summary: "Tools for tests.",
         group: "server",

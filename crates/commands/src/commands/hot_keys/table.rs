@@ -1,6 +1,6 @@
 //! Command table of `HOTKEYS`.
 
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
 
 const DOCS: Docs = Docs {
     since: "8.6.0",
@@ -42,6 +42,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "request_policy:special",
             "response_policy:special",
         ],
+        // It shows the keys in other clients' requests.
+        databases: Databases::All,
         ..subcommand(
             "hotkeys|get",
             Handler::Control(super::get),

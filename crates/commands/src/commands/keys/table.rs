@@ -4,8 +4,8 @@ use super::{
     copy, del, exists, flushall, flushdb, kind, move_key, rename, renamenx, swapdb, touch,
 };
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks, Parts,
-    Plain,
+    Argument, Audit, Categories, CommandSpec, Databases, Docs, Flags, Handler, KeyFlags, KeySpec,
+    Keys, Locks, Parts, Plain,
 };
 
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
@@ -240,6 +240,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             one_key(1, KeyFlags::RO.union(KeyFlags::ACCESS)),
             one_key(2, KeyFlags::OW.union(KeyFlags::UPDATE)),
         ],
+        databases: Databases::Copies,
         docs: Docs {
             summary: "Copies a key's value and expiry to another key.",
             since: "6.2.0",
@@ -274,6 +275,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             1,
             KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE),
         )],
+        databases: Databases::Moves,
         docs: Docs {
             summary: "Moves a key to another database, unless the key exists there.",
             group: "generic",
@@ -289,6 +291,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         locks: Locks::All,
         flags: WRITE_FAST,
         categories: DANGEROUS,
+        databases: Databases::Swaps,
+        audit: Some(Audit::Flush),
         docs: Docs {
             summary: "Exchanges the contents of two databases.",
             since: "4.0.0",
@@ -309,6 +313,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         parts: Parts::Cleared { everything: false },
         plain: Plain::Always,
         tips: ALL_SHARDS,
+        audit: Some(Audit::Flush),
         docs: Docs {
             summary: "Removes every key of the selected database.",
             group: "server",
@@ -329,6 +334,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         parts: Parts::Cleared { everything: true },
         plain: Plain::Always,
         tips: ALL_SHARDS,
+        databases: Databases::All,
+        audit: Some(Audit::Flush),
         docs: Docs {
             summary: "Removes every key of every database.",
             group: "server",

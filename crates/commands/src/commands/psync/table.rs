@@ -1,7 +1,7 @@
 //! Table of the commands that Redis replicas send to their master.
 
 use super::{psync, replconf, sync};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
 use crate::redis_replication::outbound::leaders;
 
 const SYNC: Flags = Flags::ADMIN
@@ -18,6 +18,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Control(psync),
         flags: SYNC,
         secrets: Secrets::None,
+        databases: Databases::All,
+        returns_all_values: true,
         docs: Docs {
             summary: "Starts replication to a Redis replica, from an offset if possible.",
             since: "2.8.0",
@@ -34,6 +36,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sync",
         handler: Handler::Control(sync),
         flags: SYNC,
+        databases: Databases::All,
+        returns_all_values: true,
         docs: Docs {
             summary: "Starts replication to a Redis replica with a full synchronization.",
             group: "server",
@@ -71,6 +75,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::SKIP_MONITOR)
             .union(Flags::SKIP_SLOWLOG),
         secrets: Secrets::None,
+        databases: Databases::All,
         docs: Docs {
             summary: "Internal: hands keys and changes to a node that has Redis replicas.",
             group: "server",

@@ -1,7 +1,7 @@
 //! Command table of regions.
 
 use crate::commands::coterie::table::{TELLS, command, container};
-use crate::executor::spec::{Argument, Categories, CommandSpec, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, Audit, Categories, CommandSpec, Flags, Handler, Secrets};
 use crate::regions::control::metadata::ADOPT;
 
 const WAITS: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
@@ -27,6 +27,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     ),
     CommandSpec {
         secrets: Secrets::From(4),
+        audit: Some(Audit::Cluster),
         ..command(
             "coterie.region|follow",
             -4,
@@ -57,7 +58,8 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         CHANGES,
         "Swaps the roles of this standby and its primary.",
         &[],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.region|abort",
         2,
@@ -65,7 +67,8 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         CHANGES,
         "Gives up an interrupted switchover.",
         &[],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.region|promote",
         2,
@@ -73,7 +76,8 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         CHANGES,
         "Makes this standby the primary after the loss of the other side.",
         &[],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.region|unlink",
         -2,
@@ -81,7 +85,8 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         CHANGES,
         "Ends the link to the other region.",
         &[Argument::word("force", "FORCE").optional()],
-    ),
+    )
+    .audited(Audit::Cluster),
     command(
         "coterie.region|peer",
         4,

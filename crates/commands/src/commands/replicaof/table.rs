@@ -1,7 +1,7 @@
 //! Command table of `REPLICAOF`, and of what the nodes of a following cluster ask each other.
 
 use crate::executor::spec::{
-    Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Secrets,
+    Argument, Audit, CommandSpec, Databases, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Secrets,
 };
 use crate::redis_replication::inbound::{NEWS, WHOLE, across, upkeep};
 
@@ -20,6 +20,8 @@ const REPLICAOF: CommandSpec = CommandSpec {
         .union(Flags::NO_ASYNC_LOADING)
         .union(Flags::NO_MULTI),
     secrets: Secrets::None,
+    databases: Databases::All,
+    audit: Some(Audit::Cluster),
     docs: Docs {
         summary: "Replicates from a Redis or Valkey server. NO ONE stops that and accepts writes.",
         since: "5.0.0",

@@ -2,7 +2,7 @@
 
 use super::{declaration, keys_of_script, manage, run};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Precedes,
 };
 
 /// Note for the keys of `EVAL`.
@@ -260,6 +260,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         flags: Flags::NOSCRIPT.union(Flags::STALE),
         categories: Categories::SCRIPTING,
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        precedes: Precedes::Repeatably,
         docs: Docs {
             summary: "Stores a script, to be called by its SHA1 digest.",
             since: "2.6.0",

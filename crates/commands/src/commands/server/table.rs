@@ -1,7 +1,9 @@
 //! Command table of the server commands.
 
 use super::{background_save, last_save, lolwut, monitor, rewrite_log, role, save, shutdown, time};
-use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    Argument, Audit, Categories, CommandSpec, Databases, Docs, Flags, Handler, Secrets,
+};
 
 /// The server commands.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -94,6 +96,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::NO_MULTI)
             .union(Flags::ALLOW_BUSY),
         secrets: Secrets::None,
+        audit: Some(Audit::Cluster),
         docs: Docs {
             summary: "Stops the server.",
             group: "server",
@@ -194,6 +197,8 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::NOSCRIPT)
             .union(Flags::LOADING)
             .union(Flags::STALE),
+        // It shows the keys in other clients' requests.
+        databases: Databases::All,
         docs: Docs {
             summary: "Shows every command the server executes.",
             group: "server",

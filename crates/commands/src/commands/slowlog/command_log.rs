@@ -2,7 +2,7 @@
 
 use super::{parse_count, write_newest};
 use crate::commands::help;
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::node::slowlog::SlowLog;
@@ -48,6 +48,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         arity: 4,
         handler: Handler::Control(get),
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
+        // It shows the keys in other clients' requests.
+        databases: Databases::All,
         docs: Docs {
             summary: "Lists the latest commands of a log.",
             complexity: "O(N), N being the number of entries returned",

@@ -1,7 +1,7 @@
 //! Command table of `SLOWLOG`.
 
 use super::{get, help, len, reset};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
 
 /// `SLOWLOG` and its subcommands.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
@@ -22,6 +22,8 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             flags: Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE),
             secrets: Secrets::None,
             tips: &["request_policy:all_nodes", "nondeterministic_output"],
+            // It shows the keys in other clients' requests.
+            databases: Databases::All,
             docs: Docs {
                 summary: "Lists the latest slow commands.",
                 since: "2.2.12",

@@ -19,7 +19,7 @@ use crate::executor::reply_limit::Budget;
 use crate::executor::routing::router::is_about_data;
 use crate::executor::session::multi::{Queue, Queued};
 use crate::executor::session::{Message, Origin, Session};
-use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::spec::{CommandSpec, Flags, Handler, Precedes};
 use crate::executor::statistics::{Pending, finish};
 use crate::executor::{CommandError, Deferred, execute_one};
 use crate::node::Node;
@@ -50,10 +50,7 @@ pub fn may_need_change(queue: &Queue) -> bool {
 /// that [`Parts::undo`] covers, that ends with the transaction, or that only fills a cache.
 fn prepares_others(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::ABOUT_CONNECTION) && spec.may_be_repeated()
-        || matches!(
-            spec.name,
-            "client|caching" | "client|no-touch" | "client|reply" | "script|load"
-        )
+        || spec.precedes == Precedes::Repeatably
 }
 
 /// Returns whether commands with keys depend on an earlier one that can neither be undone nor follow them.
@@ -67,7 +64,8 @@ fn needs_its_order(queue: &Queue) -> bool {
             && matches!(it.handler, Handler::Deferred(_))
     };
     let calls_function = |it: &CommandSpec| it.flags.contains(Flags::CALLS_FUNCTION);
-    has(changes_functions, calls_function) || has(|it| it.name == "client|tracking", is_about_data)
+    has(changes_functions, calls_function)
+        || has(|it| it.precedes == Precedes::Irrevocably, is_about_data)
 }
 
 /// Reply to one command of a transaction, or where it comes from.

@@ -5,7 +5,6 @@ use std::ops::Range;
 use coterie_protocol::{DatabaseId, Request};
 
 use crate::acl::{Access, AccessRequest};
-use crate::executor::spec::databases::Reach;
 use crate::executor::spec::key_access::accesses;
 use crate::executor::table::Command;
 use crate::executor::{CommandSpec, Flags, KeyFlags, Locks};
@@ -80,7 +79,7 @@ impl AccessRequest for Checked<'_> {
     }
 
     fn databases(&self) -> Option<Vec<(usize, u32)>> {
-        let reach = Reach::of(self.command.spec);
-        Some(reach.databases(self.request, self.database, self.database_count))
+        let spec = self.command.spec;
+        Some(spec.databases_of(self.request, self.database, self.database_count))
     }
 }

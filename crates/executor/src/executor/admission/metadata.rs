@@ -36,7 +36,7 @@ pub(super) fn check(
     if origin.internal && !looks_up || origin.is_link || node.is_removed() {
         return Ok(None);
     }
-    let copies_all = copies_all_data(spec);
+    let copies_all = spec.returns_all_values;
     let uses_data = runs_commands || copies_all || flags.intersects(Flags::WRITE | Flags::READONLY);
     let waits = match batch.metadata {
         MetadataState::Current => false,
@@ -110,14 +110,6 @@ impl Node {
             }
             _ => self.check_users(),
         }
-    }
-}
-
-/// Returns whether a command hands out the data of all databases.
-fn copies_all_data(spec: &CommandSpec) -> bool {
-    match spec.name.strip_prefix("coterie.backup|") {
-        Some(part) => matches!(part, "base" | "snapshot" | "log" | "read" | "metadata"),
-        None => matches!(spec.name, "sync" | "psync"),
     }
 }
 

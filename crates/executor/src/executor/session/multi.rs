@@ -13,7 +13,7 @@ use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::routing::router::check_queued;
-use crate::executor::spec::databases::Reach;
+use crate::executor::spec::Databases;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult};
@@ -171,7 +171,7 @@ pub fn enqueue(
         queue.reserve(node, request)?;
         queue.push(command, request);
         if command.spec.flags.contains(Flags::ABOUT_CONNECTION)
-            && Reach::of(command.spec) == Reach::Selects
+            && command.spec.databases == Databases::Selects
         {
             queue.selected = database_in(node, request.arg(1)).or(queue.selected);
         }

@@ -42,6 +42,8 @@ pub enum Secrets {
         /// Number of secrets after the word.
         count: usize,
     },
+    /// All arguments, which are a user's name and rules. The audit log hides only the passwords among them.
+    UserRules,
     /// Values of secret settings. The pairs of name and value begin at this argument.
     Settings(usize),
 }

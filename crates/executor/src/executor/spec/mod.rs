@@ -1,8 +1,8 @@
 //! Static descriptions of commands. One description drives dispatch, `COMMAND`, `COMMAND DOCS`, the permissions of
-//! users, the hiding of secrets, and routing in a cluster. Only `databases` and the audit log go by a command's name.
+//! users, the hiding of secrets, the audit log, and routing in a cluster.
 
 pub mod categories;
-pub mod databases;
+mod databases;
 mod docs;
 mod guarded;
 pub mod key_access;
@@ -17,6 +17,8 @@ use super::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 
+pub use coterie_base::audit::Kind as Audit;
+pub use databases::Databases;
 pub use docs::{Argument, Docs};
 pub use guarded::{Channels, Secrets};
 pub use keys::{Begin, Find, KeyFlags, KeySpec, Keys, Positions};
@@ -81,6 +83,17 @@ impl Locks {
             Locks::Asked(asks) => asks(request),
         }
     }
+}
+
+/// How the later commands with keys of a transaction depend on a command without keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Precedes {
+    /// Only as far as its flags tell.
+    Unsaid,
+    /// They need its effect, and it may be executed twice.
+    Repeatably,
+    /// They need its effect, which can't be undone.
+    Irrevocably,
 }
 
 bitflags! {
@@ -254,6 +267,14 @@ pub struct CommandSpec {
     pub keys: Keys,
     /// Key specifications, for `COMMAND` and for the permissions of users.
     pub key_specs: &'static [KeySpec],
+    /// Databases that it uses, for the permissions of users.
+    pub databases: Databases,
+    /// Whether it returns the values of all databases, as for a backup or a replica.
+    pub returns_all_values: bool,
+    /// Category of its event in the audit log, if it has one.
+    pub audit: Option<Audit>,
+    /// Whether it has to precede the later commands with keys of its transaction.
+    pub precedes: Precedes,
     /// Arguments that are channels, for the permissions of users.
     pub channels: Channels,
     /// Arguments that are secrets, and are hidden from others.
@@ -312,6 +333,10 @@ impl CommandSpec {
         categories: Categories::empty(),
         keys: Keys::None,
         key_specs: &[],
+        databases: Databases::Unsaid,
+        returns_all_values: false,
+        audit: None,
+        precedes: Precedes::Unsaid,
         channels: Channels::Unsaid,
         secrets: Secrets::Unsaid,
         parts: Parts::Refused,
@@ -321,6 +346,12 @@ impl CommandSpec {
         docs: Docs::NEW,
         subcommands: &[],
     };
+
+    /// Returns the same command with an event in the audit log.
+    pub const fn audited(mut self, category: Audit) -> CommandSpec {
+        self.audit = Some(category);
+        self
+    }
 
     /// Returns whether the command is part of a container.
     pub fn is_subcommand(&self) -> bool {

@@ -8,47 +8,8 @@ use coterie_protocol::Request;
 use super::redaction::redacted;
 use crate::executor::reply::error_line;
 use crate::executor::session::Session;
-use crate::executor::spec::{Categories, CommandSpec, Flags};
+use crate::executor::spec::{CommandSpec, Secrets};
 use crate::node::Node;
-
-/// The audited commands. Their descriptions have no room for this, since released programs construct them. A test makes
-/// sure that no dangerous command is left out by mistake.
-pub fn kind_of(spec: &CommandSpec) -> Option<Kind> {
-    Some(match spec.name {
-        "acl|setuser" | "acl|deluser" | "acl|load" | "acl|save" => Kind::Users,
-        "config|set"
-        | "config|rewrite"
-        | "ft.config|set"
-        | "coterie.config|reset"
-        | "coterie.policy|set" => Kind::Settings,
-        "coterie.layout|set"
-        | "coterie.node|drain"
-        | "coterie.node|recover"
-        | "coterie.node|remove"
-        | "coterie.node|replace"
-        | "coterie.node|restart"
-        | "coterie.node|resume"
-        | "coterie.region|abort"
-        | "coterie.region|follow"
-        | "coterie.region|promote"
-        | "coterie.region|switchover"
-        | "coterie.region|unlink"
-        | "coterie.upgrade|finalize"
-        | "replicaof"
-        | "slaveof"
-        | "shutdown" => Kind::Cluster,
-        "flushall" | "flushdb" | "swapdb" | "ft.dropindex" | "ft.drop" | "ft._dropindexifx"
-        | "ft._dropifx" => Kind::Flush,
-        _ => return None,
-    })
-}
-
-/// Returns whether a command may be audited, at almost no cost to all others.
-#[inline(always)]
-pub fn is_dangerous(spec: &CommandSpec) -> bool {
-    spec.flags.contains(Flags::ADMIN)
-        || (spec.categories).intersects(Categories::DANGEROUS | Categories::ADMIN)
-}
 
 /// Where a command comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,7 +37,7 @@ impl Audited {
         (spec, request): (&CommandSpec, Request<'_>),
         caller: Caller,
     ) -> Option<Box<Self>> {
-        is_dangerous(spec).then(|| Self::describe(node, session, (spec, request), caller))?
+        Self::describe(node, session, (spec, request), (spec.audit?, caller))
     }
 
     #[cold]
@@ -84,11 +45,13 @@ impl Audited {
         node: &Node,
         session: &Session,
         (spec, request): (&CommandSpec, Request<'_>),
-        caller: Caller,
+        (kind, caller): (Kind, Caller),
     ) -> Option<Box<Self>> {
         let origin = &session.origin;
         let is_first = !origin.forwarded && !session.outstanding.is_part;
-        let kind = kind_of(spec).filter(|_| is_first || caller == Caller::Script)?;
+        if !is_first && caller != Caller::Script {
+            return None;
+        }
         let subject = match caller {
             Caller::Script => "a script",
             Caller::Client if origin.is_link => "the server that this one follows",
@@ -96,8 +59,8 @@ impl Audited {
         };
         let name = spec.name.replace('|', " ").to_uppercase();
         let words = name.split(' ').count();
-        let command = match spec.name {
-            "acl|setuser" => printable(without_passwords(request.iter().skip(words))),
+        let command = match spec.secrets {
+            Secrets::UserRules => printable(without_passwords(request.iter().skip(words))),
             _ => printable(redacted(spec, request).skip(words)),
         };
         let event = Event {

@@ -29,6 +29,7 @@ pub fn redacted<'a>(
     let (secret, behind, settings) = match spec.secret_arguments() {
         Secrets::Unsaid | Secrets::None => (0..0, None, None),
         Secrets::From(first) => (first..request.len(), None, None),
+        Secrets::UserRules => (spec.first_argument()..request.len(), None, None),
         Secrets::Behind { word, from, count } => (0..0, Some((word, from, count)), None),
         Secrets::Settings(first) => (0..0, None, Some(first)),
     };
