@@ -19,7 +19,7 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
         ))
     })?;
     let prepared = Prepared::with(configured(config)?, &unsaved, None)?;
-    prepared.node.allow_restart_unless(Box::new(|node| {
+    prepared.node.allow_restart(Box::new(|node| {
         let obstacle = preflight::check(node).err()?;
         Some(obstacle.to_string().replace(['\r', '\n'], " "))
     }));

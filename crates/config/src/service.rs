@@ -83,16 +83,6 @@ fn same_command(program: &Path) -> Command {
     command
 }
 
-/// Loads the settings as [`start_again`] would, and returns the error, if any. This blocks on the disk.
-pub fn flaw_in_settings(config: &Config) -> Option<String> {
-    Some(
-        reload_settings(config)
-            .err()?
-            .to_string()
-            .replace('\n', " "),
-    )
-}
-
 /// Loads the settings as [`start_again`] would. This blocks on the disk.
 pub fn reload_settings(config: &Config) -> Result<Config, ConfigError> {
     match Config::load_with(env::args_os().skip(1), env::vars_os(), config.input())? {
@@ -102,12 +92,8 @@ pub fn reload_settings(config: &Config) -> Result<Config, ConfigError> {
     }
 }
 
-/// Checks that the program at this one's path runs, which one that is truncated or lacks a library does not. Blocks.
-pub fn check_program() -> io::Result<()> {
-    next_data_format().map(drop)
-}
-
-/// As [`check_program`]. Returns the data format that the program names.
+/// Checks that the program at this one's path runs, which one that is truncated or lacks a library does not.
+/// Returns the data format that it names. Blocks.
 pub fn next_data_format() -> io::Result<Option<u32>> {
     let path = program()?;
     match Command::new(&path).arg("--version").output() {

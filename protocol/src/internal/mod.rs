@@ -51,7 +51,6 @@ pub mod request_id;
 mod secret;
 pub mod unit;
 
-#[doc(hidden)]
 pub use capability::Capability;
 pub use frame::{Frame, FrameError, Kind, Scan};
 pub use refusal::{Reason, Refusal};

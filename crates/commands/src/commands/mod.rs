@@ -57,8 +57,7 @@ mod wait;
 mod watch;
 mod whole_values;
 
-pub use acl::{configured_users, reload_users};
-pub use acl::{known_commands, load_at_start as load_users};
+pub use acl::{configured_users, known_commands, reload_users};
 pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
 pub use cluster::cluster_info;
 pub use coterie::write_topology;

@@ -31,24 +31,12 @@ pub use snapshot::Snapshot;
 pub use source::{Source, begins_with_snapshot};
 
 /// Loads files into a node that serves nobody, so that its keys can be copied. Its log goes into `scratch`, an empty
-/// directory. Call outside a runtime.
+/// directory. Values beyond `memory_bytes` go to disk, unless that is 0, and can be read while `scratch` exists. Call outside a
+/// runtime.
 ///
 /// # Errors
 /// The files are damaged, or more would be lost than is accepted.
 pub fn load_aside(
-    source: &Source,
-    (scratch, databases): (&Path, u32),
-    accepted: Accepted,
-    progress: Progress<'_>,
-) -> Result<(Arc<Node>, Report), ImportError> {
-    load_aside_within(source, (scratch, databases), 0, accepted, progress)
-}
-
-/// As [`load_aside`], but values beyond `memory_bytes` go to disk, unless that is 0. They can be read while `scratch` exists.
-///
-/// # Errors
-/// As for [`load_aside`].
-pub fn load_aside_within(
     source: &Source,
     (scratch, databases): (&Path, u32),
     memory_bytes: u64,

@@ -74,7 +74,6 @@ pub use rewrite::replace as replace_file;
 use loading::{Loading, absolute};
 use parameter::{Change, NamedParameter, entries, lookup};
 
-use crate::text::word;
 use coterie_protocol::text::glob::{self, Case};
 
 /// Action that the command line asks for.
@@ -388,31 +387,6 @@ impl Config {
     #[doc(hidden)]
     pub fn example() -> String {
         example::text()
-    }
-
-    /// Returns the secret of the cluster, from `cluster-secret` or the file that `cluster-secret-file` names; `None` if
-    /// there is none. This blocks on the disk.
-    ///
-    /// # Errors
-    ///
-    /// The file can't be read, or is empty but for white space.
-    #[doc(hidden)]
-    pub fn read_cluster_secret(&self) -> std::io::Result<Option<Secret>> {
-        let Some(path) = &self.cluster_secret_file else {
-            return Ok((!self.cluster_secret.is_empty()).then(|| self.cluster_secret.clone()));
-        };
-        let bytes = std::fs::read(path)?;
-        let secret = String::from_utf8(word(&bytes).into_owned());
-        let secret = secret.map_err(|_| {
-            let error = format!("{} is not UTF-8 text", path.display());
-            std::io::Error::new(std::io::ErrorKind::InvalidData, error)
-        })?;
-        let secret = Secret::new(secret);
-        if secret.is_empty() {
-            let error = format!("{} holds no secret", path.display());
-            return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, error));
-        }
-        Ok(Some(secret))
     }
 
     /// Whether the value of this parameter is a secret, which logs (`SLOWLOG`, `MONITOR`) must not show.

@@ -187,9 +187,6 @@ pub struct ClusterView {
     pub messages_received: u64,
 }
 
-/// Earlier name of [`PeerView`].
-pub type Peer = PeerView;
-
 /// State of another member as a node knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PeerView {

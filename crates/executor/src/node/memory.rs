@@ -52,11 +52,6 @@ impl Node {
         let sample = controls().and_then(Controls::last_statistics);
         sample.map_or_else(|| self.used_memory(), |it| it.allocated)
     }
-
-    /// Returns the allocated bytes that are neither data nor about to be freed. No limit depends on them.
-    pub fn measure_overhead(&self) -> u64 {
-        statistics().map_or(0, |it| self.overhead(it.allocated))
-    }
 }
 
 fn statistics() -> Option<Statistics> {

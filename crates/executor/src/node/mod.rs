@@ -110,9 +110,6 @@ struct ClusterPlace {
     replication: Option<Arc<Replication>>,
 }
 
-/// Returns why a node that runs with these settings could not start again.
-pub type RestartCheck = fn(&Config) -> Option<String>;
-
 /// Returns why a node could not start again.
 type NodeCheck = Box<dyn Fn(&Node) -> Option<String> + Send + Sync>;
 
@@ -429,12 +426,7 @@ impl Node {
     }
 
     /// Notes that the program around this node starts it again if it [wants that](Self::wants_restart).
-    pub fn allow_restart(&self, check: RestartCheck) {
-        self.allow_restart_unless(Box::new(move |node| check(&node.config.load())));
-    }
-
-    /// As [`allow_restart`](Self::allow_restart), with a check that sees the whole node.
-    pub fn allow_restart_unless(&self, check: NodeCheck) {
+    pub fn allow_restart(&self, check: NodeCheck) {
         self.restart_check.get_or_init(|| check);
     }
 

@@ -14,22 +14,11 @@ use crate::store::{Entry, Kind};
 
 impl Checksum {
     /// Returns a checksum that a key keeps when it is restored elsewhere; `None` if the key has expired by `now_ms`.
-    ///
-    /// # Panics
-    /// Where [`Checksum::try_of_copy`] fails.
-    pub fn of_copy(database: DatabaseId, entry: &Entry, now_ms: u64) -> Option<Self> {
-        Self::try_of_copy(database, entry, now_ms).expect("the value is readable")
-    }
-
-    /// The same for a list or stream that may be partly on disk. Blocks.
+    /// Blocks for a list or stream that is partly on disk.
     ///
     /// # Errors
     /// That part can't be read.
-    pub fn try_of_copy(
-        database: DatabaseId,
-        entry: &Entry,
-        now_ms: u64,
-    ) -> io::Result<Option<Self>> {
+    pub fn of_copy(database: DatabaseId, entry: &Entry, now_ms: u64) -> io::Result<Option<Self>> {
         if entry.is_expired(now_ms) || entry.is_lapsed(now_ms) {
             return Ok(None);
         }

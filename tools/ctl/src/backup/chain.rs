@@ -358,7 +358,7 @@ pub fn checksum_of(
     entry: &Entry,
     at_ms: u64,
 ) -> Result<Option<Checksum>, BackupError> {
-    Checksum::try_of_copy(database, entry, at_ms).map_err(BackupError::Temporary)
+    Checksum::of_copy(database, entry, at_ms).map_err(BackupError::Temporary)
 }
 
 fn not_replayed(path: &Path, error: HistoryError) -> BackupError {

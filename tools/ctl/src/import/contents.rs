@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 
 use coterie_commands::import::{
-    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside_within,
+    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside,
 };
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::node::Node;
@@ -165,7 +165,7 @@ impl Contents {
         let scratch = tempfile::tempdir_in(&reading.temp_dir).map_err(Failure::Scratch)?;
         let mut progress = Bytes(Progress::of("MiB replayed"), source.bytes());
         let mut show = |done| progress.show(done);
-        let (node, report) = load_aside_within(
+        let (node, report) = load_aside(
             source,
             (scratch.path(), reading.databases),
             reading.memory_bytes,

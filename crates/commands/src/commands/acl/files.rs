@@ -29,15 +29,6 @@ const NOT_SAVED: &str =
 const BOTH: &str =
     "users are defined by both the setting 'user' and 'aclfile': only one of them is allowed";
 
-/// Loads the users when a node starts, from its `aclfile` or its settings.
-///
-/// # Errors
-/// The users can't be loaded. The text contains all errors.
-pub fn load_at_start(node: &Node) -> Result<(), String> {
-    node.acl.replace(configured_users(&node.config.load())?);
-    Ok(())
-}
-
 /// Returns the users that a start with these settings has. Blocks on the disk.
 ///
 /// # Errors

@@ -20,8 +20,8 @@ use crate::executor::spec::{Categories, categories};
 use crate::executor::{CommandError, CommandResult, Control, table as commands};
 
 pub(super) use all_keys::{admit_copy, admit_replica, admit_restore, reads_all_keys};
+pub use files::configured_users;
 pub(super) use files::replace_users;
-pub use files::{configured_users, load_at_start};
 pub use known::known_commands;
 pub use mounted::reload_users;
 pub use table::COMMANDS;

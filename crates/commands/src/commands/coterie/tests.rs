@@ -77,7 +77,7 @@ fn a_restart_needs_a_program_that_starts_again_and_yields_to_a_stop() {
     const RESTART: &str = "COTERIE.NODE RESTART FORCE";
     let mut server = Server::new(Config::default());
     assert!(server.text(RESTART).contains("embedded in another program"));
-    server.node.allow_restart(|_| None);
+    server.node.allow_restart(Box::new(|_| None));
     assert_eq!(server.text(RESTART), "+OK\r\n");
     assert!(server.node.wants_restart());
     server.node.stop(false);

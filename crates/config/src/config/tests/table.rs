@@ -122,17 +122,6 @@ fn the_secret_of_the_cluster_is_not_shown() {
     assert_eq!(config.get(b"cluster-secret")[0].1, "");
     assert!(!format!("{config:?}").contains("hunter2"));
     assert!(Config::is_secret(b"cluster-secret"));
-    let known = config.read_cluster_secret().unwrap();
-    assert_eq!(known, Some(config.cluster_secret.clone()));
-    assert_eq!(Config::default().read_cluster_secret().unwrap(), None);
-
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let mut config = config;
-    config.cluster_secret_file = Some(file.path().to_owned());
-    assert!(config.read_cluster_secret().is_err(), "it is empty");
-    std::fs::write(file.path(), "from a file\n").unwrap();
-    let secret = config.read_cluster_secret().unwrap();
-    assert_eq!(secret, Some(Secret::new("from a file")));
 }
 
 #[test]

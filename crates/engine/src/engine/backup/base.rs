@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use coterie_protocol::{PartitionId, Version};
 
-use super::{BLOCK, HistoryError, Item, WALKED};
+use super::{BLOCK, Item, WALKED};
 use crate::engine::checkpoint::{Pace, Sink, write_partition};
 use crate::engine::{CheckpointClaim, Engine};
 use crate::wal::LogOffset;
@@ -61,14 +61,8 @@ impl Sink for Parts<'_> {
 }
 
 impl Engine {
-    /// Copies a partition in slices, while it goes on changing. Blocks.
-    pub fn base_of(&self, id: PartitionId, turn: CheckpointClaim) -> Result<Base, HistoryError> {
-        Ok(self
-            .base_in_parts(id, turn, usize::MAX, &mut |_| Ok(()))?
-            .base)
-    }
-
-    /// The same in parts of about this size. Hands them to `send` while nothing is locked, and returns the last one.
+    /// Copies a partition while it goes on changing, in parts of about this size. Hands them to `send` while nothing is locked,
+    /// and returns the last one. Blocks.
     pub fn base_in_parts(
         &self,
         id: PartitionId,

@@ -232,7 +232,7 @@ impl<'a> Walk<'a, '_> {
             return Err(Interruption::Swapped);
         }
         partition.show(self.half);
-        for gone in partition.take_gone_for(self.walker) {
+        for gone in partition.take_gone(self.walker) {
             let name = (gone.database, gone.key.to_vec());
             self.gone.insert(name, gone);
         }

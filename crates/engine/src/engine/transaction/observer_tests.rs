@@ -9,7 +9,7 @@ use coterie_store::store::effect::{Effect, StringEncoding};
 use coterie_store::store::events::EventClasses;
 use coterie_store::store::marks::Subscription;
 use coterie_store::store::tap::{KeyEncoder, Outlet, Snapshot, Tally, Told};
-use coterie_store::store::{Entry, Kind, Partition, element_effect};
+use coterie_store::store::{Entry, Kind, Partition, Walker, element_effect};
 use proptest::prelude::*;
 
 use super::Transaction;
@@ -190,7 +190,7 @@ impl Observed {
         for mut guard in store.ids().map(|id| store.lock(id)) {
             guard.attach(&outlet);
             guard.begin_snapshot(&snapshot);
-            guard.begin_walk();
+            guard.set_walking(Walker::Checkpoint, true);
         }
 
         work();
@@ -203,7 +203,7 @@ impl Observed {
             for it in guard.take_unlogged(version) {
                 seen.push(format!("logged {:?} {:?}", it.database, it.effect()));
             }
-            for it in guard.take_gone() {
+            for it in guard.take_gone(Walker::Checkpoint) {
                 seen.push(format!("gone {:?} {:?}", it.database, it.key));
             }
             for database in DATABASES {

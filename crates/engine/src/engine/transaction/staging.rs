@@ -284,6 +284,7 @@ mod tests {
     use super::*;
     use crate::engine::recovery_tests::{moment, open, wait_for_room};
     use crate::engine::watch::Wanted;
+    use crate::store::Walker;
     use crate::store::tap::Outlet;
     use crate::store::{Kind, element_effect};
 
@@ -310,7 +311,7 @@ mod tests {
 
         let outlet = Arc::new(Outlet::new(1 << 20, |_| unreachable!()));
         engine.store.lock(id).attach(&outlet);
-        engine.store.lock(id).begin_walk();
+        engine.store.lock(id).set_walking(Walker::Checkpoint, true);
         engine.set_wanted(Wanted::new(EventClasses::EXPIRED, true));
         for key in [own, &foreign[..]] {
             for (expiry, event) in [
@@ -333,6 +334,12 @@ mod tests {
             }
         }
         assert!(outlet.cut().unwrap().commands.is_empty());
-        assert!(engine.store.lock(id).take_gone().is_empty());
+        assert!(
+            engine
+                .store
+                .lock(id)
+                .take_gone(Walker::Checkpoint)
+                .is_empty()
+        );
     }
 }

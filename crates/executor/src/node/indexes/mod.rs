@@ -103,14 +103,6 @@ impl Indexes {
 }
 
 impl Node {
-    /// Puts a catalog in force, and keeps the lexicon. This may block.
-    pub fn put_catalog(&self, catalog: Catalog) {
-        self.put_search_metadata(SearchMetadata {
-            catalog: Arc::new(catalog),
-            ..self.indexes.metadata()
-        });
-    }
-
     /// Puts a catalog and a lexicon in force. This may block.
     pub fn put_search_metadata(&self, metadata: SearchMetadata) {
         if let Some(indexer) = self.indexes.indexer.get() {

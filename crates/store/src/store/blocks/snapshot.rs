@@ -117,9 +117,4 @@ impl Shelves {
             .transpose()?;
         Ok(self.skip())
     }
-
-    /// Visits the elements and values of the next shelf. Returns whether there are more. Blocks unless it is preloaded.
-    pub fn visit_next(&mut self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, ColdError> {
-        self.read_next(&mut |block| block.for_each(&mut visit))
-    }
 }

@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::access::AccessClock;
 use super::cold::{Cold, Wait};
 use super::collection::Collection;
-use super::departed::{Departure, Expiry};
+use super::departed::Expiry;
 use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
 use super::region::{Access, RegionTable};
@@ -426,15 +426,7 @@ impl Partition {
         }
     }
 
-    /// Returns the keys that expired since the partition was locked, if they are recorded.
-    pub fn take_departed(&mut self) -> Vec<(DatabaseId, Box<[u8]>, Departure)> {
-        let expiries = self.take_expiries().into_iter();
-        expiries
-            .map(|(database, key, what, _)| (database, key, what))
-            .collect()
-    }
-
-    /// The same with their deadlines.
+    /// Returns the keys that expired since the partition was locked, with their deadlines, if they are recorded.
     pub fn take_expiries(&mut self) -> Vec<Expiry> {
         std::mem::take(&mut self.observers.departed)
     }

@@ -87,18 +87,7 @@ impl Walks {
 }
 
 impl Partition {
-    /// Prepares for a checkpoint: until [`Partition::end_walk`] tombstones are kept and expired keys are
-    /// recorded.
-    pub fn begin_walk(&mut self) {
-        self.set_walking(Walker::Checkpoint, true);
-    }
-
-    /// Ends the checkpoint's walk.
-    pub fn end_walk(&mut self) {
-        self.set_walking(Walker::Checkpoint, false);
-    }
-
-    /// Begins or ends any walk.
+    /// Begins or ends a walk. During one, tombstones are kept and expired keys are recorded.
     pub fn set_walking(&mut self, walker: Walker, is_running: bool) {
         self.observers.walks.are_running[walker as usize] = is_running;
         self.observers.walks.gone[walker as usize] =
@@ -111,13 +100,8 @@ impl Partition {
         self.observers.walks.are_running.contains(&true)
     }
 
-    /// Returns the keys that expired since the last call, or since the checkpoint's walk began.
-    pub fn take_gone(&mut self) -> Vec<Gone> {
-        self.take_gone_for(Walker::Checkpoint)
-    }
-
-    /// The same for any walk.
-    pub fn take_gone_for(&mut self, walker: Walker) -> Vec<Gone> {
+    /// Returns the keys that expired since the last call, or since the walk began.
+    pub fn take_gone(&mut self, walker: Walker) -> Vec<Gone> {
         let gone = self.observers.walks.gone[walker as usize].as_mut();
         gone.map(std::mem::take).unwrap_or_default()
     }

@@ -122,7 +122,7 @@ fn sum_up(node: &Node, id: PartitionId, time_ms: u64) -> io::Result<Sum> {
         .visit_entries(id, &mut |database, entry| {
             let is_mark =
                 database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes();
-            if !is_mark && let Some(checksum) = Checksum::try_of_copy(database, entry, time_ms)? {
+            if !is_mark && let Some(checksum) = Checksum::of_copy(database, entry, time_ms)? {
                 sum.keys += 1;
                 sum.checksum.add(checksum);
                 for at in entry.expire_at().into_iter().chain(entry.next_lapse()) {
