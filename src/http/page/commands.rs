@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_base::lock::Mutex;
 use coterie_executor::executor::reply_limit::TOO_LARGE;
 use coterie_executor::node::clients::Client;
+use coterie_feeds::changes::watch;
 use coterie_protocol::{OwnedRequest, frame};
 use coterie_server::api::console::REPLY_BYTES_MAX;
 use serde::Deserialize;
@@ -38,8 +39,9 @@ impl Watches {
         latest.push_front((hash, client.clone()));
         let _oldest = latest.remove(WATCHES_MAX);
         drop(latest);
-        let watcher = earlier.and_then(|it| it.1.watcher.lock().take());
-        *client.watcher.lock() = watcher;
+        if let Some((_, earlier)) = earlier {
+            watch::hand_over(&earlier, client);
+        }
     }
 }
 

@@ -85,6 +85,12 @@ pub(super) fn take(
     Some((watcher, Page::new(cursor, Vec::new())))
 }
 
+/// Passes the watcher of one client's last page on to another, for a front end whose requests each have a client of their own.
+pub fn hand_over(from: &Client, to: &Client) {
+    let kept = from.extensions.get::<Last>().lock().take();
+    let _earlier = std::mem::replace(&mut *to.extensions.get::<Last>().lock(), kept);
+}
+
 /// Keeps a watcher for the request that follows a page.
 pub(super) fn keep(node: &Node, client: &Arc<Client>, watcher: Watcher, mut page: Page) -> Page {
     let is_exact = watcher.cursor().is_exact();

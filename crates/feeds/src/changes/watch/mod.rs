@@ -23,6 +23,7 @@ use access::Readable;
 pub use access::{COMMAND, admit_key};
 pub(crate) use items::for_each_event;
 use items::{Converted, Pending};
+pub use kept::hand_over;
 
 /// Interval at which an idle watch gets a new cursor, and its permissions are checked.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
