@@ -63,7 +63,7 @@ pub async fn backfill(node: &Node) {
     }
 }
 
-/// Returns the longest history. Members without an HTTP port  decline.
+/// Returns the longest history. Members without an HTTP port decline.
 async fn oldest(node: &Node, view: &ClusterView, others: &[NodeId]) -> Option<(u64, NodeId)> {
     let ages = others.iter().map(|id| async move {
         let since_ms = ask(node, view, *id, &SINCE, &(), async { None }).await;

@@ -30,7 +30,7 @@ pub(super) async fn store_after_upgrade(upkeep: Upkeep) {
 }
 
 impl ClusterNode {
-    /// Returns the layout to store; `None` if there is one  already.
+    /// Returns the layout to store; `None` if there is one already.
     fn first_layout(&self) -> Option<Layout> {
         let (topology, config) = (self.topology.current(), self.node().config.load());
         if topology.uses_layouts() {

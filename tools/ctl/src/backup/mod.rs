@@ -42,7 +42,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::Error;
-use crate::client::{Client, Target};
+use crate::client::{Client, ClientError, Target};
 use crate::output::{Question, exit_code, write_json};
 use bucket::Problem;
 use chain::{Chain, Resources};
@@ -189,7 +189,14 @@ fn record(target: &Target, new: &Generation, previous_ms: u64) {
     }
     let mut words = vec!["COTERIE.BACKUP", "DONE"];
     words.extend(arguments.iter().map(String::as_str));
-    if let Err(error) = Client::connect(target).and_then(|mut it| it.call(&words)) {
+    let told = Client::connect(target).and_then(|mut it| match it.call(&words) {
+        // 0.1.15 takes only the time, and is backed up before and during its upgrade.
+        Err(ClientError::Refused(error)) if error.starts_with("ERR wrong number") => {
+            it.call(&words[..3])
+        }
+        answer => answer,
+    });
+    if let Err(error) = told {
         eprintln!(
             "The cluster's metrics do not show this backup, and its WAL is not released: {error}"
         );

@@ -17,7 +17,7 @@ impl Server {
         Ok(Server(Leaders::find(target)?))
     }
 
-    /// Returns `None` if the target is a cluster , or the user has restrictions.
+    /// Returns `None` if the target is a cluster, or the user has restrictions.
     pub fn find(target: &Target) -> Result<Option<Server>, BackupError> {
         let mut server = Server::connect(target)?;
         match server.send([]) {

@@ -155,7 +155,7 @@ impl Effect<'_> {
                 let within = within.0.to_le_bytes();
                 out.extend_from_slice(&[25, 0]);
                 put_bytes(out, key);
-                put_varint(out, (within.len() + from.len()) as u64);
+                out.put_number((within.len() + from.len()) as u64);
                 out.extend_from_slice(&within);
                 out.extend_from_slice(from);
             }

@@ -208,7 +208,7 @@ impl ValueReader {
         self.version
     }
 
-    /// Like [`ValueReader::read_next`], but appends effects, which together give a missing `key` the value and expiry.  Blocks stay whole.
+    /// Like [`ValueReader::read_next`], but appends effects, which together give a missing `key` the value and expiry. Blocks stay whole.
     pub fn encode_next(
         &mut self,
         origin: Origin<'_>,

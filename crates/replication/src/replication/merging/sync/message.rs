@@ -119,7 +119,7 @@ pub enum Answer {
     Done,
 }
 
-/// Follows [`Answer::States`] .
+/// Follows [`Answer::States`].
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Omitted {
     /// Number of keys at the end of the request that did not fit.
