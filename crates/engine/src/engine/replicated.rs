@@ -185,9 +185,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Appends what is known of keys of one partition as a record of this node, so that replicas receive it. Returns
-    /// the end of the record; `None` if nothing is known, a value is unreadable, or the node is not part of a cluster.
-    pub fn append_state<'k>(
+    /// Like [`Self::append_loaded`], but blocks for cold values.
+    #[cfg(test)]
+    pub(super) fn append_state<'k>(
         &self,
         partition: PartitionId,
         keys: impl Iterator<Item = (DatabaseId, &'k [u8])>,
@@ -196,7 +196,8 @@ impl Engine {
             .ok()?
     }
 
-    /// The same without blocking for cold values.
+    /// Appends what is known of keys of one partition as a record of this node, so that replicas receive it. Returns
+    /// the end of the record; `None` if nothing is known, or the node is not part of a cluster.
     pub async fn append_loaded(
         &self,
         partition: PartitionId,

@@ -313,7 +313,6 @@ pub struct Intents {
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
     /// Those that have committed, and only wait for their cleanup. A busy partition has hundreds.
     committed: BTreeSet<u64>,
-    fencing_token: Option<u64>,
     memory: BTreeMap<u64, Memory>,
 }
 
@@ -409,23 +408,9 @@ impl Intents {
         }
     }
 
-    /// Returns a number that stays the same for as long as this replica leads, and [fences](Self::fence) nothing.
-    pub fn fencing_token(&mut self) -> u64 {
-        *(self.fencing_token).get_or_insert_with(|| crate::seams::random_range(0..u64::MAX))
-    }
-
-    /// Keeps a transaction from preparing or committing here unless it has (X5).
-    pub fn fence(&mut self, id: u64) {
-        self.abort_if_active(id);
-        if !self.all.contains_key(&id) {
-            self.fencing_token = None;
-        }
-    }
-
     /// Aborts all transactions that are not prepared or committed, and wakes all requests.
     #[inline]
     pub fn abort_active(&mut self) {
-        self.fencing_token = None;
         if !self.all.is_empty() {
             crate::seams::plant!(ForgetsPrepared, *self = Intents::default());
             self.all.retain(|_, intent| !intent.is_active());

@@ -59,7 +59,7 @@ pub(super) fn resolve(call: &mut Call<'_, '_>, id: u64) -> CommandResult {
     };
     let found = Answer::of(table.logged_phase(id));
     plant!(AbortsWithoutFence, return answer(call, &found));
-    table.fence(id);
+    table.abort_if_active(id);
     if found == Answer::Absent {
         log_absence(call, id)?;
     }

@@ -131,7 +131,8 @@ impl<'a> PackedView<'a> {
     }
 
     /// Whether the elements have stamps.
-    pub fn is_stamped(&self) -> bool {
+    #[cfg(test)]
+    pub(super) fn is_stamped(&self) -> bool {
         self.is_stamped
     }
 

@@ -71,11 +71,6 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
         self.tree.partition_point(|other| other < key)
     }
 
-    /// Index of the first element with a greater key.
-    pub fn first_above(&self, key: T::Key) -> usize {
-        self.tree.partition_point(|other| other <= key)
-    }
-
     /// The element with a key.
     pub fn find(&self, key: T::Key) -> Option<&T> {
         self.get(self.first_at(key))
@@ -241,7 +236,6 @@ mod tests {
             for key in keys {
                 prop_assert_eq!(sequence.search(key), all.binary_search_by_key(&key, |placed| placed.0));
                 prop_assert_eq!(sequence.find(key).map(|placed| placed.1), model.get(&key).copied());
-                prop_assert_eq!(sequence.first_above(key), all.partition_point(|placed| placed.0 <= key));
                 let from = sequence.first_at(key);
                 prop_assert_eq!(sequence.get(from), all.get(from));
                 prop_assert!(sequence.range(from..from + 150).eq(all.iter().skip(from).take(150)));

@@ -323,11 +323,6 @@ impl<E: Scored> SortedSet<E> {
         })
     }
 
-    /// Maps a uniformly random number below the length to an element, each equally likely. O(log n).
-    pub fn at_random(&self, number: usize) -> Option<&E> {
-        self.nth(number)
-    }
-
     /// Visits up to `count` different elements, starting at a random one; at least one unless the set is empty.
     pub fn sample(&self, random: u64, count: usize, mut visit: impl FnMut(&E)) {
         let length = self.len();
