@@ -101,11 +101,6 @@ impl Inbound {
         self.peer.version
     }
 
-    /// Returns how far that node's clock was ahead at the handshake, in milliseconds.
-    pub fn clock_offset_ms(&self) -> i64 {
-        self.peer.clock_offset_ms
-    }
-
     /// Returns the number of bytes that wait for the dialler to read them.
     pub fn bytes_waiting(&self) -> usize {
         self.output.waiting()

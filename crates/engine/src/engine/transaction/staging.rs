@@ -22,7 +22,7 @@ pub struct Mark {
 }
 
 impl Transaction<'_> {
-    /// Makes its one partition a scratch one, which may hold keys of others, until [`Transaction::roll_back`].
+    /// Makes its one partition a scratch one, which may hold keys of others, until [`Transaction::end_tentatively`].
     /// It must not be committed before.
     pub fn begin_tentatively(&mut self) {
         debug_assert!(self.guards.len() == 1 && self.undo.is_some());
@@ -37,13 +37,8 @@ impl Transaction<'_> {
         self.is_tentative
     }
 
-    /// Undoes all changes, and stays usable.
-    pub fn roll_back(&mut self) {
-        self.end_tentatively();
-    }
-
-    /// The same, and returns the events of its own keys that a staged time has ended. They wait for the commit, which deletes
-    /// such keys. Fields of a remaining hash expire again after it.
+    /// Undoes all changes, and stays usable. Returns the events of its own keys that a staged time has ended. They wait for the
+    /// commit, which deletes such keys. Fields of a remaining hash expire again after it.
     pub fn end_tentatively(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for (database, key, what, mut detail) in self.undo_all().into_iter().rev() {

@@ -111,7 +111,8 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
     }
 
     /// Mutable access to the element with a key, which must not change.
-    pub fn find_mut(&mut self, key: T::Key) -> Option<&mut T> {
+    #[cfg(test)]
+    fn find_mut(&mut self, key: T::Key) -> Option<&mut T> {
         let index = self.search(key).ok()?;
         self.get_mut(index)
     }
