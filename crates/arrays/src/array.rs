@@ -24,7 +24,7 @@ impl Array {
         self.blocks.floor(INDEX_MAX).map_or(0, |it| it.1.end())
     }
 
-    pub fn block_bytes(&self) -> usize {
+    pub(crate) fn block_bytes(&self) -> usize {
         self.blocks.allocated_bytes()
     }
 
@@ -49,7 +49,7 @@ impl Array {
     }
 
     /// Counts the elements of a span, and reads only the blocks at its ends.
-    pub fn count_in(&self, span: &Span) -> usize {
+    pub(crate) fn count_in(&self, span: &Span) -> usize {
         if span.start() == span.end() {
             return self.get(*span.start()).is_some().into();
         }

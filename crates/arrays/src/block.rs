@@ -110,7 +110,7 @@ impl Block {
             && (index < self.end || has_room(self.count, bytes + gap(), self.bytes.len()))
     }
 
-    pub fn fits_with(&self, other: &Block) -> bool {
+    pub(crate) fn fits_with(&self, other: &Block) -> bool {
         self.count + other.count <= COUNT_FULL
             && self.used as usize + other.used as usize <= BYTES_FULL
     }

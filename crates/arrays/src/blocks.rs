@@ -32,7 +32,7 @@ impl Blocks {
     }
 
     /// Returns the blocks that may have elements in a span.
-    pub fn overlapping(
+    pub(crate) fn overlapping(
         &self,
         span: &Span,
     ) -> impl DoubleEndedIterator<Item = &(u64, Block)> + use<'_> {

@@ -162,7 +162,7 @@ impl<'a> Run<'a> {
 
     /// Passes the elements below an index, and counts them.
     #[inline]
-    pub fn skip_below(&mut self, end: u64) -> u32 {
+    pub(crate) fn skip_below(&mut self, end: u64) -> u32 {
         let (mut ahead, mut count) = (*self, 0);
         while ahead.read().is_ok_and(|(index, _)| index < end) {
             (*self, count) = (ahead, count + 1);

@@ -21,7 +21,7 @@ use crate::node::Node;
 const HEAD_BYTES: usize = 8;
 const UNFINISHED: &str = "unfinished";
 /// A value that is no string is assumed to take at least one part in this many of its encoded size in memory.
-pub const PACKED_FRACTION: u64 = 4;
+pub(crate) const PACKED_FRACTION: u64 = 4;
 
 /// Why a new copy can't be staged or read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
@@ -123,7 +123,7 @@ impl StagedCopy {
     }
 
     /// Deletes what a crash has left of a file that was not whole.
-    pub async fn remove_unfinished(&self) {
+    pub(crate) async fn remove_unfinished(&self) {
         let path = self.path.clone();
         aside(move || {
             let entries = path.parent().and_then(|it| fs::read_dir(it).ok());
@@ -194,7 +194,7 @@ impl Writer {
     }
 
     /// Appends [bytes of another such file](Reader::bytes_at).
-    pub async fn push_bytes(&self, bytes: Vec<u8>) -> Result<(), StagingError> {
+    pub(crate) async fn push_bytes(&self, bytes: Vec<u8>) -> Result<(), StagingError> {
         let this = self.0.clone();
         aside(move || this.append(&[&bytes])).await
     }
@@ -225,7 +225,7 @@ pub struct Reader {
 
 impl Reader {
     /// Returns the next record; `None` after the last.
-    pub async fn next_record(&mut self) -> Result<Option<Vec<u8>>, StagingError> {
+    pub(crate) async fn next_record(&mut self) -> Result<Option<Vec<u8>>, StagingError> {
         if self.offset == self.length {
             return Ok(None);
         }

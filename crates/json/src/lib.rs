@@ -34,4 +34,4 @@ pub use path::{Path, PathError};
 pub const LEVELS_MAX: usize = 128;
 
 /// The most bytes in the encoding of a document, or of an edit. Unit tests reach it early.
-pub const DOCUMENT_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 512 << 20 };
+pub(crate) const DOCUMENT_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 512 << 20 };

@@ -49,7 +49,7 @@ impl<'a> Step<'a> {
 pub struct Location<'a>(pub &'a [u8]);
 
 impl<'a> Location<'a> {
-    pub fn is_root(self) -> bool {
+    pub(crate) fn is_root(self) -> bool {
         self.0.is_empty()
     }
 
@@ -89,7 +89,7 @@ impl<'a> Location<'a> {
     }
 
     /// Returns its path for Redis, which reads no escapes of control characters.
-    pub fn for_redis(self) -> Vec<u8> {
+    pub(crate) fn for_redis(self) -> Vec<u8> {
         self.to_path(|byte, out| out.push(byte))
     }
 

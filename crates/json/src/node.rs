@@ -48,7 +48,7 @@ pub struct Object<'a>(pub(crate) Layout<'a, Map>);
 
 impl<'a> Node<'a> {
     #[inline]
-    pub fn as_number(self) -> Option<Number> {
+    pub(crate) fn as_number(self) -> Option<Number> {
         match self {
             Node::Number(number) => Some(number),
             _ => None,
@@ -66,7 +66,7 @@ impl<'a> Node<'a> {
         self.as_text().map(Text::to_str)
     }
 
-    pub fn as_text(self) -> Option<Text<'a>> {
+    pub(crate) fn as_text(self) -> Option<Text<'a>> {
         match self {
             Node::String(text) => Some(text),
             _ => None,

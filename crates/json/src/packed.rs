@@ -151,7 +151,7 @@ impl<'a> Values<'a> {
 
     /// Takes the encoding of the next value, unless the array is dense.
     #[inline(always)]
-    pub fn next_encoding(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn next_encoding(&mut self) -> Option<&'a [u8]> {
         self.count = self.count.checked_sub(1)?;
         take(&mut self.body)
     }
@@ -285,7 +285,7 @@ impl Open {
 
     /// Returns where the first value begins.
     #[inline]
-    pub fn body_start(&self) -> usize {
+    pub(crate) fn body_start(&self) -> usize {
         self.start + HEADER_BYTES_MAX
     }
 
@@ -300,7 +300,7 @@ impl Open {
     }
 
     /// Ends an array of `count` elements.
-    pub fn close_array(self, count: usize, out: &mut Vec<u8>) {
+    pub(crate) fn close_array(self, count: usize, out: &mut Vec<u8>) {
         let Some(tag) = dense_tag(self.values(count, out)) else {
             return self.close(ARRAY, count, out);
         };
@@ -317,7 +317,7 @@ impl Open {
     }
 
     /// Ends an object of `count` members, whose names must differ.
-    pub fn close_object(self, count: usize, out: &mut Vec<u8>) {
+    pub(crate) fn close_object(self, count: usize, out: &mut Vec<u8>) {
         self.close(OBJECT, count, out);
     }
 

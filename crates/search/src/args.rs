@@ -27,7 +27,7 @@ impl<'a> Args<'a> {
     }
 
     /// Takes the next argument if it is this keyword.
-    pub fn eat(&mut self, keyword: &str) -> bool {
+    pub(crate) fn eat(&mut self, keyword: &str) -> bool {
         let found = self
             .peek()
             .is_some_and(|next| next.eq_ignore_ascii_case(keyword.as_bytes()));

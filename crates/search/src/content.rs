@@ -56,7 +56,7 @@ pub(crate) struct Selector {
 }
 
 impl Selector {
-    pub fn hash_field(name: &[u8]) -> Selector {
+    pub(crate) fn hash_field(name: &[u8]) -> Selector {
         Selector {
             name: name.to_vec(),
             path: None,

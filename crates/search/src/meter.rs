@@ -38,7 +38,7 @@ impl<'a> Meter<'a> {
     }
 
     /// Makes a meter that stops at the same point on every node.
-    pub fn paid_from(budget: &'a Budget) -> Self {
+    pub(crate) fn paid_from(budget: &'a Budget) -> Self {
         Meter {
             budget: Some(budget),
             ..Meter::new(&UNLIMITED, &|| false)
@@ -82,7 +82,7 @@ impl<'a> Meter<'a> {
     }
 
     /// Runs work that frees all the memory that it reserves.
-    pub fn scoped<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn scoped<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let before = self.reserved();
         let outcome = work();
         self.shrink_to(before);

@@ -20,7 +20,7 @@ pub(crate) enum Pattern {
 
 impl Pattern {
     /// Makes the pattern of a text that has a star before it, after it, or both.
-    pub fn affix(text: Vec<u8>, before: bool, after: bool) -> Pattern {
+    pub(crate) fn affix(text: Vec<u8>, before: bool, after: bool) -> Pattern {
         match (before, after) {
             (true, true) => Pattern::Infix(Box::new(memmem::Finder::new(&text).into_owned())),
             (true, false) => Pattern::Suffix(text),
@@ -28,7 +28,7 @@ impl Pattern {
         }
     }
 
-    pub fn wildcard(text: &[u8]) -> Pattern {
+    pub(crate) fn wildcard(text: &[u8]) -> Pattern {
         let mut pattern = Vec::with_capacity(text.len());
         let mut escaped = false;
         for &byte in text {

@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub fn spend(&self, steps: usize) -> Result<()> {
+    pub(crate) fn spend(&self, steps: usize) -> Result<()> {
         self.within(|budget| Ok(budget.spend(steps)?))
     }
 

@@ -68,7 +68,7 @@ impl Language {
         1 << self.0
     }
 
-    pub fn is_chinese(self) -> bool {
+    pub(crate) fn is_chinese(self) -> bool {
         self.name() == "chinese"
     }
 

@@ -27,7 +27,7 @@ impl Value {
         Value::Number(f64::from(u8::from(holds)))
     }
 
-    pub fn is_true(&self) -> bool {
+    pub(crate) fn is_true(&self) -> bool {
         match self {
             Value::Null => false,
             Value::Number(number) => *number != 0.0,
@@ -37,7 +37,7 @@ impl Value {
     }
 
     /// Converts to a number. As in Redis, an empty text is 0.
-    pub fn to_number(&self) -> Option<f64> {
+    pub(crate) fn to_number(&self) -> Option<f64> {
         match self {
             Value::Number(number) => Some(*number),
             Value::Text(text) if text.is_empty() => Some(0.0),

@@ -150,7 +150,7 @@ impl Accumulator {
     }
 
     /// Does the same for a bucket that ends at `edge`, before the next sample.
-    pub fn value_before(&self, next: Option<Sample>, edge: u64) -> Option<f64> {
+    pub(crate) fn value_before(&self, next: Option<Sample>, edge: u64) -> Option<f64> {
         match (self.state, next.filter(Sample::is_number)) {
             (State::Area(area), Some(next)) if self.count > 0 => {
                 Some(area.extended(edge, next).average())

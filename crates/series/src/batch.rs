@@ -72,7 +72,11 @@ impl<'a> Batch<'a> {
             .transpose()
     }
 
-    pub fn get_linked(&mut self, key: &[u8], extent: Extent) -> Outcome<Option<Version<'a>>> {
+    pub(crate) fn get_linked(
+        &mut self,
+        key: &[u8],
+        extent: Extent,
+    ) -> Outcome<Option<Version<'a>>> {
         series_in(self.host.get_linked(key, extent))?
             .map(|it| self.edited(key, it, extent))
             .transpose()

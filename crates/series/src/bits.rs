@@ -72,7 +72,7 @@ impl<'a> BitReader<'a> {
         BitReader { bytes, position: 0 }
     }
 
-    pub fn has_overrun(&self) -> bool {
+    pub(crate) fn has_overrun(&self) -> bool {
         self.position > self.bytes.len() * 8
     }
 
@@ -103,7 +103,7 @@ impl<'a> BitReader<'a> {
 
     /// Counts ones up to a zero, which is left out after `limit` of them.
     #[inline(always)]
-    pub fn unary(&mut self, limit: u32) -> u32 {
+    pub(crate) fn unary(&mut self, limit: u32) -> u32 {
         let word = self.peek(self.position);
         // Regular samples predict this branch, so the next read need not wait for the count.
         if word & 1 == 0 {

@@ -59,7 +59,7 @@ impl Range {
     }
 
     /// Returns whether it can include the open bucket of a source of this series.
-    pub fn needs_latest(&self, series: &Series) -> bool {
+    pub(crate) fn needs_latest(&self, series: &Series) -> bool {
         self.wants_latest && series.ends_before(self.interval.to)
     }
 

@@ -97,7 +97,7 @@ impl Rule {
     }
 
     /// Returns what the destination gets, if a new last sample closes the open bucket.
-    pub fn closed_by(&self, sample: Sample) -> Option<Sample> {
+    pub(crate) fn closed_by(&self, sample: Sample) -> Option<Sample> {
         let bucket = Some(self.grid.bucket(self.open.start?)).filter(|it| it.to < sample.time)?;
         let value = self
             .open

@@ -77,7 +77,7 @@ impl Order {
     }
 
     /// Returns an earlier and a later thing as this order meets them.
-    pub fn arrange<T>(self, earlier: T, later: T) -> (T, T) {
+    pub(crate) fn arrange<T>(self, earlier: T, later: T) -> (T, T) {
         match self {
             Order::Ascending => (earlier, later),
             Order::Descending => (later, earlier),

@@ -114,7 +114,7 @@ impl<'a> Scan<'a> {
     }
 
     #[inline]
-    pub fn next_sample(&mut self) -> Outcome<Option<Sample>> {
+    pub(crate) fn next_sample(&mut self) -> Outcome<Option<Sample>> {
         self.next_if(|_| true)
     }
 

@@ -38,7 +38,7 @@ impl Grid {
 
     /// Returns the index of the item's cell in each row.
     #[inline]
-    pub fn cells_of(self, item: &[u8]) -> impl Iterator<Item = usize> {
+    pub(crate) fn cells_of(self, item: &[u8]) -> impl Iterator<Item = usize> {
         (0..self.depth).map(move |row| {
             row as usize * self.width as usize + (hash_32(item, row) % self.width) as usize
         })

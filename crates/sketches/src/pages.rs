@@ -112,7 +112,7 @@ impl Pages {
 
     /// Returns its memory once all pages have been written, so that `maxmemory` keeps room for them.
     #[inline]
-    pub fn reserved_bytes(&self) -> usize {
+    pub(crate) fn reserved_bytes(&self) -> usize {
         let shared = |bytes| size_class(size_of::<usize>() + bytes);
         match self {
             Pages::Flat(bytes) => size_class(bytes.len()),

@@ -30,7 +30,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub fn text_of_length(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn text_of_length(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
         let text = self.text()?;
         require(text.len() == length).map(|()| text)
     }

@@ -71,7 +71,7 @@ impl<H: Header> Sketch<H> {
     }
 
     #[inline]
-    pub fn set_header(&mut self, header: H) {
+    pub(crate) fn set_header(&mut self, header: H) {
         self.array.resize(header.array_bytes());
         self.header = header;
     }

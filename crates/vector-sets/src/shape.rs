@@ -20,7 +20,7 @@ pub struct Shape {
 
 impl Shape {
     /// Checks stored parameters.
-    pub fn from_numbers(
+    pub(crate) fn from_numbers(
         dimensions: usize,
         quantization: usize,
         m: usize,
@@ -35,12 +35,12 @@ impl Shape {
             .ok_or(Malformed)
     }
 
-    pub fn empty_graph(self) -> PointGraph {
+    pub(crate) fn empty_graph(self) -> PointGraph {
         PointGraph::new(self.quantizer, self.m)
     }
 
     /// Estimates the nanoseconds of one distance, most of which go to fetching the vector.
-    pub fn distance_work(self) -> usize {
+    pub(crate) fn distance_work(self) -> usize {
         50 + self.quantizer.code_size() / 12
     }
 
@@ -50,12 +50,12 @@ impl Shape {
     }
 
     /// Estimates the nanoseconds of a link in a graph of this size.
-    pub fn link_work(self, ef: u32, nodes: usize) -> usize {
+    pub(crate) fn link_work(self, ef: u32, nodes: usize) -> usize {
         2 * self.visits(self.m.max(ef as usize)).min(nodes + self.m) * self.distance_work()
     }
 
     /// Estimates the memory of a node. Lists are about half full, and pruning keeps them short however large `M` is.
-    pub fn node_bytes(self) -> usize {
+    pub(crate) fn node_bytes(self) -> usize {
         const IN_TABLES: usize = 120;
         IN_TABLES + 5 * self.m.min(48)
     }

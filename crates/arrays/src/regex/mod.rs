@@ -61,7 +61,7 @@ impl Regex {
         self.automaton.get_nfa().states().len()
     }
 
-    pub fn is_match(&mut self, text: &[u8]) -> Outcome<bool> {
+    pub(crate) fn is_match(&mut self, text: &[u8]) -> Outcome<bool> {
         let found = self
             .automaton
             .try_search_fwd(&mut self.cache, &Input::new(text).earliest(true));

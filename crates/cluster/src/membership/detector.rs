@@ -298,7 +298,7 @@ impl Detector {
     }
 
     /// Returns the next message to send and its receiver, or `None`.
-    pub fn outgoing(&mut self) -> Option<(NodeId, Bytes)> {
+    pub(crate) fn outgoing(&mut self) -> Option<(NodeId, Bytes)> {
         loop {
             let (to, message) = self.effects.to_send()?;
             debug_assert!(message.len() <= LARGEST_DATAGRAM);

@@ -91,7 +91,7 @@ impl Placement {
 
 impl Topology {
     /// Returns the different numbers of replicas that databases have.
-    pub fn replica_counts(&self) -> BTreeSet<usize> {
+    pub(crate) fn replica_counts(&self) -> BTreeSet<usize> {
         let default = self.default_policy.replicas;
         let of_policies = self.policies.values().map(|policy| policy.replicas);
         of_policies

@@ -142,7 +142,7 @@ impl Policy {
     }
 
     /// Returns whether every read asks a replica that has acknowledged every write.
-    pub fn quorums_intersect(&self) -> bool {
+    pub(crate) fn quorums_intersect(&self) -> bool {
         let replicas = usize::from(self.replicas);
         self.write_quorum.of(replicas) + self.read_quorum.of(replicas) > replicas
     }

@@ -113,7 +113,7 @@ impl Link {
     }
 
     /// Returns the version of the internal protocol in use; 0 while the link is down.
-    pub fn protocol_version(&self) -> u16 {
+    pub(crate) fn protocol_version(&self) -> u16 {
         (self.session.load().as_ref()).map_or(0, |session| session.peer.version)
     }
 
@@ -253,7 +253,7 @@ impl Link {
     }
 
     /// Ends the pause before the next attempt to connect, if the link is in one.
-    pub fn retry_now(&self) {
+    pub(crate) fn retry_now(&self) {
         self.retry.notify_one();
     }
 

@@ -64,7 +64,7 @@ impl CommandSet {
     }
 
     /// Whether a command is allowed with this first argument in particular.
-    pub fn contains_with(&self, index: usize, argument: Option<&[u8]>) -> bool {
+    pub(crate) fn contains_with(&self, index: usize, argument: Option<&[u8]>) -> bool {
         let allowed = self.first_arguments(index);
         argument.is_some_and(|argument| {
             allowed
@@ -74,7 +74,7 @@ impl CommandSet {
     }
 
     /// First arguments with which a command is allowed in particular.
-    pub fn first_arguments(&self, index: usize) -> &[Vec<u8>] {
+    pub(crate) fn first_arguments(&self, index: usize) -> &[Vec<u8>] {
         self.first_arguments.get(&index).map_or(&[], Vec::as_slice)
     }
 
@@ -94,7 +94,7 @@ impl CommandSet {
     }
 
     /// Allows or forbids all commands of some categories.
-    pub fn set_categories(&mut self, categories: u32, is_allowed: bool) {
+    pub(crate) fn set_categories(&mut self, categories: u32, is_allowed: bool) {
         for (index, known) in self.known.all().iter().enumerate() {
             if known.categories & categories != 0 {
                 self.set(index, is_allowed);
@@ -103,7 +103,7 @@ impl CommandSet {
     }
 
     /// Allows a command if it has this first argument.
-    pub fn allow_with(&mut self, index: usize, argument: &[u8]) {
+    pub(crate) fn allow_with(&mut self, index: usize, argument: &[u8]) {
         if !self.contains_with(index, Some(argument)) {
             let allowed = self.first_arguments.entry(index).or_default();
             allowed.push(argument.to_vec());

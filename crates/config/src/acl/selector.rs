@@ -103,7 +103,7 @@ impl Selector {
     }
 
     /// Creates a selector that allows everything.
-    pub fn unrestricted(known: &'static KnownCommands) -> Self {
+    pub(crate) fn unrestricted(known: &'static KnownCommands) -> Self {
         Selector {
             commands: CommandSet::everything(known),
             all_keys: true,

@@ -154,7 +154,7 @@ impl Tier {
         self.table.read().files.get(&file).cloned()
     }
 
-    pub fn pin_all(&self) -> Vec<FilePin> {
+    pub(crate) fn pin_all(&self) -> Vec<FilePin> {
         self.table.read().files.values().cloned().collect()
     }
 

@@ -31,7 +31,7 @@ impl Pools {
     }
 
     /// Returns the runtime whose `spawn_blocking` is for values of this size.
-    pub fn for_size(&self, bytes: usize) -> &Runtime {
+    pub(crate) fn for_size(&self, bytes: usize) -> &Runtime {
         let pool = if bytes <= INLINE_BYTES_MAX {
             &self.small
         } else {

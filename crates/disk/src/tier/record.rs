@@ -167,7 +167,7 @@ impl Batch {
     }
 
     /// Fills up to a multiple of `unit`. Mere zeros could not be told from a block that the disk has lost.
-    pub fn pad(&mut self, unit: usize) {
+    pub(crate) fn pad(&mut self, unit: usize) {
         let least = self.bytes.len() + HEADER_BYTES;
         let zeros = vec![0; least.next_multiple_of(unit) - least];
         self.bytes.reserve_exact(HEADER_BYTES + zeros.len());

@@ -28,7 +28,7 @@ impl Folios {
     }
 
     /// To be called when a mapped segment has just been synced up to `end`, and the log has `appended` by now. May do I/O.
-    pub fn split_if_slow(&mut self, segment: &Segment, end: LogOffset, appended: LogOffset) {
+    pub(crate) fn split_if_slow(&mut self, segment: &Segment, end: LogOffset, appended: LogOffset) {
         let within = |at: LogOffset| (at.segment() == end.segment()).then(|| at.position());
         let before = within(std::mem::replace(&mut self.synced, end));
         let grown = end.position().saturating_sub(before.unwrap_or(0));

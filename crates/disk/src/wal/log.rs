@@ -219,7 +219,7 @@ impl Log {
     }
 
     /// Changes whenever there may be new room, or preparing it has failed. Check [`Log::room`] then.
-    pub fn room_watch(&self) -> watch::Receiver<u64> {
+    pub(crate) fn room_watch(&self) -> watch::Receiver<u64> {
         self.shared.room.subscribe()
     }
 

@@ -72,7 +72,7 @@ pub(super) struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    pub fn of_base(kind: u8, version: Version, payload: &'a [u8]) -> Self {
+    pub(crate) fn of_base(kind: u8, version: Version, payload: &'a [u8]) -> Self {
         Item {
             kind,
             database: DatabaseId::DEFAULT,

@@ -39,7 +39,7 @@ impl EvictionPolicy {
     }
 
     /// Returns whether entries store an access counter instead of a time.
-    pub fn uses_frequency(self) -> bool {
+    pub(crate) fn uses_frequency(self) -> bool {
         matches!(
             self.0,
             MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu

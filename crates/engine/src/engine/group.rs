@@ -45,7 +45,7 @@ pub(super) struct Part<'a> {
 
 impl Part<'_> {
     /// Returns whether one of its effects would hold up a thread.
-    pub fn takes_long(&self, partition: &Partition) -> bool {
+    pub(crate) fn takes_long(&self, partition: &Partition) -> bool {
         let mut effects = Effects::new(self.change.database, self.effects).flatten();
         self.checked.may_take_long
             && effects.any(|(database, it)| partition.takes_long(database, &it))

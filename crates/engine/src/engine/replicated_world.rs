@@ -282,7 +282,7 @@ impl Node {
             .note_received(Half::Merging, self.actor, self.sent);
     }
 
-    pub fn transfer_from(&self, other: &Node) {
+    pub(crate) fn transfer_from(&self, other: &Node) {
         for id in other.engine.store().ids() {
             let (mut keys, mut state) = (Vec::new(), Vec::new());
             let partition = other.engine.store().lock_merging(id);
@@ -449,7 +449,7 @@ impl World {
         self.send(1);
     }
 
-    pub fn assert_equal(&self) {
+    pub(crate) fn assert_equal(&self) {
         let [a, b] = &self.nodes;
         let (a, b) = (a.snapshot(self.now_ms), b.snapshot(self.now_ms));
         assert_eq!(a.seen, b.seen);

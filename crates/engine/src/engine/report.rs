@@ -106,7 +106,7 @@ impl Report {
         self.is_foreign || self.has_role(Role::Follower) && self.notices.iter().all(is_left)
     }
 
-    pub fn has_role(&self, role: Role) -> bool {
+    pub(crate) fn has_role(&self, role: Role) -> bool {
         self.basis.is_some_and(|basis| basis.role == role)
     }
 

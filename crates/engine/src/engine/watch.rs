@@ -41,7 +41,7 @@ impl Wanted {
 
     /// Returns whether changed keys are wanted.
     #[inline]
-    pub fn wants_changes(self) -> bool {
+    pub(crate) fn wants_changes(self) -> bool {
         self.0 & CHANGES != 0
     }
 }

@@ -62,7 +62,7 @@ pub fn attempt(
 }
 
 /// The same with what is known of the request already.
-pub fn attempt_prepared(
+pub(crate) fn attempt_prepared(
     node: &Arc<Node>,
     session: &mut Session,
     prepared: (Request<'_>, Prepared),

@@ -289,7 +289,7 @@ impl Control<'_, '_> {
     ///
     /// # Errors
     /// The command needs a cluster, and clients see this server as a single one.
-    pub fn check_place(&self, spec: &CommandSpec) -> CommandResult {
+    pub(crate) fn check_place(&self, spec: &CommandSpec) -> CommandResult {
         match spec.flags.contains(Flags::IN_CLUSTER) {
             true => self.check_cluster(),
             false => Ok(()),

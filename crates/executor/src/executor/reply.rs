@@ -70,7 +70,7 @@ impl Status {
     }
 
     /// Returns whether the request was refused because its node reaches too few replicas.
-    pub fn lacks_quorum(self) -> bool {
+    pub(crate) fn lacks_quorum(self) -> bool {
         matches!(
             self,
             Status::Refused(Refusal::NoLeader | Refusal::NoReplicas)

@@ -82,7 +82,7 @@ impl Waiter {
     }
 
     /// Returns whether the waiter executes its request itself at this moment, or is about to.
-    pub fn has_turn(&self) -> bool {
+    pub(crate) fn has_turn(&self) -> bool {
         matches!(
             *self.state.lock(),
             State::Woken(Wake::Turn(_)) | State::Tries
@@ -286,7 +286,7 @@ impl Waiting {
     }
 
     /// Returns what it waits for.
-    pub fn interest(&self) -> &Interest {
+    pub(crate) fn interest(&self) -> &Interest {
         &self.waiter.interest
     }
 
@@ -328,7 +328,7 @@ impl Waiting {
     }
 
     /// Ends the waiting because of its timeout. Returns `false` if the client is being served, or was.
-    pub fn time_out(&self) -> bool {
+    pub(crate) fn time_out(&self) -> bool {
         self.waiter.end(End::TimedOut)
     }
 

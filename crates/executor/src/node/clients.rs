@@ -231,7 +231,7 @@ impl Client {
     }
 
     /// Returns whether it is connected through the Unix socket.
-    pub fn is_unix_socket(&self) -> bool {
+    pub(crate) fn is_unix_socket(&self) -> bool {
         // TCP peers never have port 0.
         self.address.ends_with(":0")
     }

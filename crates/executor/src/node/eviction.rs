@@ -276,7 +276,7 @@ impl Node {
     }
 
     /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage.
-    pub fn leaving_bytes(&self) -> usize {
+    pub(crate) fn leaving_bytes(&self) -> usize {
         let peers = self.replication().map(|it| it.peers.all());
         let links = peers.iter().flat_map(|peers| peers.iter());
         let links = links.filter_map(|peer| peer.link());

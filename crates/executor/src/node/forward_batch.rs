@@ -48,7 +48,7 @@ pub(crate) struct Batched {
 
 impl ForwardBatch {
     /// Returns whether it takes further requests for the node with this index.
-    pub fn is_open_for(&self, node: usize) -> bool {
+    pub(crate) fn is_open_for(&self, node: usize) -> bool {
         self.call.is_none() && self.peer.index == node
     }
 

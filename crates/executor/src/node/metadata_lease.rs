@@ -153,7 +153,7 @@ impl Node {
 
     /// Returns whether this node has applied the newest users, functions, indexes and settings that it knows of. A change
     /// that is not acknowledged yet does not count. After a start or a freeze, the node asks the others first.
-    pub fn has_current_metadata(&self) -> bool {
+    pub(crate) fn has_current_metadata(&self) -> bool {
         !matches!(
             self.metadata_state(),
             MetadataState::CatchingUp | MetadataState::Stale

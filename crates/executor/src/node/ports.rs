@@ -78,7 +78,7 @@ impl ClientPorts {
 }
 
 /// Returns the port that the topology has for a node with these settings.
-pub fn port_in_topology(config: &Config) -> u16 {
+pub(crate) fn port_in_topology(config: &Config) -> u16 {
     set(config.cluster_announce_port).unwrap_or(config.client_port())
 }
 

@@ -40,7 +40,7 @@ pub fn usable_memory() -> u64 {
 }
 
 /// Returns the memory limit of the process' cgroup, if that is below the memory of the machine.
-pub fn container_memory() -> Option<u64> {
+pub(crate) fn container_memory() -> Option<u64> {
     calls()
         .memory_limit()
         .filter(|it| *it < total_system_bytes())

@@ -418,7 +418,7 @@ impl Tally {
     }
 
     /// Counts the lookups of a command that replies with what it finds.
-    pub fn looked_up(&mut self, (hits, misses): (u64, u64)) {
+    pub(crate) fn looked_up(&mut self, (hits, misses): (u64, u64)) {
         self.hits += hits;
         self.misses += misses;
     }

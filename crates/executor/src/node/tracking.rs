@@ -78,7 +78,7 @@ impl Writer {
     const CLIENT_BITS: u32 = 56;
     const CLIENT_MASK: u64 = (1 << Self::CLIENT_BITS) - 1;
 
-    pub fn from_id(id: u64) -> Self {
+    pub(crate) fn from_id(id: u64) -> Self {
         Writer {
             node: (id >> Self::CLIENT_BITS) as usize,
             client: id & Self::CLIENT_MASK,
@@ -510,7 +510,7 @@ impl Tracked {
 
     /// Ends the effect of `CLIENT CACHING` after a command.
     #[inline]
-    pub fn end_caching(&mut self) {
+    pub(crate) fn end_caching(&mut self) {
         self.caching = false;
     }
 

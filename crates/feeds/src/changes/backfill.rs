@@ -44,7 +44,7 @@ impl Backfill {
     }
 
     /// Returns the next node to ask. `None` means that the remaining targets can't be reached.
-    pub fn next_host(&mut self) -> Option<Host> {
+    pub(crate) fn next_host(&mut self) -> Option<Host> {
         self.untried = self
             .untried
             .checked_sub(1)
@@ -53,7 +53,7 @@ impl Backfill {
     }
 
     /// Has the node that was asked last follow the remaining ones.
-    pub fn ask_again(&mut self) {
+    pub(crate) fn ask_again(&mut self) {
         if let Some(hosts) = self.hosts.get_mut(..=self.untried) {
             hosts.rotate_right(1);
             self.untried += 1;

@@ -108,7 +108,7 @@ impl Cursor {
     }
 
     /// Returns the cursor with a snapshot of named keys under way in each partition.
-    pub fn copying_named(mut self) -> Cursor {
+    pub(crate) fn copying_named(mut self) -> Cursor {
         for progress in self.entries.iter_mut().flatten() {
             progress.snapshot = Some(Copied::NAMED);
         }

@@ -44,7 +44,7 @@ impl Mark {
     }
 
     /// Returns the mark after a switch of consistency modes, whose record ends at an offset of the own log.
-    pub fn after_switch(self, engine: &Engine, end: LogOffset) -> Mark {
+    pub(crate) fn after_switch(self, engine: &Engine, end: LogOffset) -> Mark {
         // Writes of a replica that has switched sooner may precede the record.
         match self == Mark::default() {
             true => Mark::at(

@@ -12,7 +12,7 @@ const STALLED: &str = "no changes arrive: check that all partitions of both side
 const INCOMPLETE_MS: u64 = 1000;
 
 /// Returns the status of a standby's link, unless that is still about an earlier one.
-pub fn standby_status(node: &Node, region: &Region) -> Option<LinkStatus> {
+pub(crate) fn standby_status(node: &Node, region: &Region) -> Option<LinkStatus> {
     let link = region
         .link
         .as_ref()

@@ -21,7 +21,7 @@ pub struct Agenda {
 
 impl Agenda {
     /// Returns the indexes that have had new work since the last call.
-    pub fn take_pending(&self) -> Vec<Arc<LiveIndex>> {
+    pub(crate) fn take_pending(&self) -> Vec<Arc<LiveIndex>> {
         let pending = std::mem::take(&mut *self.pending.lock());
         let live =
             (pending.iter().filter_map(Weak::upgrade)).filter(|it| !it.subscription.is_cancelled());

@@ -32,7 +32,7 @@ use crate::seams::plant;
 /// The internal command for a node's share: the id of the index, the milliseconds left or 0, and the question's words.
 pub const SHARE: &str = "coterie.search";
 /// Size of a question or of answers from which they are parsed on a thread of their own.
-pub const BRIEF_BYTES: usize = 128 << 10;
+pub(crate) const BRIEF_BYTES: usize = 128 << 10;
 
 /// A question of a client.
 pub struct Inquiry {
@@ -140,12 +140,12 @@ fn answers_of(found: Result<Found, Interrupt>) -> Result<Answers, CommandError> 
     Ok(answers)
 }
 
-pub fn deadline_in(milliseconds: u64) -> Option<Instant> {
+pub(crate) fn deadline_in(milliseconds: u64) -> Option<Instant> {
     let time = Some(Duration::from_millis(milliseconds)).filter(|it| !it.is_zero())?;
     Instant::now().checked_add(time)
 }
 
-pub fn time_left(deadline: Option<Instant>) -> Duration {
+pub(crate) fn time_left(deadline: Option<Instant>) -> Duration {
     deadline.map_or(Duration::MAX, |it| {
         it.saturating_duration_since(Instant::now())
     })

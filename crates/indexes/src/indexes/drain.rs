@@ -134,7 +134,7 @@ impl LiveIndex {
 
     /// Queues all that the index lacks, for a transaction that holds every partition (Q5). Returns the number of the last
     /// batch. That is no snapshot, and the flags stay set, so any other query first waits for the transaction's end.
-    pub fn drain_in_transaction(
+    pub(crate) fn drain_in_transaction(
         &self,
         node: &Node,
         guards: &mut [PartitionGuard<'_>],

@@ -57,7 +57,7 @@ impl FieldExpiries {
     }
 
     /// Returns the keys that are indexed without a field that is live at a time.
-    pub fn premature(&self, now_ms: u64) -> impl Iterator<Item = &Key> {
+    pub(crate) fn premature(&self, now_ms: u64) -> impl Iterator<Item = &Key> {
         let found = self.by_omitted.iter().rev();
         found.take_while(move |it| it.0 >= now_ms).map(|it| &it.1)
     }

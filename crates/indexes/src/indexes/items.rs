@@ -133,7 +133,7 @@ impl Items {
     }
 
     /// Returns whether all items of the key are copied from this one on.
-    pub fn begins_key(&self) -> bool {
+    pub(crate) fn begins_key(&self) -> bool {
         matches!(self.extent, Extent::Slice { is_first: true, .. })
     }
 

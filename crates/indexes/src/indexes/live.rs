@@ -66,7 +66,7 @@ pub struct Queue {
 
 impl Queue {
     /// Pushes a batch after which no key remains to be scanned or copied.
-    pub fn push_last(&mut self, batch: Batch) -> u64 {
+    pub(crate) fn push_last(&mut self, batch: Batch) -> u64 {
         let ends_recovery = std::mem::take(&mut self.is_recovering);
         self.push(Batch {
             ends_recovery,
@@ -84,7 +84,7 @@ impl Queue {
     }
 
     /// Returns the number of the last batch, after making that a snapshot. No mark and no scan may remain.
-    pub fn end_in_snapshot(&mut self) -> u64 {
+    pub(crate) fn end_in_snapshot(&mut self) -> u64 {
         match self.is_snapshot {
             true => self.pushed,
             false => self.push_last(Batch {
@@ -223,18 +223,18 @@ impl LiveIndex {
     }
 
     /// Returns the number of partitions that have yet to be scanned.
-    pub fn unscanned(&self) -> usize {
+    pub(crate) fn unscanned(&self) -> usize {
         self.queue.lock().unscanned.len()
     }
 
     /// Returns whether it has subscribed, and no partition remains to be scanned.
-    pub fn is_built(&self) -> bool {
+    pub(crate) fn is_built(&self) -> bool {
         let queue = self.queue.lock();
         queue.pushed > 0 && queue.unscanned.is_empty()
     }
 
     /// Returns `true` only if no covered key of a locked partition has changed since the batch with this number was copied.
-    pub fn is_unchanged_since(&self, number: u64, partition: &Partition) -> bool {
+    pub(crate) fn is_unchanged_since(&self, number: u64, partition: &Partition) -> bool {
         self.subscription.is_settled(partition) && self.queue.lock().pushed == number
     }
 
@@ -244,18 +244,18 @@ impl LiveIndex {
     }
 
     /// The same, unless a long batch is being applied.
-    pub fn try_contents(&self) -> Option<ReadGuard<'_, Contents>> {
+    pub(crate) fn try_contents(&self) -> Option<ReadGuard<'_, Contents>> {
         self.contents.read_within(MOMENT)
     }
 
     /// Locks the contents for background work. A writer that waits keeps other queries out, so it gives way to a long one at once.
-    pub fn try_contents_mut(&self) -> Option<WriteGuard<'_, Contents>> {
+    pub(crate) fn try_contents_mut(&self) -> Option<WriteGuard<'_, Contents>> {
         self.contents.write_within(MOMENT / 4)
     }
 
     /// Returns the contents once they have the batch with this number. They are a snapshot if that batch ends in one, unless
     /// another thread has applied later batches and none in the queue does.
-    pub fn contents_from(
+    pub(crate) fn contents_from(
         &self,
         node: &Node,
         number: u64,
@@ -309,12 +309,12 @@ impl LiveIndex {
         queue.batches.iter().map(|it| it.1).sum()
     }
 
-    pub fn has_batches(&self) -> bool {
+    pub(crate) fn has_batches(&self) -> bool {
         !self.queue.lock().batches.is_empty()
     }
 
     /// Applies a batch, or else links some vectors and compacts a little. Returns whether more of that remains.
-    pub fn work_a_little(&self, node: &Node, pace: &Pace) -> Result<bool, Interrupt> {
+    pub(crate) fn work_a_little(&self, node: &Node, pace: &Pace) -> Result<bool, Interrupt> {
         let read = || pace.wait(|time| self.contents.read_within(time));
         if !self.has_batches() && !self.may_maintain(&*read()?) {
             return Ok(false);

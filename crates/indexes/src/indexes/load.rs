@@ -112,7 +112,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds the rows of some hits. Returns `false` if the query has to run again.
-    pub fn load_keys(
+    pub(crate) fn load_keys(
         &mut self,
         hits: &[Hit],
         data: &mut Data<'_, '_>,
@@ -199,7 +199,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Returns the live value of a key, which shares its memory.
-    pub fn module_value(
+    pub(crate) fn module_value(
         &mut self,
         data: &mut Data<'_, '_>,
         key: &[u8],

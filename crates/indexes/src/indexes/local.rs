@@ -340,7 +340,7 @@ impl Task {
     }
 
     /// Ties can have another order on each node, and all pages of a result must have the same.
-    pub fn check_ties(&self, matches: &Matches) -> Result<(), Interrupt> {
+    pub(crate) fn check_ties(&self, matches: &Matches) -> Result<(), Interrupt> {
         match self.horizon_ms.is_some() && matches.may_cut_ties {
             true => Err(CommandError::NotLed.into()),
             false => Ok(()),
@@ -556,7 +556,7 @@ impl Task {
         (self.partitions.as_ref()).is_none_or(|it| it.binary_search(&id).is_ok())
     }
 
-    pub fn in_scope<R>(
+    pub(crate) fn in_scope<R>(
         &self,
         node: &Node,
         now_ms: u64,

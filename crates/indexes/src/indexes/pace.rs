@@ -78,7 +78,7 @@ impl Pace {
         }
     }
 
-    pub fn is_brief(&self) -> bool {
+    pub(crate) fn is_brief(&self) -> bool {
         self.is_brief
     }
 
@@ -130,7 +130,7 @@ impl Pace {
 
     /// Locks partitions, which are in ascending order. It never waits long for one while it holds others. Of those whose locks
     /// a long command has narrowed, it takes the rest if that `suffices`, and returns these last.
-    pub fn lock_all<'s>(
+    pub(crate) fn lock_all<'s>(
         &self,
         store: &'s Store,
         ids: &[PartitionId],

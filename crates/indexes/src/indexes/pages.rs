@@ -133,7 +133,7 @@ impl Unread {
     }
 
     /// The same in a transaction or a script (Q5).
-    pub fn load_under_locks(
+    pub(crate) fn load_under_locks(
         &mut self,
         call: &mut Control<'_, '_>,
         index: &Arc<LiveIndex>,

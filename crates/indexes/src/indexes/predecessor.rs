@@ -36,7 +36,7 @@ impl LiveIndex {
     }
 
     /// Ends its predecessor once it is built, or before the two would evict keys or refuse writes.
-    pub fn review_predecessor(&self, node: &Node) {
+    pub(crate) fn review_predecessor(&self, node: &Node) {
         if self.predecessor.load().is_some() && (self.is_built() || !fits_in_maxmemory(node, 0)) {
             self.end_predecessor();
         }

@@ -144,7 +144,7 @@ impl Asker {
 }
 
 /// Returns an index, even if it was created while this node could not be reached.
-pub async fn find_latest(
+pub(crate) async fn find_latest(
     node: &Node,
     origin: &Origin,
     name: &[u8],

@@ -92,7 +92,7 @@ struct Found {
 
 impl LiveIndex {
     /// Returns the position from which it has yet to scan a partition.
-    pub fn unscanned_from(&self, partition: &Partition) -> Option<u64> {
+    pub(crate) fn unscanned_from(&self, partition: &Partition) -> Option<u64> {
         (partition.marks_of(self.database, &self.subscription)?).unscanned
     }
 

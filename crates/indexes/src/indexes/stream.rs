@@ -15,7 +15,7 @@ const CHUNK_HITS: Limit = Limit::new(1024).in_unit_tests(2);
 
 impl Task {
     /// Items are listed whole, so that each cold hash is read once for all of them.
-    pub fn may_stream(&self) -> bool {
+    pub(crate) fn may_stream(&self) -> bool {
         matches!(&*self.question, Question::Rows(query) if query.needs_contents())
             && self.index.definition.source() != Source::Item
     }

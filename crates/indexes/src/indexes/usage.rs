@@ -16,15 +16,15 @@ pub struct Usage {
 }
 
 impl Usage {
-    pub fn count_query(&self, query: &Query) {
+    pub(crate) fn count_query(&self, query: &Query) {
         self.queries[usize::from(query.dialect()) - 1].fetch_add(1, Relaxed);
     }
 
-    pub fn count_lookup(&self) {
+    pub(crate) fn count_lookup(&self) {
         self.lookups.fetch_add(1, Relaxed);
     }
 
-    pub fn count_indexing(&self, time: Duration) {
+    pub(crate) fn count_indexing(&self, time: Duration) {
         self.indexing_ns.fetch_add(time.as_nanos() as u64, Relaxed);
     }
 
@@ -32,7 +32,7 @@ impl Usage {
         self.queries.each_ref().map(|it| it.load(Relaxed))
     }
 
-    pub fn indexing_time(&self) -> Duration {
+    pub(crate) fn indexing_time(&self) -> Duration {
         Duration::from_nanos(self.indexing_ns.load(Relaxed))
     }
 

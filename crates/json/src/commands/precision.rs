@@ -69,7 +69,7 @@ impl Precision {
     }
 
     /// Returns the encoding of a value in which each array of numbers is rounded.
-    pub fn round_arrays(self, value: Node<'_>) -> Result<Vec<u8>, Error> {
+    pub(crate) fn round_arrays(self, value: Node<'_>) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(value.encoded_bytes_max());
         self.encode(value, &mut out)?;
         // Small integers grow when they become floats.

@@ -132,7 +132,7 @@ impl<'a> Selection<'_, 'a> {
     }
 
     /// Returns whether a regular expression matches a whole string, or some part of it.
-    pub fn is_match(
+    pub(crate) fn is_match(
         &self,
         text: Node<'_>,
         pattern: Node<'_>,

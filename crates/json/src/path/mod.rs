@@ -93,7 +93,7 @@ impl Path {
         self.is_legacy
     }
 
-    pub fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         self.segments.is_empty()
     }
 

@@ -38,7 +38,7 @@ impl<'v> Operand<'v> {
         node.map_or(Operand::Nothing, |it| Operand::One(Value::Borrowed(it)))
     }
 
-    pub fn of_number(number: Option<Number>) -> Self {
+    pub(crate) fn of_number(number: Option<Number>) -> Self {
         Operand::of(number.map(Node::Number))
     }
 
@@ -72,7 +72,7 @@ impl<'v> Operand<'v> {
     }
 
     /// Returns each match as an operand of its own, or else just this one.
-    pub fn alternatives(self) -> Vec<Operand<'v>> {
+    pub(crate) fn alternatives(self) -> Vec<Operand<'v>> {
         match self {
             Operand::Matches(values) => values.into_iter().map(Operand::One).collect(),
             other => vec![other],

@@ -31,7 +31,7 @@ struct Automaton {
 
 impl Patterns {
     /// Returns whether an expression matches some part of a text.
-    pub fn is_match(
+    pub(crate) fn is_match(
         &mut self,
         pattern: &str,
         text: &[u8],

@@ -103,7 +103,7 @@ impl List {
     }
 
     /// Returns the leaf with an element, and the element's position in it.
-    pub fn leaf_at(&self, mut position: usize) -> Option<(&Leaf, usize)> {
+    pub(crate) fn leaf_at(&self, mut position: usize) -> Option<(&Leaf, usize)> {
         let mut lists = std::slice::from_ref(self).iter();
         loop {
             let list = lists.next()?;
@@ -117,7 +117,7 @@ impl List {
 
     /// Returns the list after some splices, which must be in bounds, ascending and disjoint. Each leaf that they touch
     /// is written once.
-    pub fn spliced(&self, splices: &[Splice<'_>]) -> List {
+    pub(crate) fn spliced(&self, splices: &[Splice<'_>]) -> List {
         if self.len == 0 {
             return List::new(splices.iter().flat_map(|it| it.inserted.iter().copied()));
         }

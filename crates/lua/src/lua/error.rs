@@ -45,7 +45,7 @@ impl From<Raised> for mlua::Error {
 
 impl Raised {
     /// An error as Lua's C functions raise it: the text starts with the place of the call.
-    pub fn at_caller(lua: &Lua, text: String) -> Self {
+    pub(crate) fn at_caller(lua: &Lua, text: String) -> Self {
         let place = place(lua);
         let text = match &place {
             Some(Place { source, line }) => format!("{}:{line}: {text}", &source[1..]),

@@ -66,7 +66,7 @@ impl Watch {
     /// # Errors
     /// The script has to stop.
     #[inline]
-    pub fn look_unless_fresh(&self) -> mlua::Result<()> {
+    pub(crate) fn look_unless_fresh(&self) -> mlua::Result<()> {
         if self.0.is_fresh.take() {
             return Ok(());
         }
@@ -121,7 +121,7 @@ pub(super) struct Budget {
 
 impl Budget {
     /// A budget for data that will become a Lua string: the memory that the interpreter has left.
-    pub fn of_string(lua: &Lua) -> Self {
+    pub(crate) fn of_string(lua: &Lua) -> Self {
         let used = lua.used_memory();
         Budget {
             heap_bytes: Some(used),
@@ -130,7 +130,7 @@ impl Budget {
     }
 
     /// A budget of this many bytes.
-    pub fn of_bytes(lua: &Lua, bytes_max: usize) -> Self {
+    pub(crate) fn of_bytes(lua: &Lua, bytes_max: usize) -> Self {
         Budget {
             watch: Watch::of(lua),
             bytes_max,
@@ -174,7 +174,7 @@ impl Budget {
     ///
     /// # Errors
     /// See [`Budget::step`].
-    pub fn long_step(&mut self, bytes: usize) -> mlua::Result<()> {
+    pub(crate) fn long_step(&mut self, bytes: usize) -> mlua::Result<()> {
         self.watch.look()?;
         self.step(bytes)
     }

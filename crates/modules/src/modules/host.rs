@@ -32,7 +32,7 @@ pub fn run(
 }
 
 /// Executes a command whose keys are where its description says.
-pub fn run_on_keys(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
+pub(crate) fn run_on_keys(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
     for key in table::find(call.request)?.spec.keys.of(call.request) {
         call.transaction.get(call.database, key);
     }

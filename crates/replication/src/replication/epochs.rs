@@ -39,7 +39,7 @@ impl Epochs {
     }
 
     /// Whether no request of an epoch before this one is under way.
-    pub fn is_drained(&self, epoch: Epoch) -> bool {
+    pub(crate) fn is_drained(&self, epoch: Epoch) -> bool {
         let first = self.in_flight.lock().keys().next().copied();
         first.is_none_or(|first| first >= epoch)
     }

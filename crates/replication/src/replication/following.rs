@@ -94,7 +94,7 @@ impl Following {
     }
 
     /// Sets how many bytes it was sent and has not acknowledged.
-    pub fn set_under_way(&self, bytes: usize) {
+    pub(crate) fn set_under_way(&self, bytes: usize) {
         self.under_way.store(bytes, Ordering::Relaxed);
     }
 }

@@ -72,7 +72,7 @@ impl Hearing {
     }
 
     /// Returns whether there was one pause after the other.
-    pub fn is_fickle(&self) -> bool {
+    pub(crate) fn is_fickle(&self) -> bool {
         self.pauses >= FICKLE_PAUSES
     }
 }

@@ -291,7 +291,7 @@ impl Source {
     }
 
     /// Does something once all batches so far are acknowledged.
-    pub fn when_acknowledged(&mut self, work: impl FnOnce() + Send + Sync + 'static) {
+    pub(crate) fn when_acknowledged(&mut self, work: impl FnOnce() + Send + Sync + 'static) {
         match self.taken.is_empty() {
             true => work(),
             false => self.deferred.push(Box::new(work)),

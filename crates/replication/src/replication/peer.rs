@@ -141,13 +141,13 @@ impl Peer {
     }
 
     /// It refused records, because it is of this epoch.
-    pub fn set_fence(&self, epoch: Epoch) {
+    pub(crate) fn set_fence(&self, epoch: Epoch) {
         self.fence.fetch_max(epoch.0, Ordering::AcqRel);
         self.notify();
     }
 
     /// This node has reached the epoch of the fence.
-    pub fn lift_fence(&self, epoch: Epoch) {
+    pub(crate) fn lift_fence(&self, epoch: Epoch) {
         let _ = self
             .fence
             .compare_exchange(epoch.0, 0, Ordering::AcqRel, Ordering::Relaxed);
@@ -199,7 +199,7 @@ impl Peer {
     }
 
     /// Whether a large value accounts for its silence.
-    pub fn is_excused(&self) -> bool {
+    pub(crate) fn is_excused(&self) -> bool {
         let (grace, link) = (self.grace(), self.link());
         let overdue_for = link.and_then(|link| link.overdue_for());
         !grace.is_zero() && overdue_for.is_some_and(|time| time < LOST_AFTER + grace)
@@ -269,7 +269,7 @@ impl Peer {
     }
 
     /// Whether it is heard only now and then.
-    pub fn is_fickle(&self) -> bool {
+    pub(crate) fn is_fickle(&self) -> bool {
         self.hearing.lock().is_fickle()
     }
 
@@ -290,7 +290,7 @@ impl Peer {
     }
 
     /// How slowly it reaches a majority of the nodes, in microseconds; the maximum if it is not to lead.
-    pub fn slowness(&self) -> u32 {
+    pub(crate) fn slowness(&self) -> u32 {
         let health = self.health();
         match health.fitness {
             Fitness::Fit | Fitness::Slow => health.round_trip_us,
@@ -304,7 +304,7 @@ impl Peer {
     }
 
     /// Notes its report on itself.
-    pub fn set_health(&self, health: Health) {
+    pub(crate) fn set_health(&self, health: Health) {
         *self.health.lock() = health;
         self.reported_ns.store(now_ns(), Ordering::Relaxed);
     }
@@ -331,7 +331,7 @@ impl Peer {
     }
 
     /// Whether it can be left to hand its partitions over by itself.
-    pub fn is_reliable(&self) -> bool {
+    pub(crate) fn is_reliable(&self) -> bool {
         !self.is_fickle() && self.health().fitness != Fitness::Unable
     }
 
@@ -357,12 +357,12 @@ impl Peer {
     }
 
     /// Sets whether there is nothing that replicas merge.
-    pub fn set_resting(&self, rests: bool) {
+    pub(crate) fn set_resting(&self, rests: bool) {
         self.rests.store(rests, Ordering::Release);
     }
 
     /// How far it has followed this node's log in every respect.
-    pub fn followed_all(&self) -> LogOffset {
+    pub(crate) fn followed_all(&self) -> LogOffset {
         self.followed_with(self.ordered.acknowledged())
     }
 
@@ -382,14 +382,14 @@ impl Peer {
     }
 
     /// Whether it has acknowledged a record that ends there, of whatever kind.
-    pub fn has_in_any_case(&self, offset: LogOffset) -> bool {
+    pub(crate) fn has_in_any_case(&self, offset: LogOffset) -> bool {
         self.ordered.acknowledged() >= offset
             && self.lacks.is_empty()
             && (self.rests.load(Ordering::Acquire) || self.has(offset, true))
     }
 
     /// So many bytes of records were sent to it and are not acknowledged.
-    pub fn set_under_way(&self, bytes: usize) {
+    pub(crate) fn set_under_way(&self, bytes: usize) {
         self.under_way.store(bytes, Ordering::Relaxed);
     }
 
@@ -407,12 +407,12 @@ impl Peer {
     }
 
     /// Where the log was when its link came up last.
-    pub fn back_at(&self) -> LogOffset {
+    pub(crate) fn back_at(&self) -> LogOffset {
         LogOffset::from_u64(self.back_at.load(Ordering::Acquire))
     }
 
     /// Its link came up, and the log is here.
-    pub fn set_back_at(&self, offset: LogOffset) {
+    pub(crate) fn set_back_at(&self, offset: LogOffset) {
         self.back_at.store(offset.to_u64(), Ordering::Release);
     }
 
@@ -428,7 +428,7 @@ impl Peer {
     }
 
     /// Where to go on when it has the log up to `position`: between the two there is nothing that it will be sent.
-    pub fn after_passed(&self, position: LogOffset) -> LogOffset {
+    pub(crate) fn after_passed(&self, position: LogOffset) -> LogOffset {
         let (from, to) = *self.passed.lock();
         // It may have lost what it had at the time.
         if position >= from {
@@ -449,7 +449,7 @@ impl Peer {
     }
 
     /// It may lack something from now on.
-    pub fn open_gap(&self) {
+    pub(crate) fn open_gap(&self) {
         self.gaps.fetch_add(1, Ordering::AcqRel);
     }
 

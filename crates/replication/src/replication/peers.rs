@@ -17,7 +17,7 @@ use crate::topology::ADMITTED_MAX;
 const AWAITED_FOR: Duration = Duration::from_millis(500);
 
 /// Most nodes a process can ever have known, itself included: the bits of a [`NodeSet`].
-pub const PEERS_MAX: usize = ADMITTED_MAX;
+pub(crate) const PEERS_MAX: usize = ADMITTED_MAX;
 
 /// The bit of this node itself.
 pub const OWN: NodeSet = 1;
@@ -61,7 +61,7 @@ impl Peers {
     }
 
     /// The node with this id, which is known from now on. `None` when there have been too many.
-    pub fn get_or_add(&self, id: NodeId) -> Option<Arc<Peer>> {
+    pub(crate) fn get_or_add(&self, id: NodeId) -> Option<Arc<Peer>> {
         if let Some(peer) = self.find(id) {
             return Some(peer);
         }

@@ -175,7 +175,7 @@ impl Routes {
     }
 
     /// Whether there may be a database for which nothing is kept for replicas that are away.
-    pub fn has_unhinted(&self) -> bool {
+    pub(crate) fn has_unhinted(&self) -> bool {
         let mut policies = self.topology.policies.values();
         !self.topology.default_policy.hinted_handoff
             || policies.any(|policy| !policy.hinted_handoff)
@@ -213,17 +213,17 @@ impl Routes {
     }
 
     /// Whether changes that a replica has missed may include any for which [`Routes::wants_sync`] holds.
-    pub fn may_want_sync(&self) -> bool {
+    pub(crate) fn may_want_sync(&self) -> bool {
         self.has_durabilities || !self.wants_group
     }
 
     /// Whether any database has a durability of its own.
-    pub fn has_durabilities(&self) -> bool {
+    pub(crate) fn has_durabilities(&self) -> bool {
         self.has_durabilities
     }
 
     /// Whether nothing of these effects is kept for replicas that are away.
-    pub fn is_without_hints(&self, database: DatabaseId, effects: &[u8]) -> bool {
+    pub(crate) fn is_without_hints(&self, database: DatabaseId, effects: &[u8]) -> bool {
         let mut databases = Effects::new(database, effects).flatten();
         databases.all(|(database, _)| !self.policy(database).hinted_handoff)
     }
@@ -316,7 +316,7 @@ impl Route {
     }
 
     /// Returns the first replica that is fit to lead: live, and not much slower than others.
-    pub fn first_fit(&self, is_fit: impl Fn(&Peer) -> bool) -> Option<&Arc<Peer>> {
+    pub(crate) fn first_fit(&self, is_fit: impl Fn(&Peer) -> bool) -> Option<&Arc<Peer>> {
         self.all_fit(is_fit).next()
     }
 

@@ -29,7 +29,7 @@ pub(super) struct Thrift {
 }
 
 impl Thrift {
-    pub fn is_spare(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_spare(&self, peer: &Peer) -> bool {
         NodeSet::from(self.spare.load(Relaxed)) & peer.bit() != 0
     }
 
@@ -55,7 +55,7 @@ impl Thrift {
     }
 
     /// Lets a tick pass at which nothing waits.
-    pub fn count_down(&self) {
+    pub(crate) fn count_down(&self) {
         let _at_zero = self
             .awaited_ticks
             .try_update(Relaxed, Relaxed, |left| left.checked_sub(1));

@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Appends a length and bytes.
-pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     debug_assert!(u32::try_from(bytes.len()).is_ok());
     out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
     out.extend_from_slice(bytes);
@@ -131,7 +131,7 @@ pub fn position(offset: LogOffset) -> [u8; 16] {
 }
 
 /// Bytes of a batch without records.
-pub const EMPTY_RECORDS_BYTES: usize = 18;
+pub(crate) const EMPTY_RECORDS_BYTES: usize = 18;
 
 /// Says how far the batch, which is all of `out`, brings a replica.
 pub fn end_records(end: LogOffset, out: &mut [u8]) {

@@ -162,7 +162,7 @@ impl Field {
         self.has(Flag::Sortable) || matches!(self.kind, Kind::Numeric)
     }
 
-    pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn flag_names(&self) -> impl Iterator<Item = &'static str> {
         FLAGS
             .iter()
             .filter(|(flag, _)| self.has(*flag))

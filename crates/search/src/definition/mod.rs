@@ -277,7 +277,7 @@ impl Definition {
     }
 
     /// Returns whether any field has `PHONETIC`.
-    pub fn has_phonetic_field(&self) -> bool {
+    pub(crate) fn has_phonetic_field(&self) -> bool {
         self.has_phonetic_field
     }
 

@@ -147,7 +147,7 @@ impl VectorOptions {
             .map(|(_, value)| &value[..])
     }
 
-    pub fn new_index(&self) -> coterie_vector::Index {
+    pub(crate) fn new_index(&self) -> coterie_vector::Index {
         let algorithm = match self.algorithm {
             Algorithm::Flat => coterie_vector::Algorithm::Flat,
             Algorithm::Hnsw | Algorithm::Vamana => coterie_vector::Algorithm::Hnsw(self.graph),

@@ -55,13 +55,13 @@ fn text_of(values: &PagedVec<Distinct>, ordinal: u32) -> &[u8] {
 
 impl Column {
     /// Returns a number that is above all ordinals.
-    pub fn ordinal_end(&self) -> usize {
+    pub(crate) fn ordinal_end(&self) -> usize {
         self.values.len()
     }
 
     /// Returns a number that two documents share exactly if they have the same value, or none.
     #[inline]
-    pub fn ordinal(&self, slot: u32) -> usize {
+    pub(crate) fn ordinal(&self, slot: u32) -> usize {
         *self.ordinals.get(slot as usize).unwrap_or(&MISSING) as usize
     }
 

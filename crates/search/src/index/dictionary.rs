@@ -82,7 +82,7 @@ impl Term {
         (&self.key, self.listings)
     }
 
-    pub fn has_dead_entries(&self) -> bool {
+    pub(crate) fn has_dead_entries(&self) -> bool {
         self.dead > 0
     }
 
@@ -163,7 +163,7 @@ impl Dictionary {
         self.dead_entries * Postings::ENTRY_BYTES + self.free.len() * size_of::<Option<Term>>()
     }
 
-    pub fn needs_compaction(&self) -> bool {
+    pub(crate) fn needs_compaction(&self) -> bool {
         !self.queue.is_empty()
     }
 
@@ -187,7 +187,7 @@ impl Dictionary {
     }
 
     /// Returns the words that have this stem or phonetic code, and differ from it.
-    pub fn inflections(&self, stem: &[u8]) -> impl Iterator<Item = &Term> + Clone + use<'_> {
+    pub(crate) fn inflections(&self, stem: &[u8]) -> impl Iterator<Item = &Term> + Clone + use<'_> {
         let hash = self.hasher.hash_one(stem);
         (self.by_stem.find(hash, |it| *it.0 == *stem).into_iter())
             .flat_map(|it| &it.1)
@@ -261,7 +261,7 @@ impl Dictionary {
     }
 
     /// Returns the terms from an identifier on. A term keeps its identifier while it has documents.
-    pub fn starting_at(&self, first: u32) -> impl Iterator<Item = (u32, &Term)> {
+    pub(crate) fn starting_at(&self, first: u32) -> impl Iterator<Item = (u32, &Term)> {
         let ids = first..self.terms.len() as u32;
         ids.filter_map(|id| Some((id, self.terms[id as usize].as_ref()?)))
     }

@@ -27,7 +27,7 @@ impl Key {
     }
 
     /// Returns the size of its allocation, which includes two reference counts.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Key::Inline(..) => 0,
             Key::Shared(bytes) => 2 * size_of::<usize>() + bytes.len(),
@@ -35,7 +35,7 @@ impl Key {
     }
 
     /// Returns whether it lies in a sparse slab. The caller then replaces all of its clones.
-    pub fn should_move(&self, defragmenter: &mut Defragmenter) -> bool {
+    pub(crate) fn should_move(&self, defragmenter: &mut Defragmenter) -> bool {
         matches!(self, Key::Shared(bytes) if defragmenter.should_move_shared(bytes))
     }
 }

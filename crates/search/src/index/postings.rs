@@ -33,7 +33,7 @@ pub(crate) struct Doc {
 pub(crate) struct Occurrence(u32);
 
 impl Occurrence {
-    pub const POSITION_MAX: u32 = (1 << POSITION_BITS) - 1;
+    pub(crate) const POSITION_MAX: u32 = (1 << POSITION_BITS) - 1;
 
     pub fn new(field: usize, position: u32) -> Occurrence {
         Occurrence((field as u32) << POSITION_BITS | position)
@@ -147,7 +147,7 @@ impl<'a> Run<'a> {
 
     /// Drops the entries that have one occurrence and can be skipped, and takes the next.
     #[inline]
-    pub fn next_except(
+    pub(crate) fn next_except(
         &mut self,
         can_skip: impl Fn(Occurrence, LengthClass) -> bool,
     ) -> Option<(Doc, LengthClass, &'a [Occurrence])> {
@@ -282,7 +282,7 @@ pub(crate) struct Postings {
 impl Postings {
     pub const ENTRY_BYTES: usize = size_of::<Entry>();
 
-    pub fn block_count(&self) -> usize {
+    pub(crate) fn block_count(&self) -> usize {
         self.sealed.len() + usize::from(self.last.is_some())
     }
 

@@ -51,7 +51,7 @@ impl<T: Clone> CowTable<T> {
         self.len
     }
 
-    pub fn allocation_size(&self) -> usize {
+    pub(crate) fn allocation_size(&self) -> usize {
         self.shards.iter().map(|it| it.allocation_size()).sum()
     }
 
@@ -72,14 +72,18 @@ impl<T: Clone> CowTable<T> {
         found.map(|it| &it.1)
     }
 
-    pub fn find_mut(&mut self, hash: u64, mut is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
+    pub(crate) fn find_mut(
+        &mut self,
+        hash: u64,
+        mut is_it: impl FnMut(&T) -> bool,
+    ) -> Option<&mut T> {
         let hash = ShortHash::of(hash);
         let found = (self.shard_mut(hash)).find_mut(hash.within_shard(), |it| is_it(&it.1));
         found.map(|it| &mut it.1)
     }
 
     /// Adds an item that it does not have yet.
-    pub fn insert_unique(&mut self, hash: u64, item: T) {
+    pub(crate) fn insert_unique(&mut self, hash: u64, item: T) {
         if self.len == UNSHARDED_MAX && self.shards.len() == 1 {
             let whole = std::mem::replace(self, CowTable::with_capacity(UNSHARDED_MAX + 1));
             for (hash, item) in whole.shards[0].iter() {

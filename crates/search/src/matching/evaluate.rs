@@ -207,7 +207,7 @@ impl Evaluator<'_> {
 
     /// A longer document never scores higher.
     #[inline(always)]
-    pub fn score_at_length(&self, word: &Word<'_>, frequency: f64, length: f32) -> f64 {
+    pub(crate) fn score_at_length(&self, word: &Word<'_>, frequency: f64, length: f32) -> f64 {
         word.factor * self.scoring.word(frequency, length)
     }
 
@@ -334,7 +334,11 @@ impl Evaluator<'_> {
 
     /// Keeps the documents that have any of some words. It is the common union, that of a stem's words.
     /// Returns how often it has found a word in a document.
-    pub fn retain_words(&self, words: &[&Word<'_>], matches: &mut Vec<Match>) -> Result<usize> {
+    pub(crate) fn retain_words(
+        &self,
+        words: &[&Word<'_>],
+        matches: &mut Vec<Match>,
+    ) -> Result<usize> {
         self.meter.reserve(matches.len() * CANDIDATE_BYTES)?;
         let candidates = Candidates::new(matches, self.span.count);
         let (mut sums, mut entries) = (vec![None; matches.len()], 0);

@@ -14,7 +14,7 @@ pub(super) struct BloomFilter {
 }
 
 impl BloomFilter {
-    pub fn bytes_for(count: usize) -> usize {
+    pub(crate) fn bytes_for(count: usize) -> usize {
         (2 * count).next_power_of_two() * size_of::<u64>()
     }
 
@@ -31,7 +31,7 @@ impl BloomFilter {
     }
 
     #[inline]
-    pub fn may_have(&self, number: u64) -> bool {
+    pub(crate) fn may_have(&self, number: u64) -> bool {
         let (word, bit) = self.place(number);
         self.words[word] & bit != 0
     }
@@ -71,7 +71,7 @@ impl<'a> Candidates<'a> {
 
     /// Calls `visit` with the place of each candidate that has a term, and the term's occurrences in it.
     #[inline]
-    pub fn intersect(
+    pub(crate) fn intersect(
         &self,
         term: &Term,
         mut visit: impl FnMut(usize, &[Occurrence]) -> Result<()>,

@@ -88,7 +88,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    pub fn as_word(&self) -> Option<&Word<'a>> {
+    pub(crate) fn as_word(&self) -> Option<&Word<'a>> {
         if let Plan::Word(word) = self {
             Some(word)
         } else {
@@ -97,7 +97,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the lists of a word or a union of words, without their scores and fields.
-    pub fn unscored(&self) -> Option<Plan<'a>> {
+    pub(crate) fn unscored(&self) -> Option<Plan<'a>> {
         match self {
             Plan::Word(word) => Some(Plan::Exact(word.term)),
             Plan::Or(children) => {

@@ -44,7 +44,7 @@ impl Scorer {
     }
 
     /// Returns whether the score is divided by the distance between the words of the query.
-    pub fn rewards_proximity(self) -> bool {
+    pub(crate) fn rewards_proximity(self) -> bool {
         matches!(
             self,
             Scorer::Bm25Legacy | Scorer::TfIdf | Scorer::TfIdfByLength
@@ -86,7 +86,7 @@ impl Scoring {
     }
 
     /// Returns the inverse document frequency of a word that so many documents have.
-    pub fn rarity(&self, having: usize) -> f64 {
+    pub(crate) fn rarity(&self, having: usize) -> f64 {
         let having = (having as f64).min(self.documents).max(1.0);
         match self.scorer {
             Scorer::Bm25 | Scorer::Bm25Normalized | Scorer::Bm25Tanh => {

@@ -79,7 +79,7 @@ impl<'q> Groups<'q> {
     }
 
     /// Adds a row several times to groups that are [only counted](Self::counted_by). Its key must not be a list.
-    pub fn add_count(&mut self, row: &Row, times: u32, meter: &Meter<'_>) -> Result<()> {
+    pub(crate) fn add_count(&mut self, row: &Row, times: u32, meter: &Meter<'_>) -> Result<()> {
         meter.tick(16 + 8 * self.reducers.len())?;
         let key = row.get(self.columns[0]).unwrap_or(&Value::Null);
         let place = self.find_or_insert(&[key], row.version)?;

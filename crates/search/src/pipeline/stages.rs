@@ -54,7 +54,7 @@ impl<'q> Pipeline<'q> {
     }
 
     /// Makes the part of a query that each node runs on its own rows.
-    pub fn before_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
+    pub(crate) fn before_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
         let Some((local, rest)) = query.split_steps() else {
             return Pipeline::new(&[], pool);
         };
@@ -73,7 +73,7 @@ impl<'q> Pipeline<'q> {
     }
 
     /// Makes the part that runs on the merged rows.
-    pub fn after_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
+    pub(crate) fn after_merge(query: &'q Query, pool: &Arc<MemoryPool>) -> Self {
         let Some((_, rest)) = query.split_steps() else {
             return Pipeline::new(&query.steps, pool);
         };

@@ -144,11 +144,11 @@ impl<'a> Clauses<'a> {
         at_most(self.clauses.len(), STEPS_MAX, "The number of steps")
     }
 
-    pub fn has_load(&self) -> bool {
+    pub(crate) fn has_load(&self) -> bool {
         self.loads_all || !self.loads.is_empty()
     }
 
-    pub fn has_limit(&self) -> bool {
+    pub(crate) fn has_limit(&self) -> bool {
         self.clauses
             .iter()
             .any(|clause| matches!(clause, Clause::Limit(_)))

@@ -34,7 +34,7 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// Returns whether a hit has a value for it, apart from its key.
-    pub fn is_in_hit(&self) -> bool {
+    pub(crate) fn is_in_hit(&self) -> bool {
         !matches!(self, Origin::Key | Origin::Loaded(..) | Origin::Computed)
     }
 }
@@ -156,7 +156,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Names the distances that a query yields, and returns them too if `is_shown`.
-    pub fn add_distances(&mut self, selection: &Selection, is_shown: bool) -> Result<()> {
+    pub(crate) fn add_distances(&mut self, selection: &Selection, is_shown: bool) -> Result<()> {
         for (place, vector) in selection.vectors.iter().enumerate() {
             let Some(name) = &vector.name else { continue };
             if self.definition.place(name).is_some() {
@@ -181,7 +181,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Adds the column in which the reply has a hash field or a path.
-    pub fn add_returned(&mut self, name: &[u8]) -> Result<usize> {
+    pub(crate) fn add_returned(&mut self, name: &[u8]) -> Result<usize> {
         let form = match (self.dialect, name) {
             (3.., _) => Form::Matches,
             (_, b"$") => Form::Json,
@@ -195,7 +195,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns all of a hash, or the whole document as `$`.
-    pub fn load_all(&mut self) -> Result<()> {
+    pub(crate) fn load_all(&mut self) -> Result<()> {
         if self.is_json() {
             let column = self.add_returned(b"$")?;
             self.show(b"$", column);
@@ -265,7 +265,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns the column of a property in an expression. As in Redis, it must be sortable or loaded.
-    pub fn resolve_loaded(&mut self, name: &[u8]) -> Result<usize> {
+    pub(crate) fn resolve_loaded(&mut self, name: &[u8]) -> Result<usize> {
         if name == MATCHED_TERMS {
             let known = self
                 .origins

@@ -102,7 +102,7 @@ impl<'a> Options<'a> {
     }
 
     /// Changes to dialect 2 for a KNN clause, unless the query names a dialect. Clients of Valkey don't, since it has no other.
-    pub fn allow_knn(&mut self, text: &[u8]) {
+    pub(crate) fn allow_knn(&mut self, text: &[u8]) {
         let is_first = self.context.dialect == 1 && !self.names_dialect;
         if is_first && has_knn(text) && Selection::parse(text, &self.context).is_err() {
             self.context.dialect = 2;

@@ -29,7 +29,11 @@ pub(super) struct SnippetRequest {
 }
 
 impl SnippetRequest {
-    pub fn parse_highlight(&mut self, args: &mut Args<'_>, definition: &Definition) -> Result<()> {
+    pub(crate) fn parse_highlight(
+        &mut self,
+        args: &mut Args<'_>,
+        definition: &Definition,
+    ) -> Result<()> {
         let fields = parse_fields(args, definition)?;
         let mut option = Tags::default();
         if args.eat("TAGS") {
@@ -40,7 +44,11 @@ impl SnippetRequest {
         Ok(())
     }
 
-    pub fn parse_summarize(&mut self, args: &mut Args<'_>, definition: &Definition) -> Result<()> {
+    pub(crate) fn parse_summarize(
+        &mut self,
+        args: &mut Args<'_>,
+        definition: &Definition,
+    ) -> Result<()> {
         let fields = parse_fields(args, definition)?;
         let mut option = Summary::default();
         loop {
@@ -59,7 +67,7 @@ impl SnippetRequest {
     }
 
     /// Returns the step, if either option was given. Without `returned`, the reply has all fields.
-    pub fn into_step(
+    pub(crate) fn into_step(
         self,
         definition: &Definition,
         columns: &mut Columns<'_>,

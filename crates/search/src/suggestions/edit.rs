@@ -65,7 +65,7 @@ impl<'a> Edit<'a> {
         (!score.is_nan()).then_some(edit).ok_or(Malformed)
     }
 
-    pub fn to_command(self) -> Command {
+    pub(crate) fn to_command(self) -> Command {
         let (name, arguments) = match self {
             Edit::Remove { text } => ("FT.SUGDEL", vec![text.into()]),
             Edit::Set {

@@ -91,7 +91,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses what follows `@field:[`.
-    pub fn brackets(&mut self, name: &FieldName<'_>) -> Result<Node> {
+    pub(crate) fn brackets(&mut self, name: &FieldName<'_>) -> Result<Node> {
         let error = self.scanner.error();
         let params = &self.context.params;
         let modern = self.context.dialect > 1;

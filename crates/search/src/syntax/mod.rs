@@ -100,7 +100,7 @@ pub(crate) struct Proximity {
 }
 
 impl Proximity {
-    pub const PHRASE: Proximity = Proximity {
+    pub(crate) const PHRASE: Proximity = Proximity {
         slop: Some(0),
         in_order: true,
         inner_words: 0,
@@ -214,7 +214,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     /// Adds a condition that the documents must also meet.
-    pub fn restrict(&mut self, conditions: Vec<Node>) {
+    pub(crate) fn restrict(&mut self, conditions: Vec<Node>) {
         if !conditions.is_empty() {
             let root = std::mem::replace(&mut self.root, Node::Nothing);
             self.root = Node::And(

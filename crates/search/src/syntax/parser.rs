@@ -97,7 +97,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    pub fn count_operand(&mut self) -> Result<()> {
+    pub(crate) fn count_operand(&mut self) -> Result<()> {
         self.operands += 1;
         at_most(
             self.operands,
@@ -227,7 +227,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Takes `w'...'`, and returns its pattern.
-    pub fn wildcard(&mut self) -> Result<&'a [u8]> {
+    pub(crate) fn wildcard(&mut self) -> Result<&'a [u8]> {
         self.scanner.at += 1;
         let text = self.scanner.quoted()?;
         let text = self.context.params.resolve(text)?;
@@ -288,7 +288,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    pub fn affix(&self, space: Space, text: Vec<u8>, before: bool, after: bool) -> Node {
+    pub(crate) fn affix(&self, space: Space, text: Vec<u8>, before: bool, after: bool) -> Node {
         if text.len() < self.context.min_prefix {
             return Node::Nothing;
         }

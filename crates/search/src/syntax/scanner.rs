@@ -23,7 +23,7 @@ impl<'a> Scanner<'a> {
         &self.text[self.at..]
     }
 
-    pub fn follows_word(&self) -> bool {
+    pub(crate) fn follows_word(&self) -> bool {
         self.text[..self.at]
             .last()
             .is_some_and(|&byte| is_word_byte(byte))
@@ -38,18 +38,18 @@ impl<'a> Scanner<'a> {
         self.take(self.rest().iter().take_while(|&&byte| wanted(byte)).count())
     }
 
-    pub fn skip_spaces(&mut self) {
+    pub(crate) fn skip_spaces(&mut self) {
         self.take_while(|byte| byte.is_ascii_whitespace());
     }
 
     /// Takes a symbol if it comes next, without any space before it.
-    pub fn eat_adjacent(&mut self, symbol: &str) -> bool {
+    pub(crate) fn eat_adjacent(&mut self, symbol: &str) -> bool {
         let found = self.rest().starts_with(symbol.as_bytes());
         self.at += if found { symbol.len() } else { 0 };
         found
     }
 
-    pub fn eat(&mut self, symbol: &str) -> bool {
+    pub(crate) fn eat(&mut self, symbol: &str) -> bool {
         self.skip_spaces();
         self.eat_adjacent(symbol)
     }
@@ -68,7 +68,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the length of the text before the first unescaped byte that is one of `ends`.
-    pub fn length_until(text: &[u8], ends: &[u8]) -> Option<usize> {
+    pub(crate) fn length_until(text: &[u8], ends: &[u8]) -> Option<usize> {
         let mut at = 0;
         loop {
             match text.get(at)? {

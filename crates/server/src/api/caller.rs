@@ -133,7 +133,7 @@ impl Caller {
     }
 
     /// Overrides the quorums of the database's policy.
-    pub fn set_levels(
+    pub(crate) fn set_levels(
         &mut self,
         read: Option<Quorum>,
         write: Option<Quorum>,
@@ -159,7 +159,7 @@ impl Caller {
     }
 
     /// Checks that the user may run a command, without running it.
-    pub fn check_permission(&self, words: &[&str]) -> Result<(), ApiError> {
+    pub(crate) fn check_permission(&self, words: &[&str]) -> Result<(), ApiError> {
         match self.account.is_unrestricted() {
             true => Ok(()),
             false => self.check_request(&OwnedRequest::new(words)),
@@ -197,7 +197,7 @@ impl Caller {
     }
 
     /// Refuses a command that comes from the console, and needs `console-writes`.
-    pub fn check_console(&self, request: &OwnedRequest) -> Result<(), ApiError> {
+    pub(crate) fn check_console(&self, request: &OwnedRequest) -> Result<(), ApiError> {
         match self.connection.console_user {
             Some(_) => console::check(self.node(), request.request()),
             None => Ok(()),

@@ -84,12 +84,12 @@ impl Connection {
         &self.registered.client
     }
 
-    pub fn request_timeout(&self) -> Duration {
+    pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.node.config.load().api_request_timeout_ms.into())
     }
 
     /// Describes a further client at the same address. The executor expects one request at a time from each.
-    pub fn another_client(&self) -> Arrival {
+    pub(crate) fn another_client(&self) -> Arrival {
         let client = self.client();
         Arrival {
             id: self.node.clients.next_id(),
@@ -102,7 +102,7 @@ impl Connection {
     }
 
     /// Returns a session that no request uses. The caller sets its user and its settings.
-    pub fn take_session(&self) -> Box<Session> {
+    pub(crate) fn take_session(&self) -> Box<Session> {
         let idle = self.idle_sessions.lock().pop();
         idle.unwrap_or_else(|| {
             let client = self.another_client().into_client(self.node.now_ms());
@@ -111,7 +111,7 @@ impl Connection {
     }
 
     /// Keeps a session for a later request, unless a command has left state in it.
-    pub fn return_session(&self, mut session: Box<Session>) {
+    pub(crate) fn return_session(&self, mut session: Box<Session>) {
         if session.payload.capacity() > KEPT_BYTES {
             session.payload = Vec::new();
         }
@@ -124,7 +124,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection has too many, or holds too much memory.
-    pub fn begin_request(self: &Arc<Self>) -> Result<InProgress, ApiError> {
+    pub(crate) fn begin_request(self: &Arc<Self>) -> Result<InProgress, ApiError> {
         self.check_memory(0)?;
         let others = self.requests.fetch_add(1, Relaxed);
         let in_progress = InProgress(self.clone());
@@ -140,7 +140,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection has too many.
-    pub fn begin_wait(self: &Arc<Self>) -> Result<Waiting, ApiError> {
+    pub(crate) fn begin_wait(self: &Arc<Self>) -> Result<Waiting, ApiError> {
         let others = self.waits.fetch_add(1, Relaxed);
         let waiting = Waiting(self.clone());
         if others >= WAITS_MAX {
@@ -153,17 +153,17 @@ impl Connection {
     }
 
     /// Returns whether a request may be waiting for ever.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.waits.load(Relaxed) > 0
     }
 
     /// Returns whether any memory counts against it.
-    pub fn holds_memory(&self) -> bool {
+    pub(crate) fn holds_memory(&self) -> bool {
         self.buffered_bytes.load(Relaxed) > 0
     }
 
     /// Checks that the connection may hold this many more bytes.
-    pub fn check_memory(&self, more: usize) -> Result<(), ApiError> {
+    pub(crate) fn check_memory(&self, more: usize) -> Result<(), ApiError> {
         let bytes = self.buffered_bytes.load(Relaxed) + more;
         if bytes <= SMALL_BYTES || bytes as u64 <= self.node.config.load().client_query_buffer_limit
         {
@@ -180,12 +180,12 @@ impl Connection {
     }
 
     /// The same for memory that the caller has reserved in the pool.
-    pub fn charge_reserved(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
+    pub(crate) fn charge_reserved(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         (bytes > SMALL_BYTES).then(|| Charge::with(self, bytes, None))
     }
 
     /// Returns the same bytes, charged until they are dropped.
-    pub fn charged(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+    pub(crate) fn charged(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         match bytes.len() > SMALL_BYTES {
             true => self.charged_frame(bytes),
             false => bytes,
@@ -193,7 +193,7 @@ impl Connection {
     }
 
     /// The same for a part of a stream. Even small ones count, since hyper queues many.
-    pub fn charged_frame(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+    pub(crate) fn charged_frame(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         let _charge = Charge::new(self, bytes.len());
         Bytes::from_owner(Charged { bytes, _charge })
     }

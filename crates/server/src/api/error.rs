@@ -112,19 +112,19 @@ impl ApiError {
         ApiError::new(ErrorKind::Invalid, message)
     }
 
-    pub fn too_slow() -> Self {
+    pub(crate) fn too_slow() -> Self {
         ApiError::new(
             ErrorKind::Timeout,
             "The request did not arrive within api-request-timeout-ms.",
         )
     }
 
-    pub fn too_many_clients() -> Self {
+    pub(crate) fn too_many_clients() -> Self {
         ApiError::new(ErrorKind::Unavailable, "ERR max number of clients reached")
     }
 
     /// Takes the code and the message of an error reply.
-    pub fn of_line(line: &[u8]) -> Self {
+    pub(crate) fn of_line(line: &[u8]) -> Self {
         let line = &line[..line.len().min(MESSAGE_BYTES_MAX)];
         ApiError::new(ErrorKind::of_line(line), String::from_utf8_lossy(line))
     }
@@ -150,7 +150,7 @@ impl ApiError {
     }
 
     /// Returns a whole HTTP/1.1 response, for a connection that is closed before hyper has a request.
-    pub fn to_http1(&self) -> Vec<u8> {
+    pub(crate) fn to_http1(&self) -> Vec<u8> {
         let (status, document) = (self.kind.status(), self.document());
         let length = document.len();
         format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-type: {PROBLEM}\r\ncontent-length: {length}\r\n\r\n{document}").into_bytes()

@@ -100,19 +100,19 @@ impl Json {
     }
 
     /// Appends a comma, unless an object or an array has just begun.
-    pub fn separate(&mut self) {
+    pub(crate) fn separate(&mut self) {
         if !matches!(self.tail.last(), Some(b'{' | b'[')) {
             self.put(b",");
         }
     }
 
     /// Returns the memory that it keeps alive until it has been sent.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.deferred_bytes + self.tail.len()
     }
 
     /// Returns the whole text, if none of it is deferred.
-    pub fn into_whole(self) -> Result<Vec<u8>, Json> {
+    pub(crate) fn into_whole(self) -> Result<Vec<u8>, Json> {
         match self.deferred.is_empty() {
             true => Ok(self.tail),
             false => Err(self),

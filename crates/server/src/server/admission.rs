@@ -34,7 +34,7 @@ pub struct Arrival {
 
 impl Arrival {
     /// Describes a client that has connected from `peer` to `local`.
-    pub fn over_tcp(
+    pub(crate) fn over_tcp(
         id: u64,
         (peer, local): (SocketAddr, SocketAddr),
         port_kind: PortKind,
@@ -51,7 +51,7 @@ impl Arrival {
     }
 
     /// Returns the state of a client that is not registered yet.
-    pub fn into_client(self, now_ms: u64) -> Client {
+    pub(crate) fn into_client(self, now_ms: u64) -> Client {
         let mut client = Client::new(
             self.id,
             self.address,
@@ -96,7 +96,7 @@ impl Registered {
     }
 
     /// Counts the client among those without TLS at a port that has it.
-    pub fn skip_tls(&mut self) {
+    pub(crate) fn skip_tls(&mut self) {
         self.skips_tls = true;
         self.node
             .statistics

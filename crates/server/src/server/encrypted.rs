@@ -70,7 +70,7 @@ impl Encryption {
     }
 
     /// The same for clients that negotiate a version of HTTP.
-    pub fn for_http(certificates: Arc<Certificates>) -> Self {
+    pub(crate) fn for_http(certificates: Arc<Certificates>) -> Self {
         Encryption {
             acceptor: Certificates::http_acceptor,
             ..Encryption::new(certificates)
@@ -106,7 +106,7 @@ impl Encryption {
     }
 
     /// Returns whether a client may do without TLS, and does. It may be silent for long, as those in a pool are.
-    pub async fn is_skipped(&self, stream: &TcpStream, registered: &mut Registered) -> bool {
+    pub(crate) async fn is_skipped(&self, stream: &TcpStream, registered: &mut Registered) -> bool {
         if !self.certificates.is_optional() {
             return false;
         }

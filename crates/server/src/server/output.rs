@@ -60,7 +60,7 @@ impl Output {
     }
 
     /// Takes about this many bytes of messages. A large one waits until it is next, and so needs no copy.
-    pub fn take_messages(&mut self, outbox: &Outbox, enough: usize) {
+    pub(crate) fn take_messages(&mut self, outbox: &Outbox, enough: usize) {
         if self.is_empty() {
             self.message = outbox.take_large().map(Box::new);
         }
@@ -80,7 +80,7 @@ impl Output {
     }
 
     /// Sends as much as the socket accepts. Becomes ready when everything is sent.
-    pub fn poll_send<S: AsyncWrite + Unpin>(
+    pub(crate) fn poll_send<S: AsyncWrite + Unpin>(
         &mut self,
         stream: &mut S,
         context: &mut Context<'_>,
@@ -99,7 +99,7 @@ impl Output {
     }
 
     /// Sends short replies, if the socket accepts them now. Returns whether everything is sent.
-    pub async fn send_at_once<S: AsyncWrite + Unpin>(
+    pub(crate) async fn send_at_once<S: AsyncWrite + Unpin>(
         &mut self,
         stream: &mut S,
     ) -> io::Result<bool> {

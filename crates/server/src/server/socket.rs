@@ -26,12 +26,12 @@ impl Socket {
     }
 
     /// Becomes ready when there may be input.
-    pub fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
         self.0.poll_read_ready(context).map(drop)
     }
 
     /// Wakes a waker as soon as there may be input, unless a read takes its place before.
-    pub fn wake_when_readable(&self, waker: Waker) {
+    pub(crate) fn wake_when_readable(&self, waker: Waker) {
         let context = &mut Context::from_waker(&waker);
         if self.poll_readable(context).is_ready() {
             waker.wake();
@@ -39,7 +39,7 @@ impl Socket {
     }
 
     /// Notes that all input was received. There must be no `.await` since then, or newer input goes unnoticed.
-    pub fn note_drained(&self) {
+    pub(crate) fn note_drained(&self) {
         let drained = |_: &OwnedFd| Err::<(), _>(io::ErrorKind::WouldBlock.into());
         let _ = self.0.try_io(Interest::READABLE, drained);
     }

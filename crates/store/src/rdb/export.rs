@@ -197,7 +197,7 @@ impl ExpiringHash {
     }
 
     /// Appends the value up to its first field.
-    pub fn put_head(&self, out: &mut Vec<u8>) {
+    pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
         if let (Format::Redis8, Some(earliest)) = (self.format, self.earliest) {
             out.extend_from_slice(&earliest.to_le_bytes());
         }
@@ -205,7 +205,7 @@ impl ExpiringHash {
     }
 
     /// Appends a field unless it has expired. Returns the number of dropped expiries.
-    pub fn put_field(
+    pub(crate) fn put_field(
         &self,
         (field, value, until): (&[u8], &[u8], Option<u64>),
         out: &mut Vec<u8>,

@@ -25,7 +25,7 @@ pub(super) struct Encoded {
 
 impl Encoded {
     /// Appends the rest of a stream after these listpacks; nothing for a list.
-    pub fn put_end(&self, entry: &Entry, format: StreamFormat, out: &mut Vec<u8>) {
+    pub(crate) fn put_end(&self, entry: &Entry, format: StreamFormat, out: &mut Vec<u8>) {
         if let Some(stream) = entry.stream() {
             put_state(
                 self.elements,

@@ -64,46 +64,46 @@ mod kinds {
     pub const SET: u8 = 2;
     pub const SORTED_SET: u8 = 3;
     pub const HASH: u8 = 4;
-    pub const SORTED_SET_2: u8 = 5;
-    pub const HASH_ZIPMAP: u8 = 9;
-    pub const LIST_ZIPLIST: u8 = 10;
-    pub const SET_INTSET: u8 = 11;
-    pub const SORTED_SET_ZIPLIST: u8 = 12;
-    pub const HASH_ZIPLIST: u8 = 13;
-    pub const LIST_QUICKLIST: u8 = 14;
-    pub const STREAM_LISTPACKS: u8 = 15;
-    pub const HASH_LISTPACK: u8 = 16;
-    pub const SORTED_SET_LISTPACK: u8 = 17;
-    pub const LIST_QUICKLIST_2: u8 = 18;
-    pub const STREAM_LISTPACKS_2: u8 = 19;
-    pub const SET_LISTPACK: u8 = 20;
-    pub const STREAM_LISTPACKS_3: u8 = 21;
+    pub(crate) const SORTED_SET_2: u8 = 5;
+    pub(crate) const HASH_ZIPMAP: u8 = 9;
+    pub(crate) const LIST_ZIPLIST: u8 = 10;
+    pub(crate) const SET_INTSET: u8 = 11;
+    pub(crate) const SORTED_SET_ZIPLIST: u8 = 12;
+    pub(crate) const HASH_ZIPLIST: u8 = 13;
+    pub(crate) const LIST_QUICKLIST: u8 = 14;
+    pub(crate) const STREAM_LISTPACKS: u8 = 15;
+    pub(crate) const HASH_LISTPACK: u8 = 16;
+    pub(crate) const SORTED_SET_LISTPACK: u8 = 17;
+    pub(crate) const LIST_QUICKLIST_2: u8 = 18;
+    pub(crate) const STREAM_LISTPACKS_2: u8 = 19;
+    pub(crate) const SET_LISTPACK: u8 = 20;
+    pub(crate) const STREAM_LISTPACKS_3: u8 = 21;
     /// Hashes with expiring fields, as release candidates of Redis 7.4 wrote them.
-    pub const HASH_UNTIL_EARLY: u8 = 22;
-    pub const HASH_LISTPACK_UNTIL_EARLY: u8 = 23;
+    pub(crate) const HASH_UNTIL_EARLY: u8 = 22;
+    pub(crate) const HASH_LISTPACK_UNTIL_EARLY: u8 = 23;
     /// Hashes with expiring fields in later versions of Redis, which begin with the earliest expiry.
-    pub const HASH_UNTIL: u8 = 24;
-    pub const HASH_LISTPACK_UNTIL: u8 = 25;
-    pub const STREAM_LISTPACKS_4: u8 = 26;
-    pub const STREAM_LISTPACKS_5: u8 = 27;
+    pub(crate) const HASH_UNTIL: u8 = 24;
+    pub(crate) const HASH_LISTPACK_UNTIL: u8 = 25;
+    pub(crate) const STREAM_LISTPACKS_4: u8 = 26;
+    pub(crate) const STREAM_LISTPACKS_5: u8 = 27;
     /// The sparse arrays of Redis 8.8.
     pub const ARRAY: u8 = 28;
     /// Hashes of Redis 8.10 that have their template before their values, or only its ID.
-    pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
-    pub const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
-    pub const HASH_TEMPLATE: u8 = 31;
-    pub const HASH_TEMPLATE_ID: u8 = 32;
+    pub(crate) const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub(crate) const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
+    pub(crate) const HASH_TEMPLATE: u8 = 31;
+    pub(crate) const HASH_TEMPLATE_ID: u8 = 32;
     /// Types of Redis 8.12, which are only passed over.
     pub const BITMAP: u8 = 33;
-    pub const SET_LISTPACK_UNTIL: u8 = 34;
-    pub const SET_UNTIL: u8 = 35;
-    pub const GCRA: u8 = 36;
+    pub(crate) const SET_LISTPACK_UNTIL: u8 = 34;
+    pub(crate) const SET_UNTIL: u8 = 35;
+    pub(crate) const GCRA: u8 = 36;
     /// Hashes with expiring fields in Valkey.
-    pub const VALKEY_HASH_UNTIL: u8 = 22;
+    pub(crate) const VALKEY_HASH_UNTIL: u8 = 22;
     /// Values of modules, and metadata of a key that modules put before its value.
-    pub const MODULE_EARLY: u8 = 6;
+    pub(crate) const MODULE_EARLY: u8 = 6;
     pub const MODULE: u8 = 7;
-    pub const MODULE_METADATA: u8 = 243;
+    pub(crate) const MODULE_METADATA: u8 = 243;
 }
 
 /// The server whose type numbers a payload uses.

@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Deducts an element from the budget. `bytes` is its length, including its value.
-    pub fn charge_element(&mut self, bytes: usize) -> Read<()> {
+    pub(crate) fn charge_element(&mut self, bytes: usize) -> Read<()> {
         self.reserve(ELEMENT_MEMORY_BYTES)?;
         self.charge(bytes.saturating_add(ELEMENT_BYTES))
     }

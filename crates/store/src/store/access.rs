@@ -50,7 +50,7 @@ impl AccessClock {
     }
 
     /// Returns the bits of a new entry.
-    pub fn initial(&self) -> u32 {
+    pub(crate) fn initial(&self) -> u32 {
         match self.lfu {
             None => self.seconds(),
             Some(_) => self.minutes() << 8 | LFU_INITIAL,

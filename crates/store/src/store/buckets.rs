@@ -93,7 +93,7 @@ impl<T> Buckets<T> {
     }
 
     /// Returns a byte for each bucket, with a bit for each slot that has an element.
-    pub fn occupancy(&self) -> impl ExactSizeIterator<Item = u8> {
+    pub(crate) fn occupancy(&self) -> impl ExactSizeIterator<Item = u8> {
         let bits = |bucket: &Bucket<T>| {
             bucket
                 .tagged(0)
@@ -103,7 +103,7 @@ impl<T> Buckets<T> {
     }
 
     /// Rebuilds a table from that, and from its elements with their hashes in the order of [`Buckets::iter`].
-    pub fn with_occupancy(
+    pub(crate) fn with_occupancy(
         occupancy: &[u8],
         elements: &mut impl Iterator<Item = (u64, T)>,
     ) -> Option<Self> {
@@ -132,7 +132,7 @@ impl<T> Buckets<T> {
     }
 
     /// Returns the number of elements that tables of this total size have room for.
-    pub fn capacity_of(bytes: usize) -> usize {
+    pub(crate) fn capacity_of(bytes: usize) -> usize {
         bytes / size_of::<Bucket<T>>() * IN_FOUR_BUCKETS / 4
     }
 
@@ -197,7 +197,7 @@ impl<T> Buckets<T> {
     }
 
     #[inline]
-    pub fn at_mut(&mut self, (index, slot): Spot) -> Option<&mut T> {
+    pub(crate) fn at_mut(&mut self, (index, slot): Spot) -> Option<&mut T> {
         self.all[index].slots[slot].as_mut()
     }
 
@@ -247,7 +247,7 @@ impl<T> Buckets<T> {
     }
 
     /// Iterates over the elements whose tags are in a range, which ends at 2^[`TAG_BITS`] or before. Reads no element.
-    pub fn with_tags(&self, tags: Range<u8>) -> impl Iterator<Item = &T> {
+    pub(crate) fn with_tags(&self, tags: Range<u8>) -> impl Iterator<Item = &T> {
         self.all.iter().flat_map(move |bucket| {
             let head = u64::from_le_bytes(bucket.head);
             // A byte with a lower tag borrows its own high bit.
@@ -266,12 +266,12 @@ impl<T> Buckets<T> {
     }
 
     /// Iterates over the elements from a slot on, and then over all of them.
-    pub fn cycle_from(&self, slot: usize) -> impl Iterator<Item = &T> {
+    pub(crate) fn cycle_from(&self, slot: usize) -> impl Iterator<Item = &T> {
         let slots = self.all[slot / SLOTS..].iter().flat_map(|it| &it.slots);
         slots.skip(slot % SLOTS).flatten().chain(self.iter())
     }
 
-    pub fn into_elements(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = T> {
         self.all
             .into_iter()
             .flat_map(|bucket| bucket.slots)

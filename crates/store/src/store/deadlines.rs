@@ -113,7 +113,7 @@ impl Deadlines {
     }
 
     /// Corrects the earliest note.
-    pub fn correct_first(&mut self, time_of: impl Fn(u64) -> Option<u64>) {
+    pub(crate) fn correct_first(&mut self, time_of: impl Fn(u64) -> Option<u64>) {
         self.correct(0, time_of);
     }
 
@@ -135,7 +135,7 @@ impl Deadlines {
     }
 
     /// Returns the key hash of a randomly chosen note. The key may be gone, or have no expiry any more.
-    pub fn at_random(&self, random: u64) -> Option<u64> {
+    pub(crate) fn at_random(&self, random: u64) -> Option<u64> {
         let rank = random.checked_rem(self.notes.len() as u64)?;
         self.notes.get(rank as usize).map(|note| note.hash)
     }

@@ -72,13 +72,13 @@ impl Sums {
         self.hidden = self.hidden.wrapping_add(other.hidden);
     }
 
-    pub fn subtract(&mut self, other: Sums) {
+    pub(crate) fn subtract(&mut self, other: Sums) {
         self.live = self.live.wrapping_sub(other.live);
         self.hidden = self.hidden.wrapping_sub(other.hidden);
     }
 
     /// Returns the sums of a single hidden item.
-    pub fn of_hidden(hash: u64) -> Self {
+    pub(crate) fn of_hidden(hash: u64) -> Self {
         let live = 0;
         Sums { live, hidden: hash }
     }
@@ -93,7 +93,7 @@ impl Sums {
     }
 
     /// Returns the digest of what clients can see; 0 if there is nothing.
-    pub fn live_digest(self, name: u64) -> u64 {
+    pub(crate) fn live_digest(self, name: u64) -> u64 {
         match self.live {
             0 => 0,
             sum => mix(name, sum),

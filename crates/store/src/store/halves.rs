@@ -69,7 +69,7 @@ impl Halves {
     }
 
     /// Makes sure that there is a second half.
-    pub fn begin_merging(&mut self) {
+    pub(crate) fn begin_merging(&mut self) {
         if self.merging.is_none() {
             let (id, seed) = (self.ordered.id(), self.ordered.seed());
             let mut merging = Box::new(Partition::new(id, seed));
@@ -91,7 +91,7 @@ impl Halves {
     }
 
     /// Returns the halves that there are.
-    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
         std::iter::once(&mut self.ordered).chain(self.merging.as_deref_mut())
     }
 

@@ -389,7 +389,7 @@ impl Intents {
     }
 
     /// Returns whether any is active or prepared.
-    pub fn has_locks(&self) -> bool {
+    pub(crate) fn has_locks(&self) -> bool {
         self.all.len() > self.committed.len()
     }
 

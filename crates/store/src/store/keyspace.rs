@@ -311,7 +311,7 @@ impl Keyspace {
     }
 
     /// Whether any hash has expiring fields.
-    pub fn has_lapsing(&self) -> bool {
+    pub(crate) fn has_lapsing(&self) -> bool {
         self.lapsing.len() > 0
     }
 
@@ -355,13 +355,13 @@ impl Keyspace {
     }
 
     /// Consumes the keyspace and iterates over its entries, in no particular order.
-    pub fn into_entries(self) -> impl Iterator<Item = Entry> {
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = Entry> {
         self.entries.into_elements()
     }
 
     /// Removes an expired key and returns its entry. Each key that is examined lowers `count` by one. Returns `None` if
     /// no key has expired or `count` reaches 0.
-    pub fn take_expired(&mut self, now_ms: u64, count: &mut usize) -> Option<Entry> {
+    pub(crate) fn take_expired(&mut self, now_ms: u64, count: &mut usize) -> Option<Entry> {
         let seed = self.seed;
         while *count > 0 {
             let hash = self.volatile.due(now_ms)?;
@@ -416,7 +416,7 @@ impl Keyspace {
     }
 
     /// Marks an entry as written. If the previous value had expired (`was_over`), the key counts as new.
-    pub fn touch_written(entry: &mut Entry, was_over: bool, clock: &AccessClock) {
+    pub(crate) fn touch_written(entry: &mut Entry, was_over: bool, clock: &AccessClock) {
         if was_over {
             entry.set_access(clock.initial());
         } else {

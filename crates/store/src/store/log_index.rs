@@ -69,7 +69,7 @@ impl LogIndex {
 
     /// Notes a new state of the replica. After a full resynchronization, earlier anchors may lead to abandoned changes.
     #[cold]
-    pub fn state_changed(&mut self, state: State) {
+    pub(crate) fn state_changed(&mut self, state: State) {
         if std::mem::replace(&mut self.is_interrupted, matches!(state, State::Filling(_))) {
             self.retire();
             self.anchors.clear();

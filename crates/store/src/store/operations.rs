@@ -254,14 +254,14 @@ impl Operations {
     }
 
     /// Appends all recorded operations as effects, and which ones are forgotten.
-    pub fn encode_all(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode_all(&self, out: &mut Vec<u8>) {
         self.encode_since(Version::ZERO, out);
         self.encode_floors(out);
         self.intents.encode_all(out);
     }
 
     /// Appends the operations from a version on.
-    pub fn encode_since(&self, first: Version, out: &mut Vec<u8>) {
+    pub(crate) fn encode_since(&self, first: Version, out: &mut Vec<u8>) {
         let (mut last, mut room) = (DatabaseId::DEFAULT, ENCODED_BYTES_MAX);
         for (origin, found) in self.all().filter(|(_, it)| it.version >= first) {
             if found.database != last {

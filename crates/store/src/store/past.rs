@@ -78,7 +78,7 @@ impl Past {
     }
 
     /// Forgets the changes that end at an offset or before.
-    pub fn forget_until(&mut self, offset: LogOffset) {
+    pub(crate) fn forget_until(&mut self, offset: LogOffset) {
         if self.to.end <= offset {
             // The usual case reads nothing of them: they have left the processor's caches.
             self.from = self.to;

@@ -135,7 +135,7 @@ impl Register {
 
     /// Prepares for an addition to this base. If there was no value, everything older has expired and been forgotten
     /// elsewhere, and is dropped here too.
-    pub fn begin_at(&mut self, base: Stamp) {
+    pub(crate) fn begin_at(&mut self, base: Stamp) {
         if base.actor == NOBODY {
             self.raise(behind(base.version));
         }
@@ -151,7 +151,7 @@ impl Register {
     }
 
     /// Merges a write of a value that may expire. Its stamp must be after the mark.
-    pub fn write_until(
+    pub(crate) fn write_until(
         &mut self,
         stamp: Stamp,
         content: Content,

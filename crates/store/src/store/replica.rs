@@ -106,7 +106,13 @@ impl Replica {
     }
 
     /// Updates the digest trees after a change of a key.
-    pub fn change_tree(&mut self, database: DatabaseId, key: &[u8], before: Sums, after: Sums) {
+    pub(crate) fn change_tree(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        before: Sums,
+        after: Sums,
+    ) {
         let name = name_of(database, key);
         let change = before.live_digest(name) ^ after.live_digest(name);
         if change != 0 {
@@ -137,7 +143,7 @@ impl Replica {
     }
 
     /// Forgets a database, and up to where all replicas have everything: this one has not.
-    pub fn begin_unknown(&mut self, database: DatabaseId) {
+    pub(crate) fn begin_unknown(&mut self, database: DatabaseId) {
         drop(self.clear(database, Stamp::ZERO));
         (self.horizon, self.due) = (Version::ZERO, Version::ZERO);
     }
@@ -159,7 +165,7 @@ impl Replica {
     }
 
     /// Records a stable horizon. Returns whether tombstones up to it may be collected now.
-    pub fn raise_horizon(&mut self, horizon: Version) -> bool {
+    pub(crate) fn raise_horizon(&mut self, horizon: Version) -> bool {
         self.due = self.due.max(horizon);
         if self.held || self.due <= self.horizon {
             return false;

@@ -71,7 +71,7 @@ impl Register {
     }
 
     /// Returns the base of a sketch that is made from what clients see. All changes up to version `settled` are known.
-    pub fn next_base(&self, mark: Stamp, settled: Version) -> Stamp {
+    pub(crate) fn next_base(&self, mark: Stamp, settled: Version) -> Stamp {
         let present = self.sketches.iter().map(|sketch| sketch.base);
         let present = present.filter(|base| self.is_current(*base, mark)).max();
         present.unwrap_or_else(|| {
@@ -85,7 +85,7 @@ impl Register {
 
     /// Returns the join of the last value and all sketches that count. `None` if no sketch counts, or if the value is
     /// not a sketch: clients then see the value.
-    pub fn sketched(&self, mark: Stamp) -> Option<Vec<u8>> {
+    pub(crate) fn sketched(&self, mark: Stamp) -> Option<Vec<u8>> {
         let counting = self.sketches.iter();
         let mut counting = counting
             .filter(|sketch| self.is_current(sketch.base, mark))
@@ -120,7 +120,7 @@ impl Register {
     }
 
     /// Restores the sketches that [`Register::leave_out_shown`] cleared.
-    pub fn put_shown_back(&mut self, shown: &[u8]) {
+    pub(crate) fn put_shown_back(&mut self, shown: &[u8]) {
         for sketch in &mut self.sketches {
             if sketch.value.is_empty() {
                 sketch.value = shown.to_vec();

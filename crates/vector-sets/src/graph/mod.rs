@@ -92,7 +92,7 @@ impl SharedGraph {
     }
 
     /// Takes a graph whose live nodes are distinct elements of a set, and whose removed nodes are not.
-    pub fn with_graph(set: &VectorSet, graph: PointGraph) -> Self {
+    pub(crate) fn with_graph(set: &VectorSet, graph: PointGraph) -> Self {
         let points = graph.points().iter().zip(0..);
         let all: Nodes = points
             .filter_map(|(point, node)| Some((PointId::of(point.as_ref()?), node)))
@@ -131,7 +131,7 @@ impl SharedGraph {
     }
 
     /// A small set needs no graph, but one that it has must let go of removed elements.
-    pub fn lags_behind(&self, set: &VectorSet) -> bool {
+    pub(crate) fn lags_behind(&self, set: &VectorSet) -> bool {
         !self.is_settled_at(set.version) && (set.is_large() || !self.is_settled_at(Version::EMPTY))
     }
 

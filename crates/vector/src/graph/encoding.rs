@@ -12,24 +12,24 @@ impl Graph {
         self.states.len() as Node
     }
 
-    pub fn encode_links(&self, node: Node, writer: &mut Writer<'_>) {
+    pub(crate) fn encode_links(&self, node: Node, writer: &mut Writer<'_>) {
         let links = self.links(node);
         writer.u32(links.next);
         writer.u8(links.level() as u8);
         (0..=links.level()).for_each(|layer| writer.list(links.layer(layer)));
     }
 
-    pub fn encode_entry(&self, writer: &mut Writer<'_>) {
+    pub(crate) fn encode_entry(&self, writer: &mut Writer<'_>) {
         self.entry.into_iter().for_each(|entry| writer.u32(entry));
     }
 
-    pub fn push_absent(&mut self) {
+    pub(crate) fn push_absent(&mut self) {
         self.states.push(State::Absent);
         self.links.push(Links::default());
     }
 
     /// Adds the next node, which counts as removed until it is revived.
-    pub fn decode_links(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode_links(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         decode_links(reader).map(|links| self.push_removed(links))
     }
 
@@ -50,7 +50,7 @@ impl Graph {
     }
 
     /// Reads the entry, and checks the links of all nodes.
-    pub fn decode_entry(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode_entry(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         self.enter_at((self.len() > 0).then(|| reader.u32()).transpose()?)
     }
 

@@ -29,7 +29,7 @@ impl Graph {
     }
 
     /// Returns the lists of a live node as a sweep would leave them.
-    pub fn live_links(&self, vectors: &impl Vectors, node: Node) -> Layers {
+    pub(crate) fn live_links(&self, vectors: &impl Vectors, node: Node) -> Layers {
         let list = |layer| match self.links(node).layer(layer) {
             list if list.iter().all(|&it| self.is_live(it)) => list.to_vec(),
             _ => self.repair(vectors, node, layer).neighbors.into(),

@@ -176,7 +176,7 @@ impl Graph {
         self.links.move_pages(defragmenter)
     }
 
-    pub fn allocations_mut(&mut self, node: Node) -> Option<LinkAllocations<'_>> {
+    pub(crate) fn allocations_mut(&mut self, node: Node) -> Option<LinkAllocations<'_>> {
         let links = self.links.get_mut(node as usize)?;
         Some((&mut links.bottom, &mut links.upper))
     }

@@ -57,8 +57,8 @@ pub enum ParameterError {
 
 impl Hnsw {
     /// This limit and the next bound the time of a step, which can't be stopped.
-    pub const MAX_M: usize = 512;
-    pub const MAX_EF_CONSTRUCTION: usize = 4096;
+    pub(crate) const MAX_M: usize = 512;
+    pub(crate) const MAX_EF_CONSTRUCTION: usize = 4096;
 
     /// Checks the parameters, as [`Index::new`](crate::Index::new) does.
     pub fn validate(&self) -> Result<(), ParameterError> {

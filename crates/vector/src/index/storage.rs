@@ -66,7 +66,7 @@ impl Storage {
         self.slots.move_pages(defragmenter)
     }
 
-    pub fn allocation_mut(&mut self, node: Node) -> Option<&mut Box<[u8]>> {
+    pub(crate) fn allocation_mut(&mut self, node: Node) -> Option<&mut Box<[u8]>> {
         let slot = self.slots.get_mut(node as usize)?.as_mut()?;
         Some(slot.vector.allocation_mut())
     }
@@ -79,7 +79,7 @@ impl Storage {
         self.get(node)?.document
     }
 
-    pub fn set_document(&mut self, node: Node, document: Option<u32>) {
+    pub(crate) fn set_document(&mut self, node: Node, document: Option<u32>) {
         let slot = self.slots[node as usize].as_mut();
         slot.expect("a node in use has a vector").document = document;
     }
@@ -124,7 +124,7 @@ pub(super) struct StoredDistances<'a> {
 }
 
 impl StoredDistances<'_> {
-    pub fn to_nearest(self, nodes: &[Node]) -> Option<f64> {
+    pub(crate) fn to_nearest(self, nodes: &[Node]) -> Option<f64> {
         nodes.iter().map(|&node| self.to(node)).reduce(f64::min)
     }
 }

@@ -47,7 +47,7 @@ pub struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Creates a filter that names an address, which may be the caller's own.
-    pub fn of_address(address: &'a [u8]) -> Self {
+    pub(crate) fn of_address(address: &'a [u8]) -> Self {
         Filter {
             conditions: vec![(Property::Address(address), true)],
             skip_me: false,

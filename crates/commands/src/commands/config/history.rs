@@ -143,7 +143,7 @@ impl<Item: Ord + Clone> History<Item> {
     }
 
     /// Returns whether a value is that of the last edit.
-    pub fn is_latest(&self, item: &Item, value: Stated) -> bool {
+    pub(crate) fn is_latest(&self, item: &Item, value: Stated) -> bool {
         self.records.get(item).is_some_and(|it| it.latest == value)
     }
 

@@ -68,7 +68,7 @@ pub enum Item {
 }
 
 impl Item {
-    pub fn of_user(name: &[u8]) -> [Item; 3] {
+    pub(crate) fn of_user(name: &[u8]) -> [Item; 3] {
         Part::ALL.map(|part| Item::User(name.to_vec(), part))
     }
 

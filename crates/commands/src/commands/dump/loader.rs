@@ -106,7 +106,7 @@ impl<'n> KeyLoader<'n> {
     }
 
     /// Stores a group of keys, in place of any with the same names. Blocks while the log has no room, or spilling lags.
-    pub fn put_all(&mut self, mut group: &[Placed<'_>]) -> Result<(), NotLoaded> {
+    pub(crate) fn put_all(&mut self, mut group: &[Placed<'_>]) -> Result<(), NotLoaded> {
         let engine = &self.node.engine;
         let mut prefetch = Prefetch::new(engine.store());
         for Placed { place, key } in group {

@@ -53,22 +53,22 @@ impl Place {
     }
 
     /// Distance between the circles of latitude of two places, in metres.
-    pub fn distance_of_latitudes(self, other: Place) -> f64 {
+    pub(crate) fn distance_of_latitudes(self, other: Place) -> f64 {
         EARTH_RADIUS * (to_radians(other.latitude) - to_radians(self.latitude)).abs()
     }
 
     /// Returns the centre of the cell that a score encodes.
-    pub fn from_score(score: f64) -> Place {
+    pub(crate) fn from_score(score: f64) -> Place {
         Cell::from_bits(bits_of(score)).middle()
     }
 
     /// Returns the score of a member at this place.
-    pub fn to_score(self) -> f64 {
+    pub(crate) fn to_score(self) -> f64 {
         Cell::at(self, STEPS_MAX).bits() as f64
     }
 
     /// Returns the standard geohash.
-    pub fn to_hash(self) -> [u8; HASH_DIGITS] {
+    pub(crate) fn to_hash(self) -> [u8; HASH_DIGITS] {
         let bits = Cell::within(self, STANDARD_LATITUDE_MAX, STEPS_MAX).bits();
         std::array::from_fn(|index| {
             let shift = (2 * STEPS_MAX).checked_sub(5 * (index as u32 + 1));
@@ -157,7 +157,7 @@ impl Cell {
     }
 
     /// Returns the corners of the cell.
-    pub fn rectangle(self) -> Rectangle {
+    pub(crate) fn rectangle(self) -> Rectangle {
         let degrees = |index: u32, max: f64| {
             -max + f64::from(index) / f64::from(1u32 << self.steps) * (max + max)
         };
@@ -181,7 +181,7 @@ impl Cell {
     }
 
     /// Returns the cell this many columns to the east and rows to the north. The grid wraps around the Earth.
-    pub fn neighbor(self, east: i32, north: i32) -> Self {
+    pub(crate) fn neighbor(self, east: i32, north: i32) -> Self {
         let mask = (1 << self.steps) - 1;
         let moved = |index: u32, by: i32| match by {
             0 => index,

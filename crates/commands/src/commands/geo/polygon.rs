@@ -31,12 +31,12 @@ impl Polygon {
     }
 
     /// Returns the number of corners.
-    pub fn corners(&self) -> usize {
+    pub(crate) fn corners(&self) -> usize {
         self.corners.len()
     }
 
     /// Returns the place from which distances are measured: the mean of the corners as points on a sphere.
-    pub fn center(&self) -> Place {
+    pub(crate) fn center(&self) -> Place {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
         for corner in &self.corners {
             let (longitude, latitude) = (to_radians(corner.longitude), to_radians(corner.latitude));

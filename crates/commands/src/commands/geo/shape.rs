@@ -54,7 +54,7 @@ impl Shape<'_> {
     }
 
     /// Returns the work of [`Shape::distance_within`], in multiples of that for a circle.
-    pub fn effort(&self) -> usize {
+    pub(crate) fn effort(&self) -> usize {
         match self.extent {
             Extent::Polygon(polygon) => 1 + polygon.corners() / 32,
             Extent::Circle { .. } | Extent::Box { .. } => 1,

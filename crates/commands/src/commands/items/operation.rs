@@ -51,7 +51,7 @@ impl<'a> Conditions<'a> {
         Ok(true)
     }
 
-    pub fn append_to(&self, request: &mut OwnedRequest) {
+    pub(crate) fn append_to(&self, request: &mut OwnedRequest) {
         if let Some(exists) = self.exists {
             request.push(if exists { b"XX" } else { b"NX" });
         }

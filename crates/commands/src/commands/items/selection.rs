@@ -44,7 +44,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Returns the options that stay the same from page to page.
-    pub fn fixed_options(&self) -> Vec<&'a [u8]> {
+    pub(crate) fn fixed_options(&self) -> Vec<&'a [u8]> {
         let mut words = Vec::from_iter(self.is_reversed.then_some(&b"REV"[..]));
         for (keyword, value) in [
             ("PREFIX", self.prefix),

@@ -38,7 +38,7 @@ impl<'c> Removal<'c> {
     }
 
     /// Adds the elements at these indices.
-    pub fn add_range(&mut self, list: ListView<'_>, indices: Range<usize>) -> CommandResult {
+    pub(crate) fn add_range(&mut self, list: ListView<'_>, indices: Range<usize>) -> CommandResult {
         if !self.takes_bulk {
             self.loader.load_at(list, indices.clone())?;
             list.positions_at(indices)

@@ -183,7 +183,7 @@ fn link_field((index, link): (usize, &LinkProgress)) -> Field {
 }
 
 /// Returns the fields of `INFO replication`: those of a master, with the role and fields of a replica if it is one.
-pub fn with_source(node: &Node, of_master: Vec<Field>) -> Vec<Field> {
+pub(crate) fn with_source(node: &Node, of_master: Vec<Field>) -> Vec<Field> {
     let Some(summary) = Summary::of(node) else {
         return of_master;
     };
@@ -193,7 +193,7 @@ pub fn with_source(node: &Node, of_master: Vec<Field>) -> Vec<Field> {
 }
 
 /// Writes the reply of a replica to `ROLE`. Returns whether the node is one.
-pub fn write_role(node: &Node, reply: &mut ReplyWriter<'_>) -> bool {
+pub(crate) fn write_role(node: &Node, reply: &mut ReplyWriter<'_>) -> bool {
     let Some(summary) = Summary::of(node) else {
         return false;
     };

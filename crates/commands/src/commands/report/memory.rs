@@ -73,13 +73,13 @@ impl MemoryFigures {
     }
 
     /// Returns the share of the data in the memory allocated since the start, in percent.
-    pub fn dataset_percentage(&self) -> f64 {
+    pub(crate) fn dataset_percentage(&self) -> f64 {
         let grown = self.process.allocated.saturating_sub(self.startup);
         (ratio(self.dataset, grown) * 100.0).min(100.0)
     }
 
     /// Returns the present allocation in percent of the highest one.
-    pub fn peak_percentage(&self) -> f64 {
+    pub(crate) fn peak_percentage(&self) -> f64 {
         ratio(self.process.allocated, self.peak) * 100.0
     }
 

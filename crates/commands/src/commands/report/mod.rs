@@ -99,7 +99,7 @@ impl Topic {
     }
 
     /// Whether `INFO` without arguments shows it.
-    pub fn is_default(self) -> bool {
+    pub(crate) fn is_default(self) -> bool {
         !matches!(self, Topic::Commandstats | Topic::Latencystats)
     }
 }

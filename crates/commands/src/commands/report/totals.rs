@@ -34,7 +34,7 @@ pub struct DatabaseTotals {
 
 impl DatabaseTotals {
     /// Returns the mean time until expiry of the keys that have one, in milliseconds.
-    pub fn average_ttl_ms(&self) -> u64 {
+    pub(crate) fn average_ttl_ms(&self) -> u64 {
         (self.ttl_sum_ms / u128::from(self.volatile.max(1))) as u64
     }
 
@@ -115,7 +115,7 @@ impl Totals {
     }
 
     /// Returns how many of the keys with an expiry have expired but were not removed yet, in percent. An estimate.
-    pub fn stale_percentage(&self) -> f64 {
+    pub(crate) fn stale_percentage(&self) -> f64 {
         let databases = self.databases.values();
         let (stale, volatile) = databases.fold((0.0, 0), |(stale, volatile), it| {
             (stale + it.stale, volatile + it.volatile)

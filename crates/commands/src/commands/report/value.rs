@@ -33,7 +33,7 @@ impl Value {
     }
 
     /// Creates a number of bytes in human-readable form.
-    pub fn human(bytes: u64) -> Self {
+    pub(crate) fn human(bytes: u64) -> Self {
         Value::Text(human_bytes(bytes))
     }
 }

@@ -214,7 +214,7 @@ impl Turn {
     }
 
     /// Yields to other tasks if the time slice is used up.
-    pub async fn end_if_long(&mut self) {
+    pub(crate) async fn end_if_long(&mut self) {
         if self.since.elapsed() >= WORK {
             tokio::task::yield_now().await;
             self.since = Instant::now();

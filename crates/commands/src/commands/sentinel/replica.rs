@@ -37,7 +37,7 @@ impl ReplicaRole {
 
     /// Returns the role that `ROLE` tells a client. Predis reads from replicas by default, and sends `ROLE` only to check
     /// what a sentinel has said. Other clients may be health checks that expect a master at every node.
-    pub fn for_client(node: &Node, client: &Client) -> Option<ReplicaRole> {
+    pub(crate) fn for_client(node: &Node, client: &Client) -> Option<ReplicaRole> {
         let checks_sentinel = is_predis(client) && !node.config.load().redirects();
         Self::find(
             node,

@@ -25,7 +25,7 @@ pub struct Instance {
 
 impl Instance {
     /// Returns whether clients should keep away from it as a replica.
-    pub fn is_avoided(&self) -> bool {
+    pub(crate) fn is_avoided(&self) -> bool {
         self.is_down || self.is_leaving
     }
 

@@ -83,12 +83,12 @@ impl Change {
     }
 
     /// Sets the receipt with this encoded name to an entry.
-    pub fn receipt(&mut self, name: Vec<u8>, id: StreamId) {
+    pub(crate) fn receipt(&mut self, name: Vec<u8>, id: StreamId) {
         self.parts.push(Part::Set(name, id.to_bytes().to_vec()));
     }
 
     /// Removes the attribute with this encoded name.
-    pub fn unset(&mut self, name: Vec<u8>) {
+    pub(crate) fn unset(&mut self, name: Vec<u8>) {
         self.push_attribute(name.len(), Part::Unset(name));
     }
 

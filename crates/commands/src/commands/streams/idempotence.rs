@@ -52,7 +52,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Returns the receipt for an entry with these fields and values.
-    pub fn receipt(self, fields: Request<'_>) -> Receipt<'a> {
+    pub(crate) fn receipt(self, fields: Request<'_>) -> Receipt<'a> {
         let name = match self.message {
             Some(message) => Producers::name(self.producer, message),
             None => Producers::name(self.producer, &content_hash(fields)),

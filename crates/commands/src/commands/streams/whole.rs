@@ -50,7 +50,7 @@ impl Whole<'_> {
     }
 
     /// The same, but `None` if that needs a read from disk.
-    pub fn loaded_id(&self, index: usize) -> Option<StreamId> {
+    pub(crate) fn loaded_id(&self, index: usize) -> Option<StreamId> {
         let blocks = self.stream.and_then(Shelved::cold_blocks);
         blocks
             .is_none_or(|it| it.cold_at(index..index + 1).all(|it| it.is_loaded()))

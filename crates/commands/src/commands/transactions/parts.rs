@@ -133,18 +133,18 @@ impl Parts {
     }
 
     /// Adds the error of a command that was not admitted.
-    pub fn add_refused(&mut self, error: Vec<u8>) {
+    pub(crate) fn add_refused(&mut self, error: Vec<u8>) {
         self.list.push(Part::Here(error));
     }
 
     /// Adds a command that the leader executes.
-    pub fn add_with_keys(&mut self, has_selected: bool) {
+    pub(crate) fn add_with_keys(&mut self, has_selected: bool) {
         self.list.extend(has_selected.then_some(Part::Selected));
         self.list.push(Part::There);
     }
 
     /// Executes or postpones the command at a place of the queue.
-    pub fn add_without_keys(&mut self, opening: Opening<'_>, place: usize) {
+    pub(crate) fn add_without_keys(&mut self, opening: Opening<'_>, place: usize) {
         if !self.postpones {
             let part = self.execute(opening, place);
             return self.list.push(part);

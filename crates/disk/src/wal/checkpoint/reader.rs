@@ -48,7 +48,7 @@ impl Checkpoint {
     /// # Errors
     ///
     /// Same as [`Checkpoint::open_latest`].
-    pub fn open_latest_with(
+    pub(crate) fn open_latest_with(
         files: &dyn Files,
         directory: &Path,
     ) -> Result<Option<Self>, CheckpointError> {
@@ -215,7 +215,7 @@ impl Checkpoint {
     /// # Errors
     ///
     /// Same as [`Checkpoint::remove_older_than`].
-    pub fn remove_older_than_with(
+    pub(crate) fn remove_older_than_with(
         files: &dyn Files,
         directory: &Path,
         id: u64,

@@ -54,7 +54,7 @@ impl CheckpointWriter {
     /// # Errors
     ///
     /// Same as [`CheckpointWriter::create`].
-    pub fn create_with(
+    pub(crate) fn create_with(
         files: Arc<dyn Files>,
         directory: &Path,
         id: u64,

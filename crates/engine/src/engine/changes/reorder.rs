@@ -33,7 +33,7 @@ impl Reorder {
     }
 
     /// Returns whether the sections of an ordinary record are a whole transaction, and in order.
-    pub fn lets_pass(&self, sections: &[ChangeSection]) -> bool {
+    pub(crate) fn lets_pass(&self, sections: &[ChangeSection]) -> bool {
         !self.is_catching_up && !sections.iter().any(|it| self.may_be_partial(it.position))
     }
 

@@ -29,7 +29,7 @@ pub(super) struct Boundary {
 
 impl Boundary {
     /// Returns the position of an offset in its term.
-    pub fn position_of(self, offset: LogOffset) -> Position {
+    pub(crate) fn position_of(self, offset: LogOffset) -> Position {
         Position::new(self.term, LogOffset::from_u64(self.base + offset.to_u64()))
     }
 

@@ -390,7 +390,7 @@ pub(in crate::engine) struct Saved<'a> {
 }
 
 impl<'a> Saved<'a> {
-    pub fn first_effect(&self) -> Option<Effect<'a>> {
+    pub(crate) fn first_effect(&self) -> Option<Effect<'a>> {
         Some(Effects::new(self.database, self.effects).next()?.ok()?.1)
     }
 }

@@ -10,7 +10,7 @@ use crate::wal::Record;
 
 impl Load<'_> {
     /// Call it once all is loaded. Reads the log again only if a replica is incomplete.
-    pub fn find_old_copies(&self) {
+    pub(crate) fn find_old_copies(&self) {
         let (engine, standings) = (self.engine, self.engine.standings());
         if engine.group_standing().filling.is_some() {
             self.log.records().for_each(|it| self.note_states(&it));

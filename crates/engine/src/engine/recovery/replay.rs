@@ -222,7 +222,7 @@ impl<'a> Loading<'a> {
     }
 
     /// Goes to the time of a change, unless the checkpoint has it.
-    pub fn begin_change(&mut self, Versions { own, leader }: Versions, timing: Timing) {
+    pub(crate) fn begin_change(&mut self, Versions { own, leader }: Versions, timing: Timing) {
         self.partition.show(Half::Ordered);
         if own > self.start {
             self.partition.begin_change(own, leader, timing);
@@ -385,7 +385,7 @@ impl<'a> Loading<'a> {
         }
     }
 
-    pub fn replay_everywhere(&mut self, change: Change<'_, '_>, access: &AccessClock) {
+    pub(crate) fn replay_everywhere(&mut self, change: Change<'_, '_>, access: &AccessClock) {
         if change.3 {
             return self.merge(change, access);
         }

@@ -30,14 +30,14 @@ pub(super) struct Usage {
 
 impl Usage {
     /// Returns the size of retired files that is worth a checkpoint.
-    pub fn retired_max(&self) -> u64 {
+    pub(crate) fn retired_max(&self) -> u64 {
         (self.checkpoint * 3 / 2)
             .max(self.live / 20)
             .max(2 * self.file)
     }
 
     /// Returns the garbage above which files are collected.
-    pub fn garbage_max(&self) -> u64 {
+    pub(crate) fn garbage_max(&self) -> u64 {
         // While a checkpoint is written, the last one stays, and further files are retired.
         let others = self.log + 2 * (self.checkpoint + self.retired_max());
         // The rest of the budget is for the headers of records, the swings of the WAL, and the throttle's range.
@@ -48,7 +48,7 @@ impl Usage {
     }
 
     /// Returns whether most data is on disk, and is being overwritten or deleted.
-    pub fn is_churning(&self) -> bool {
+    pub(crate) fn is_churning(&self) -> bool {
         self.live > 2 * self.memory && self.garbage + self.retired > self.live / 16
     }
 }

@@ -65,7 +65,7 @@ impl Tiering {
     }
 
     /// Returns whether writers are slowed down until space is reclaimed.
-    pub fn throttles_writers(&self) -> bool {
+    pub(crate) fn throttles_writers(&self) -> bool {
         self.delay_micros.load(Relaxed) > 0
     }
 

@@ -33,7 +33,7 @@ impl Output {
     }
 
     /// Returns whether an append has reached another file than the one before.
-    pub fn is_new_file(&mut self, addresses: &[Address]) -> bool {
+    pub(crate) fn is_new_file(&mut self, addresses: &[Address]) -> bool {
         let file = addresses.last().map_or(self.last_file, |it| it.file);
         std::mem::replace(&mut self.last_file, file) != file
     }

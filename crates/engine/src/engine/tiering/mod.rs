@@ -207,7 +207,7 @@ impl Tiering {
     }
 
     /// As [`Tiering::preload`], for threads that may block.
-    pub fn preload_blocking(&self, addresses: &[Address]) -> Vec<Loaded> {
+    pub(crate) fn preload_blocking(&self, addresses: &[Address]) -> Vec<Loaded> {
         self.read_all(addresses).into_iter().flatten().collect()
     }
 

@@ -38,7 +38,7 @@ impl Numbers {
     }
 
     /// Records the used numbers if they would be forgotten with a file. A full disk must not prevent the deletion.
-    pub fn before_deleting(&self, file: FileId, tier: &Tier) {
+    pub(crate) fn before_deleting(&self, file: FileId, tier: &Tier) {
         if file >= self.durable.load(Relaxed) {
             let next = tier.next_file();
             match wal::replace_file(&SystemFiles, &self.directory, NAME, &format!("{next}\n")) {

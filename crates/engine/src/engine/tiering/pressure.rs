@@ -49,7 +49,7 @@ impl Pressure {
         }
     }
 
-    pub fn set_memory(&self, bytes: Option<u64>) {
+    pub(crate) fn set_memory(&self, bytes: Option<u64>) {
         self.memory.store(bytes.unwrap_or(NONE), Relaxed);
         self.set_stuck(None);
         self.spiller.wake();
@@ -65,18 +65,18 @@ impl Pressure {
     }
 
     /// Returns by how much the data may grow within this much memory.
-    pub fn room_below(&self, memory: u64) -> u64 {
+    pub(crate) fn room_below(&self, memory: u64) -> u64 {
         memory.saturating_sub(self.used() + self.overhead.load(Relaxed))
     }
 
     /// Returns whether values should be spilled.
-    pub fn is_high(&self) -> bool {
+    pub(crate) fn is_high(&self) -> bool {
         let limit = self.limit();
         self.used() + margin(limit) > limit
     }
 
     /// Notes at how much memory spilling has failed to help, or that it helps. Writers then look again.
-    pub fn set_stuck(&self, used: Option<u64>) {
+    pub(crate) fn set_stuck(&self, used: Option<u64>) {
         self.stuck_at.store(used.unwrap_or(NONE), Relaxed);
         self.changed.notify_waiters();
     }

@@ -61,7 +61,7 @@ impl HotKeys {
 
 impl Tiering {
     /// Wakes the task that waits in [`Tiering::damage_found`].
-    pub fn ask_for_repair(&self) {
+    pub(crate) fn ask_for_repair(&self) {
         self.source.damage_found.notify_one();
     }
 

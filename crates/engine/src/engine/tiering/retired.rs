@@ -40,7 +40,7 @@ impl Retired {
         self.files.contains_key(&file)
     }
 
-    pub fn may_delete(&self, file: FileId) -> bool {
+    pub(crate) fn may_delete(&self, file: FileId) -> bool {
         let seen_by = self.files.get(&file);
         seen_by.is_some_and(|it| *it <= self.succeeded) && !self.listed.contains(&file)
     }
@@ -52,7 +52,7 @@ impl Retired {
 
 impl Tiering {
     /// To be called before a checkpoint looks at the first partition.
-    pub fn begin_checkpoint(&self) -> CheckpointTicket {
+    pub(crate) fn begin_checkpoint(&self) -> CheckpointTicket {
         self.has_unsaved_repairs.store(false, Relaxed);
         let mut retired = self.retired.lock();
         retired.begun += 1;
@@ -60,7 +60,11 @@ impl Tiering {
     }
 
     /// To be called when a checkpoint that addresses these files is durable, and the older ones are gone.
-    pub fn checkpointed(&self, ticket: CheckpointTicket, listed: impl IntoIterator<Item = FileId>) {
+    pub(crate) fn checkpointed(
+        &self,
+        ticket: CheckpointTicket,
+        listed: impl IntoIterator<Item = FileId>,
+    ) {
         let listed = listed.into_iter().collect();
         let mut retired = self.retired.lock();
         (retired.succeeded, retired.listed) = (ticket.0, listed);

@@ -34,7 +34,7 @@ impl Ends {
     }
 
     /// Returns the memory of an entry's shelves that may go; `None` if there are none.
-    pub fn spillable(self, entry: &Entry) -> Option<u64> {
+    pub(crate) fn spillable(self, entry: &Entry) -> Option<u64> {
         Some(
             entry
                 .shelf_copies(self.bytes_min())

@@ -132,7 +132,7 @@ impl Tiering {
     }
 
     /// Returns an error if replay has given up a value that may be readable at another start.
-    pub fn end_recovery(&self) -> io::Result<()> {
+    pub(crate) fn end_recovery(&self) -> io::Result<()> {
         self.source.is_recovering.store(false, Relaxed);
         let failure = self.source.recovery_failure.get();
         failure.map_or(Ok(()), |error| Err(io::Error::other(error.clone())))

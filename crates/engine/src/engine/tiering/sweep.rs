@@ -27,7 +27,7 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    pub fn from_partition(id: PartitionId) -> Self {
+    pub(crate) fn from_partition(id: PartitionId) -> Self {
         Sweep {
             partition: id.0,
             ..Sweep::default()
@@ -50,7 +50,7 @@ impl Sweep {
     }
 
     /// The same, but `select` also learns which half has the key.
-    pub fn next_with_half<T>(
+    pub(crate) fn next_with_half<T>(
         &mut self,
         (store, lock): (&Store, Lock<'_, '_>),
         found: &mut Vec<(Found, T)>,

@@ -16,7 +16,7 @@ impl ThreadWaker {
         self.thread.get_or_init(|| thread.clone()).unpark();
     }
 
-    pub fn has_thread(&self) -> bool {
+    pub(crate) fn has_thread(&self) -> bool {
         self.thread.get().is_some()
     }
 

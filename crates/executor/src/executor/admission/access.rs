@@ -11,7 +11,7 @@ use crate::executor::{CommandSpec, Flags, KeyFlags, Locks};
 use crate::node::Node;
 
 /// Returns whether this is the request for maintenance notices, which client libraries send on each new connection.
-pub fn asks_for_notices(spec: &CommandSpec) -> bool {
+pub(crate) fn asks_for_notices(spec: &CommandSpec) -> bool {
     spec.name == "client|maint_notifications"
 }
 

@@ -42,7 +42,7 @@ impl<'a> Denial<'a> {
     }
 
     /// Returns the error for a queued command, whose user has lost the permission since.
-    pub fn in_exec(&self) -> CommandError {
+    pub(crate) fn in_exec(&self) -> CommandError {
         let reason = match self.denied {
             Denied::Database(_) => "no permission",
             Denied::Command => "no permission to execute the command or subcommand",

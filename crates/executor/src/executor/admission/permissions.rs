@@ -91,7 +91,11 @@ pub fn admit(
 }
 
 /// Admits a blocked request when it is executed again.
-pub fn admit_unblocked(node: &Node, session: &Session, request: Request<'_>) -> CommandResult {
+pub(crate) fn admit_unblocked(
+    node: &Node,
+    session: &Session,
+    request: Request<'_>,
+) -> CommandResult {
     let (call, source) = ((table::find(request)?, request), Source::Unblocked);
     check_from(node, session, call, source).map_err(|it| refuse(node, session, call, it, source))
 }
@@ -140,7 +144,7 @@ pub fn admit_again(
 /// Returns the permissions that another node must apply to commands of scripts. Empty unless the user is restricted,
 /// and the request is a script or a transaction that may contain one. All other commands are checked on this node
 /// alone.
-pub fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
+pub(crate) fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
     let is_script =
         |command: &Command| matches!(command.spec.handler, Handler::Script(_) | Handler::Unit(_));
     match &session.origin.user {

@@ -64,7 +64,7 @@ impl Resumed<'_> {
     }
 
     /// Makes one attempt. It is never offloaded, so that no other request comes in between.
-    pub fn attempt_now(&mut self, node: &Arc<Node>) -> Result<Attempt, Delay> {
+    pub(crate) fn attempt_now(&mut self, node: &Arc<Node>) -> Result<Attempt, Delay> {
         let start = self.out.len();
         match Batch::with(node, |batch| self.run(node, batch)) {
             Ok(Ok(Attempt::Done)) => Ok(Attempt::Done),

@@ -126,7 +126,7 @@ impl Wait {
     }
 
     /// Writes the reply where nobody can wait: in transactions and scripts.
-    pub fn deny(&self, reply: &mut ReplyWriter<'_>) {
+    pub(crate) fn deny(&self, reply: &mut ReplyWriter<'_>) {
         if self.denied_with_null {
             reply.null();
         } else {
@@ -140,13 +140,13 @@ impl Wait {
     }
 
     /// Returns when the request is to be executed like a new one, if waiting begins now.
-    pub fn anew_at(&self) -> Option<Instant> {
+    pub(crate) fn anew_at(&self) -> Option<Instant> {
         self.anew_after
             .and_then(|after| Instant::now().checked_add(after))
     }
 
     /// Returns what the client of this request waits for.
-    pub fn interest(&self, request: Request<'_>, origin: Origin) -> Interest {
+    pub(crate) fn interest(&self, request: Request<'_>, origin: Origin) -> Interest {
         let keys = self.keys.clone().map(|index| request.arg(index).to_vec());
         let repeated = self.repeated.clone();
         Interest {

@@ -169,7 +169,7 @@ impl Parked {
     }
 
     /// Sets its request to the one that waits, for the case that it has to be sent again.
-    pub fn set_request(&self, request: OwnedRequest) {
+    pub(crate) fn set_request(&self, request: OwnedRequest) {
         *self.request.lock() = request;
     }
 
@@ -184,7 +184,7 @@ impl Parked {
     }
 
     /// It has not been executed, and waits now: later it is another one.
-    pub fn end_operation(&self) {
+    pub(crate) fn end_operation(&self) {
         // Dropped behind the lock, as it takes another one.
         let ended = self.operation.lock().take();
         drop(ended);
@@ -196,7 +196,7 @@ impl Parked {
     }
 
     /// Counts a retry. Returns whether there were too many before.
-    pub fn is_tired(&self, tries_max: u8) -> bool {
+    pub(crate) fn is_tired(&self, tries_max: u8) -> bool {
         self.tries.fetch_add(1, Relaxed) >= tries_max
     }
 

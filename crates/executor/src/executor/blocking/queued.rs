@@ -21,7 +21,7 @@ pub struct Queued {
 
 impl Queued {
     /// Waits until the client is woken or times out. `None` if its request is to be executed anew, here or elsewhere.
-    pub async fn next_wake(&self) -> Option<Wake> {
+    pub(crate) async fn next_wake(&self) -> Option<Wake> {
         let _counted = self.count_if_limited();
         loop {
             let deadline = self
@@ -47,7 +47,7 @@ impl Queued {
     }
 
     /// Counts the client for `INFO` if it has a timeout.
-    pub fn count_if_limited(&self) -> Option<Entered<'_>> {
+    pub(crate) fn count_if_limited(&self) -> Option<Entered<'_>> {
         (self.deadline).map(|_| self.node.statistics.limited_waits.enter())
     }
 

@@ -143,7 +143,7 @@ impl Loader<'_> {
 
     /// Loads one of a series of shelves whose total size is not known beforehand.
     #[inline]
-    pub fn load_another(self, shelf: Option<&ColdShelf>) -> CommandResult {
+    pub(crate) fn load_another(self, shelf: Option<&ColdShelf>) -> CommandResult {
         if shelf.is_some_and(|it| !it.is_loaded()) {
             self.check_loaded()?;
         }

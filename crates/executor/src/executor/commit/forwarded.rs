@@ -252,7 +252,7 @@ impl Collector {
     }
 
     /// Returns the size of the leaders' answers that still have replies in them.
-    pub fn answer_bytes(&self) -> usize {
+    pub(crate) fn answer_bytes(&self) -> usize {
         self.batches.iter().map(BatchReplies::answer_bytes).sum()
     }
 }

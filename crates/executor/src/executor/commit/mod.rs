@@ -205,7 +205,7 @@ async fn complete(
 }
 
 /// Like [`wait`], for the usual replies of a leader, which wait for nothing but replicas.
-pub async fn wait_for_quorum(
+pub(crate) async fn wait_for_quorum(
     outstanding: &mut Outstanding,
     node: &Arc<Node>,
     origin: &Origin,

@@ -60,7 +60,7 @@ impl Statement {
     }
 
     /// Returns a read of several streams as one read for each.
-    pub fn by_stream(&self) -> Vec<OwnedRequest> {
+    pub(crate) fn by_stream(&self) -> Vec<OwnedRequest> {
         let request = self.request.request();
         let keys = self.spec.keys.positions(request).range;
         let single = |at| {
@@ -98,7 +98,7 @@ impl Attempt {
     }
 
     /// Lets the first writes decide whether the transaction needs memory.
-    pub fn note_writes(&mut self, statements: &[Statement]) {
+    pub(crate) fn note_writes(&mut self, statements: &[Statement]) {
         let flags = (statements.iter()).fold(Flags::empty(), |all, it| all | it.spec.flags);
         if flags.contains(Flags::WRITE) {
             self.needs_memory
@@ -270,7 +270,7 @@ impl Attempt {
     }
 
     /// Copies those of some keys that are not in the host's partition.
-    pub async fn copy_for(
+    pub(crate) async fn copy_for(
         &mut self,
         host: &[u8],
         mut keys: BTreeMap<&[u8], Extent>,

@@ -17,7 +17,7 @@ pub(super) type Part<'s> = (&'s Statement, &'s [u8], Request<'s>);
 
 impl Attempt {
     /// Executes parts in one round. Those that need linked keys follow, which keeps the order only if they are `of_one` statement.
-    pub async fn run_parts(
+    pub(crate) async fn run_parts(
         &mut self,
         parts: Vec<Part<'_>>,
         of_one: bool,
@@ -94,7 +94,7 @@ impl Attempt {
     }
 
     /// The partitions of the copied keys then adopt the changes.
-    pub async fn run_on_copies(
+    pub(crate) async fn run_on_copies(
         &mut self,
         (statement, host, request): Part<'_>,
         copied: BTreeMap<&[u8], Extent>,

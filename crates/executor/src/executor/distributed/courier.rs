@@ -50,7 +50,7 @@ impl Courier {
     }
 
     /// The same, but with the client's write quorum if they carry its `changes`. A majority is enough for all others.
-    pub async fn send_for(&self, requests: Vec<OwnedRequest>, changes: bool) -> Replies {
+    pub(crate) async fn send_for(&self, requests: Vec<OwnedRequest>, changes: bool) -> Replies {
         if requests.is_empty() {
             return Replies::default();
         }
@@ -113,7 +113,7 @@ impl Courier {
 
     /// Has the intents of a committed attempt ended soon (X6). No client waits for that, so the attempts of a while share
     /// messages and syncs.
-    pub fn clean_up(&self, cleanup: Cleanup) {
+    pub(crate) fn clean_up(&self, cleanup: Cleanup) {
         let (database, mut all) = (self.origin.database, self.node.distributed.cleanups.lock());
         let waiting = all.entry(database).or_default();
         waiting.push(cleanup);

@@ -54,7 +54,7 @@ impl Fetched {
     }
 
     /// Returns whether a partition lacks changes.
-    pub fn has_unsent(&self, partition: PartitionId) -> bool {
+    pub(crate) fn has_unsent(&self, partition: PartitionId) -> bool {
         self.unsent.contains_key(&partition)
     }
 

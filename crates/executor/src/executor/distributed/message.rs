@@ -264,11 +264,11 @@ impl Output {
     /// Begins the reply of a command that has done nothing, because it needs the linked keys that follow.
     const UNLINKED: &[u8] = b"-UNLINKED ";
 
-    pub fn ask_for(&mut self, links: &Links) {
+    pub(crate) fn ask_for(&mut self, links: &Links) {
         self.reply = [Self::UNLINKED, &encode(links)].concat();
     }
 
-    pub fn missing_links(&self) -> Option<Links> {
+    pub(crate) fn missing_links(&self) -> Option<Links> {
         postcard::from_bytes(self.reply.strip_prefix(Self::UNLINKED)?).ok()
     }
 }

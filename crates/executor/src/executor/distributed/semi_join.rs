@@ -54,7 +54,7 @@ fn check_size(members: &[Vec<u8>], copies: usize) -> Result<(), Abort> {
 impl Attempt {
     /// Tries to reach the `LIMIT` of a count with ever longer prefixes of its smallest source. Subsets never have more in
     /// common than their sets. Returns `None` if that takes much of the source, as it then does on one node.
-    pub async fn count_to_limit(
+    pub(crate) async fn count_to_limit(
         &mut self,
         statement: &Statement,
         (sources, sizes): (&[&[u8]], &[Output]),
@@ -110,7 +110,7 @@ impl Attempt {
     }
 
     /// Returns the sources of which the host needs only a subset.
-    pub async fn subsets<'s>(
+    pub(crate) async fn subsets<'s>(
         &mut self,
         statement: &Statement,
         (sources, sizes): (&[&'s [u8]], &[Output]),

@@ -61,19 +61,19 @@ impl BatchReplies {
     }
 
     /// Returns the arguments of the request whose reply was taken last.
-    pub fn last_request(&self) -> OwnedRequest {
+    pub(crate) fn last_request(&self) -> OwnedRequest {
         let offset = self.batch.requests[self.next - 1].offset;
         first_request(&self.batch.items[offset..]).expect("this node has encoded it")
     }
 
     /// Returns whether a copy of the next request may have been executed without an answer.
-    pub fn has_lost_copy(&self) -> bool {
+    pub(crate) fn has_lost_copy(&self) -> bool {
         let operation = self.peek().and_then(|it| it.operation.as_deref());
         self.is_lost || operation.is_some_and(Operation::is_given_up)
     }
 
     /// Passes over the next request if it is certain that no node has executed it. Returns whether it has.
-    pub fn skip_unexecuted(&mut self) -> bool {
+    pub(crate) fn skip_unexecuted(&mut self) -> bool {
         let is_unexecuted = self.batch.call.is_none()
             && !self.has_lost_copy()
             && (self.ends.as_slice().first()).is_none_or(|end| *end == self.start);
@@ -105,7 +105,7 @@ impl BatchReplies {
     }
 
     /// Returns whether the leader has to be sent the rest of the batch for the next reply.
-    pub fn must_ask(&self) -> bool {
+    pub(crate) fn must_ask(&self) -> bool {
         self.next > 0 && self.ends.as_slice().is_empty() && self.retried.is_empty()
     }
 
@@ -113,7 +113,7 @@ impl BatchReplies {
         self.batch.ids.is_some()
     }
 
-    pub fn answer_bytes(&self) -> usize {
+    pub(crate) fn answer_bytes(&self) -> usize {
         self.answer.len()
     }
 

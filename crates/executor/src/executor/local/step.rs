@@ -35,7 +35,7 @@ impl Step<'_> {
 
     /// Checks that its route still holds, now that it has its locks.
     #[inline(always)]
-    pub fn check_leader(&self, transaction: &mut Transaction<'_>) -> CommandResult {
+    pub(crate) fn check_leader(&self, transaction: &mut Transaction<'_>) -> CommandResult {
         let (flags, here) = (self.data.spec.flags, self.data.here);
         if may_execute(transaction, here, !flags.contains(Flags::READONLY)) {
             return Ok(());
@@ -188,7 +188,7 @@ impl Step<'_> {
 
     /// Makes the replies so far wait for a record (I1). This needs no lock.
     #[inline(always)]
-    pub fn await_record(&mut self, end: Option<LogOffset>) {
+    pub(crate) fn await_record(&mut self, end: Option<LogOffset>) {
         let (cx, here, synced) = (&mut self.cx, self.data.here, self.synced);
         if end.is_some() {
             let outstanding = &mut cx.session.outstanding;

@@ -48,7 +48,7 @@ impl Held {
     }
 
     /// Returns whether [`begin`] has failed.
-    pub fn is_in_the_way(&self) -> bool {
+    pub(crate) fn is_in_the_way(&self) -> bool {
         self.is_in_the_way
     }
 

@@ -334,7 +334,7 @@ impl Router<'_> {
     ///
     /// # Errors
     /// Too few replicas are live, or another node must coordinate the write.
-    pub fn partition_write(&self, partition: PartitionId) -> Result<Levels, CommandError> {
+    pub(crate) fn partition_write(&self, partition: PartitionId) -> Result<Levels, CommandError> {
         let way = match self.half(partition) {
             Half::Ordered => self.route_led(partition, false),
             Half::Merging => self.route_write(partition, true),
@@ -416,7 +416,7 @@ pub fn is_about_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
 ///
 /// # Errors
 /// The command concerns another partition than the commands before it, or all partitions.
-pub fn check_queued(
+pub(crate) fn check_queued(
     node: &Node,
     session: &Session,
     queue: &Queue,

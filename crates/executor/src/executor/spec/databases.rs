@@ -33,7 +33,7 @@ impl CommandSpec {
 
     /// Returns the databases of a request, each with the place of the argument that names it, or else 0. A word that names
     /// none of the server's `count` databases is left for the command to refuse.
-    pub fn databases_of(
+    pub(crate) fn databases_of(
         &self,
         request: Request<'_>,
         selected: DatabaseId,

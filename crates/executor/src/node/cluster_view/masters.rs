@@ -66,7 +66,7 @@ pub fn scanned_share(node: &Node) -> Option<Arc<[PartitionId]>> {
 }
 
 /// Returns whether this node publishes the events of a key to its subscribers.
-pub fn publishes_events(node: &Node, database: DatabaseId, key: &[u8]) -> bool {
+pub(crate) fn publishes_events(node: &Node, database: DatabaseId, key: &[u8]) -> bool {
     let Some(replication) = node.others().filter(|_| node.config.load().redirects()) else {
         return true;
     };

@@ -66,7 +66,7 @@ impl Indexes {
 
     /// Returns the number of indexes that a node which has caught up has yet to rebuild. Once that was zero, further builds
     /// don't count: a new index is built on all nodes at once.
-    pub fn check_rebuild(&self, node: &Node) -> usize {
+    pub(crate) fn check_rebuild(&self, node: &Node) -> usize {
         let indexer = self.indexer.get().filter(|_| !self.are_rebuilt());
         let count = indexer.map_or(0, |it| it.building(node));
         self.are_rebuilt.fetch_or(count == 0, Relaxed);

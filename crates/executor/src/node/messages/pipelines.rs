@@ -35,7 +35,7 @@ impl PendingMessages {
     }
 
     /// Has `Fence::Forwarded` wait for the writes that the connection forwards, until they are complete.
-    pub fn note_forward(&mut self, node: &Node) {
+    pub(crate) fn note_forward(&mut self, node: &Node) {
         self.ticket
             .get_or_insert_with(|| node.messages.forwards.begin());
     }

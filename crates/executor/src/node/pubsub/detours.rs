@@ -140,7 +140,7 @@ impl Detours {
     }
 
     /// Notes nodes that have missed an invalidation. [`Detours::steer`] returns them once their route has room.
-    pub fn note_missed(&mut self, nodes: NodeSet) {
+    pub(crate) fn note_missed(&mut self, nodes: NodeSet) {
         self.missed |= nodes;
     }
 

@@ -46,7 +46,7 @@ impl Counts {
     }
 
     /// Returns whether a keyspace event could reach a subscriber.
-    pub fn may_hear_events(&self) -> bool {
+    pub(crate) fn may_hear_events(&self) -> bool {
         !(self.of(Topic::Channel).is_empty() && self.of(Topic::Pattern).is_empty())
     }
 

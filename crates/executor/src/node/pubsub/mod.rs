@@ -292,7 +292,7 @@ impl PubSub {
     }
 
     /// Sends a message to all subscribers of a shard channel. Returns their number.
-    pub fn publish_to_shard(
+    pub(crate) fn publish_to_shard(
         &self,
         channel: &[u8],
         message: &[u8],

@@ -50,7 +50,7 @@ pub(super) struct Other {
 
 impl Other {
     /// Returns whether the node is running, and frames get there and back.
-    pub fn is_reachable(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_reachable(&self, peer: &Peer) -> bool {
         peer.may_lead() || self.is_relayed()
     }
 
@@ -89,7 +89,7 @@ pub struct Remote {
 
 impl Remote {
     /// Returns the combined interest of all other nodes.
-    pub fn interest(&self) -> Interest {
+    pub(crate) fn interest(&self) -> Interest {
         let nothing = Interest {
             shard_channels: false,
             tracking: false,

@@ -43,7 +43,7 @@ impl Leadership {
     }
 
     /// Returns the term of the group, if the partitions are one.
-    pub fn grouped_term(&self) -> Option<Term> {
+    pub(crate) fn grouped_term(&self) -> Option<Term> {
         self.terms
             .first()
             .map(|it| it.1)
@@ -104,7 +104,7 @@ impl Leadership {
     }
 
     /// Returns whether the leases show that no other node had been elected by a time.
-    pub fn has_leases(&self, time_ns: u64) -> bool {
+    pub(crate) fn has_leases(&self, time_ns: u64) -> bool {
         self.node.others().is_none_or(|replication| {
             let leaders = &replication.ordered.leaders;
             self.terms

@@ -112,7 +112,7 @@ impl Reader {
     }
 
     /// Returns whether a round up to an offset needs neither a lock nor the disk.
-    pub fn is_quick(&self, end: LogOffset) -> bool {
+    pub(crate) fn is_quick(&self, end: LogOffset) -> bool {
         !self.is_copying()
             && !self.filter.cursor.has_marks()
             && end.to_u64().saturating_sub(self.offset.to_u64()) <= QUICK_BYTES

@@ -55,12 +55,12 @@ impl Snapshots {
     }
 
     /// Returns up to where the log must be read before the next chunk.
-    pub fn next_offset(&self) -> Option<LogOffset> {
+    pub(crate) fn next_offset(&self) -> Option<LogOffset> {
         self.waiting.front().map(|it| it.chunk.offset())
     }
 
     /// Takes a chunk of each of the next partitions, unless some are waiting. Blocks.
-    pub fn take_chunks(&mut self, engine: &Engine, filter: &Filter) {
+    pub(crate) fn take_chunks(&mut self, engine: &Engine, filter: &Filter) {
         if !self.waiting.is_empty() {
             return;
         }
@@ -84,7 +84,11 @@ impl Snapshots {
     }
 
     /// Adds the next part of the first chunk. Returns `false` if its snapshot was lost, so that a new source has to go on. Blocks.
-    pub fn add_part(&mut self, engine: &Engine, filter: &mut Filter) -> Result<bool, ChangesError> {
+    pub(crate) fn add_part(
+        &mut self,
+        engine: &Engine,
+        filter: &mut Filter,
+    ) -> Result<bool, ChangesError> {
         let Some(waiting) = self.waiting.front_mut() else {
             return Ok(true);
         };

@@ -150,7 +150,7 @@ impl<'l> Pieces<'l> {
 }
 
 impl Link {
-    pub async fn write_copy(
+    pub(crate) async fn write_copy(
         &self,
         copy: CopyPlan,
         begun: &Begun,
@@ -181,7 +181,7 @@ impl Link {
         .await
     }
 
-    pub async fn send_copy(&self, copy: CopyPlan, begun: &Begun) -> Result<(), FeedError> {
+    pub(crate) async fn send_copy(&self, copy: CopyPlan, begun: &Begun) -> Result<(), FeedError> {
         let mut pieces = Pieces::new(self, copy, begun);
         if !self.wanted.takes_mark {
             return self.send_with_length(pieces).await;

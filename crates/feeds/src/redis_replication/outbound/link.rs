@@ -200,7 +200,7 @@ impl Link {
     }
 
     /// Returns how the replica gets such streams; `None` if no way is known to be safe.
-    pub fn ambiguous_streams(&self) -> Option<AmbiguousStreams> {
+    pub(crate) fn ambiguous_streams(&self) -> Option<AmbiguousStreams> {
         let is_redis_7 = self.node.config.load().redis_version.is_before_7_2();
         if self.wanted.streams.is_some() {
             self.wanted.streams

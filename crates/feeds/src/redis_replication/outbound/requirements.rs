@@ -51,7 +51,7 @@ impl Link {
     }
 
     /// Returns the oldest Redis that the replica may be.
-    pub fn oldest_version(&self) -> (u8, u8) {
+    pub(crate) fn oldest_version(&self) -> (u8, u8) {
         let [_, major, minor, _] = self
             .node
             .config
@@ -70,7 +70,7 @@ impl Link {
     }
 
     /// Returns the module that a value needs, if nothing but the `*` in `replica-modules` says that the replica has it.
-    pub fn assumed_module(&self, requirement: &Requirement) -> Option<Module> {
+    pub(crate) fn assumed_module(&self, requirement: &Requirement) -> Option<Module> {
         Module::of_type(&requirement.type_name)
             .filter(|it| self.is_checked() && !self.surely_has(*it))
     }

@@ -97,7 +97,7 @@ impl Leaders {
     }
 
     /// Returns the same request for each partition.
-    pub fn to_all(&self, message: &Message<'_>) -> Vec<OwnedRequest> {
+    pub(crate) fn to_all(&self, message: &Message<'_>) -> Vec<OwnedRequest> {
         self.partitions()
             .map(|id| self.request(message, &[id]))
             .collect()
@@ -115,7 +115,7 @@ impl Leaders {
             .collect()
     }
 
-    pub async fn send_in(
+    pub(crate) async fn send_in(
         &self,
         database: DatabaseId,
         requests: Vec<OwnedRequest>,

@@ -79,7 +79,7 @@ impl Sequencer {
         self.held_bytes
     }
 
-    pub fn ready_bytes(&self) -> usize {
+    pub(crate) fn ready_bytes(&self) -> usize {
         self.ready_bytes
     }
 

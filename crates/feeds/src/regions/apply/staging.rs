@@ -33,7 +33,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    pub fn is_of_link(&self, node: &Node) -> bool {
+    pub(crate) fn is_of_link(&self, node: &Node) -> bool {
         let region = node.region.state();
         region.is_none_or(|it| pairing(&it) == self.pairing)
     }

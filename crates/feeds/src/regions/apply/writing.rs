@@ -54,7 +54,7 @@ impl<'e> Writing<'e> {
     }
 
     /// Returns whether all data that it changes has the consistency mode of the transaction.
-    pub fn suits(&self, call: &Call<'_, '_>) -> bool {
+    pub(crate) fn suits(&self, call: &Call<'_, '_>) -> bool {
         let has = |database| call.transaction.has_database(database);
         !call.node.engine.store().is_merging()
             || self.0.iter().all(|(database, run)| {

@@ -54,7 +54,7 @@ impl Differences {
         cursor
     }
 
-    pub fn add_batch(&mut self, batch: &Batch) -> Result<(), ChangesError> {
+    pub(crate) fn add_batch(&mut self, batch: &Batch) -> Result<(), ChangesError> {
         for item in batch.items() {
             match item? {
                 Item::Transaction(sections) => sections
@@ -95,7 +95,7 @@ impl Differences {
     }
 
     /// Returns a sentence for each reason why partitions can't be rewound.
-    pub fn explanations(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn explanations(&self) -> impl Iterator<Item = String> {
         self.whole.iter().map(|(reason, count)| {
             format!(
                 "{} must be copied whole, because {reason}.",
@@ -137,7 +137,7 @@ impl Differences {
         Ok((differences, origin))
     }
 
-    pub fn into_names(self) -> BTreeMap<PartitionId, BTreeSet<(DatabaseId, Vec<u8>)>> {
+    pub(crate) fn into_names(self) -> BTreeMap<PartitionId, BTreeSet<(DatabaseId, Vec<u8>)>> {
         let all = self.partitions.into_iter();
         all.map(|(partition, (keys, _))| (partition, keys.into_names().collect()))
             .collect()

@@ -60,13 +60,13 @@ impl Tape {
     }
 
     /// Ends a table as an element of the one before it.
-    pub fn set_index(&mut self, index: c_int) {
+    pub(crate) fn set_index(&mut self, index: c_int) {
         assert!(self.open > 1);
         self.open -= 1;
         self.steps.push(Step::SetIndex(index));
     }
 
-    pub fn text_field(&mut self, name: &str, text: &[u8]) {
+    pub(crate) fn text_field(&mut self, name: &str, text: &[u8]) {
         assert!(self.open > 0);
         self.text(name.as_bytes());
         self.text(text);
@@ -74,7 +74,7 @@ impl Tape {
     }
 
     /// Sets a field to a parsed document, unless that is not JSON.
-    pub fn json_field(&mut self, name: &str, document: &[u8]) -> mlua::Result<()> {
+    pub(crate) fn json_field(&mut self, name: &str, document: &[u8]) -> mlua::Result<()> {
         assert!(self.open > 0);
         let (steps, bytes) = (self.steps.len(), self.bytes.len());
         self.text(name.as_bytes());

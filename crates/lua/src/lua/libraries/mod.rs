@@ -101,7 +101,12 @@ impl Arguments {
     }
 
     /// An optional integer argument.
-    pub fn integer_or(&self, lua: &Lua, number: usize, default: i64) -> Result<i64, Failure> {
+    pub(crate) fn integer_or(
+        &self,
+        lua: &Lua,
+        number: usize,
+        default: i64,
+    ) -> Result<i64, Failure> {
         match self.get(number) {
             Value::Nil => Ok(default),
             _ => Ok(self.number(lua, number)? as i64),

@@ -102,7 +102,11 @@ impl<'s> Matcher<'s> {
     ///
     /// # Errors
     /// There is no capture with this number.
-    pub fn capture(&self, number: usize, (start, end): (usize, usize)) -> Result<Capture, Failure> {
+    pub(crate) fn capture(
+        &self,
+        number: usize,
+        (start, end): (usize, usize),
+    ) -> Result<Capture, Failure> {
         match self.captures.get(number) {
             Some(Capture::Open(_)) => Err("unfinished capture".into()),
             Some(capture) => Ok(*capture),

@@ -216,7 +216,7 @@ impl Replication {
     /// # Errors
     /// The body is none; or the keys are of partitions that are not here, or have moved since the asker looked: what is
     /// known of them here says nothing (I9). Or a value on disk is unreadable.
-    pub fn answer_digests(&self, body: &[u8]) -> Result<Compared, wire::Malformed> {
+    pub(crate) fn answer_digests(&self, body: &[u8]) -> Result<Compared, wire::Malformed> {
         self.compare_digests(body, Wait::Block, &mut Missing::default())
     }
 

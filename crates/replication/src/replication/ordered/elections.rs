@@ -66,7 +66,7 @@ pub(super) struct Elections {
 
 impl Elections {
     /// Has this node try to lead partitions, whose leaders have given up these terms.
-    pub fn advise(&self, partitions: impl Iterator<Item = (PartitionId, Term)>) {
+    pub(crate) fn advise(&self, partitions: impl Iterator<Item = (PartitionId, Term)>) {
         self.advised.lock().extend(partitions);
         self.wake.notify_one();
     }
@@ -78,7 +78,7 @@ impl Elections {
     }
 
     /// Returns where the log was a while ago: who has that is not far behind.
-    pub fn log_before(&self, now: LogOffset, in_transit: Duration) -> LogOffset {
+    pub(crate) fn log_before(&self, now: LogOffset, in_transit: Duration) -> LogOffset {
         let mut log = self.log.lock();
         let (since, before, last) = log.unwrap_or((Instant::now(), now, now));
         *log = Some(match since.elapsed() > NEAR_BEHIND + in_transit {

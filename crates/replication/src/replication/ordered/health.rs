@@ -79,7 +79,7 @@ impl Symptoms {
         self.is_stopping.load(Ordering::Acquire)
     }
 
-    pub fn lacks_space(&self) -> bool {
+    pub(crate) fn lacks_space(&self) -> bool {
         self.lacks_space.load(Ordering::Relaxed)
     }
 }

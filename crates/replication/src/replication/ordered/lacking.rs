@@ -141,7 +141,7 @@ impl Lacking {
     }
 
     /// Sends everything again: earlier parts may not have arrived.
-    pub fn begin_again(&self) {
+    pub(crate) fn begin_again(&self) {
         self.change(|sets| (sets.unfilled, sets.last_filled) = (sets.all.clone(), None));
     }
 

@@ -109,7 +109,7 @@ impl Value {
     }
 
     /// Returns the first elements of an array. A newer node may send more.
-    pub fn tuple<const N: usize>(self) -> Result<[Value; N], ApiError> {
+    pub(crate) fn tuple<const N: usize>(self) -> Result<[Value; N], ApiError> {
         let mut elements = self.array()?;
         elements.truncate(N);
         elements.try_into().map_err(|_| unexpected())

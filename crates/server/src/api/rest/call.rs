@@ -67,7 +67,7 @@ impl<'r> Call<'r> {
         }
     }
 
-    pub fn wants_raw(&self) -> bool {
+    pub(crate) fn wants_raw(&self) -> bool {
         self.headers.contains_key(ACCEPT) && accept::prefers_raw(self.header(ACCEPT))
     }
 
@@ -112,7 +112,7 @@ impl<'r> Call<'r> {
     }
 
     /// Refuses a condition on a write that could not honor it.
-    pub fn refuse_condition(&self) -> Result<(), ApiError> {
+    pub(crate) fn refuse_condition(&self) -> Result<(), ApiError> {
         match Preconditions::of(self.headers).is_empty() {
             true => Ok(()),
             false => Err(ApiError::invalid(

@@ -44,7 +44,7 @@ impl Dormant {
     }
 
     /// Becomes ready when the connection may have something to do.
-    pub fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let client = self.session.client();
         let blocked = self.unanswered.as_mut().and_then(|it| it.blocked.as_mut());
         // A kill wakes through the outbox, so it is checked after that.

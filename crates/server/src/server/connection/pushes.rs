@@ -76,7 +76,7 @@ impl Step {
 
 impl Segment {
     /// Returns whether messages must stay in the outbox until the segment ends.
-    pub fn holds_messages(&self) -> bool {
+    pub(crate) fn holds_messages(&self) -> bool {
         !self.is_pinned || self.is_deferred
     }
 

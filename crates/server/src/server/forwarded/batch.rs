@@ -115,14 +115,14 @@ impl ForwardedBatch {
     }
 
     /// Shrinks its answer while many other calls wait, since their origin has reserved no memory for first answers.
-    pub fn share_with(&mut self, queued: usize) {
+    pub(crate) fn share_with(&mut self, queued: usize) {
         let share = (QUEUED_REPLY_BYTES / (queued + 1)).max(SMALL_BYTES);
         self.cursor.reply_limit = self.cursor.reply_limit.min(share);
     }
 
     /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.
     /// Returns `Replied` once the batch is to be answered, and otherwise the outcome of the next request.
-    pub fn run_here(&mut self, node: &Arc<Node>) -> Outcome {
+    pub(crate) fn run_here(&mut self, node: &Arc<Node>) -> Outcome {
         self.session.haste = Haste::offloading();
         let (stop, owes_wakeup) = without_wakeups(|| self.run(node));
         if owes_wakeup {
@@ -223,7 +223,7 @@ impl ForwardedBatch {
         self.cursor.began.elapsed()
     }
 
-    pub fn into_reply(self) -> Reply {
+    pub(crate) fn into_reply(self) -> Reply {
         Reply {
             out: self.out,
             ends: Some(self.cursor.ends),

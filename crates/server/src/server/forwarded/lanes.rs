@@ -87,7 +87,7 @@ fn is_late(request: &watch::Receiver<()>) -> bool {
 impl Lanes {
     /// Returns whether no request is late.
     #[inline]
-    pub fn are_free(&mut self) -> bool {
+    pub(crate) fn are_free(&mut self) -> bool {
         while let Some(first) = self.0.first_entry()
             && !is_late(first.get())
         {
@@ -109,7 +109,7 @@ impl Lanes {
     }
 
     /// Returns whether a request has to wait for a late one.
-    pub fn are_taken(&self, claim: &Claim) -> bool {
+    pub(crate) fn are_taken(&self, claim: &Claim) -> bool {
         self.earlier(claim).next().is_some()
     }
 

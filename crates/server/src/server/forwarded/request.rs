@@ -79,7 +79,7 @@ impl Forwarded {
     }
 
     /// Refuses a write that must not be executed any more.
-    pub fn check_age(&self, node: &Node) -> CommandResult {
+    pub(crate) fn check_age(&self, node: &Node) -> CommandResult {
         let writes = |it: &CommandSpec| it.flags.may_write();
         let is_old = is_too_old(node, self.sent_ms, request_bytes(self.request.request()));
         match is_old && self.spec().is_some_and(writes) {
@@ -110,14 +110,14 @@ impl Forwarded {
     }
 
     /// Returns the pause that holds it, if it is a blocking command.
-    pub fn pause_of_blocking(&self, node: &Node) -> Option<Delay> {
+    pub(crate) fn pause_of_blocking(&self, node: &Node) -> Option<Delay> {
         self.place.as_ref()?;
         let writes = self.spec()?.flags.may_write();
         node.pause.holds(writes, node.now_ms()).map(Delay::Pause)
     }
 
     /// Has its node send a blocking command again after a pause, so that nothing is popped for a client that has left.
-    pub async fn send_back_after(self, node: Arc<Node>, pause: Delay) {
+    pub(crate) async fn send_back_after(self, node: Arc<Node>, pause: Delay) {
         let _ = timeout(PAUSE_CHECK, pause.over(&node)).await;
         self.send_back(&Answer::Gone.encode());
     }
@@ -126,7 +126,7 @@ impl Forwarded {
     ///
     /// # Errors
     /// It takes long, or has to wait for a long command, a long record, the disk tier or a pause. Nothing was done.
-    pub async fn execute_short(&mut self, node: &Arc<Node>) -> Result<Executed, Delay> {
+    pub(crate) async fn execute_short(&mut self, node: &Arc<Node>) -> Result<Executed, Delay> {
         if self.place.is_some() {
             return match self.long_command(node) {
                 Some(end) => Err(Delay::Behind(end)),
@@ -247,7 +247,12 @@ impl Forwarded {
     }
 
     /// Executes and answers it when its turn has come, and a delay is over.
-    pub async fn answer_in_turn(mut self, node: Arc<Node>, mut turn: Turn, delay: Option<Delay>) {
+    pub(crate) async fn answer_in_turn(
+        mut self,
+        node: Arc<Node>,
+        mut turn: Turn,
+        delay: Option<Delay>,
+    ) {
         turn.reached().await;
         // In a task of its own, a blocking command can wait for key locks.
         self.session.request.has_given_way |= self.place.is_some();

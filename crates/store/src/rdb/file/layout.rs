@@ -5,23 +5,23 @@ use crate::rdb::{Dialect, kinds};
 /// Records that are not keys.
 pub mod opcodes {
     /// Redis Enterprise: hints on the next key that matter only there.
-    pub const RAM_LRU: u8 = 107;
-    pub const SLOT_NUMBER: u8 = 121;
+    pub(crate) const RAM_LRU: u8 = 107;
+    pub(crate) const SLOT_NUMBER: u8 = 121;
     /// Redis: `BLESS` has protected the next key from eviction.
     pub const NO_EVICT: u8 = 241;
     /// Redis: a hash template. Valkey: a command that ran during a forkless synchronization, in RESP.
-    pub const TEMPLATE_OR_COMMAND: u8 = 242;
+    pub(crate) const TEMPLATE_OR_COMMAND: u8 = 242;
     /// Redis: data that modules attach to the next key. Valkey: slots that the server was taking over.
-    pub const METADATA_OR_IMPORT: u8 = 243;
-    pub const SLOT_INFO: u8 = 244;
+    pub(crate) const METADATA_OR_IMPORT: u8 = 243;
+    pub(crate) const SLOT_INFO: u8 = 244;
     pub const LIBRARY: u8 = 245;
-    pub const MODULE_AUX: u8 = 247;
+    pub(crate) const MODULE_AUX: u8 = 247;
     pub const IDLE: u8 = 248;
     pub const FREQUENCY: u8 = 249;
-    pub const AUX: u8 = 250;
+    pub(crate) const AUX: u8 = 250;
     pub const SIZES: u8 = 251;
-    pub const EXPIRY_MS: u8 = 252;
-    pub const EXPIRY_SECONDS: u8 = 253;
+    pub(crate) const EXPIRY_MS: u8 = 252;
+    pub(crate) const EXPIRY_SECONDS: u8 = 253;
     pub const SELECT: u8 = 254;
     pub const END: u8 = 255;
 }

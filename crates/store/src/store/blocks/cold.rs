@@ -194,7 +194,7 @@ impl ColdShelf {
     }
 
     /// Reads the bytes of [`ColdShelf::encode_stub`]; `None` if they are malformed.
-    pub fn decode_stub(mut bytes: &[u8], source: &Arc<ShelfSource>) -> Option<Self> {
+    pub(crate) fn decode_stub(mut bytes: &[u8], source: &Arc<ShelfSource>) -> Option<Self> {
         fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
             bytes.split_off(..N)?.try_into().ok()
         }
@@ -243,7 +243,7 @@ impl ColdShelf {
         }
     }
 
-    pub fn is_chunk(&self) -> bool {
+    pub(crate) fn is_chunk(&self) -> bool {
         self.kind() == Kind::String
     }
 

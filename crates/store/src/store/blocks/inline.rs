@@ -77,7 +77,7 @@ fn header(len: usize, head_bytes: usize, [first, last]: [u128; 2]) -> Header {
 impl Edit {
     /// Returns the header as it is afterwards.
     #[inline]
-    pub fn inline_header(&self) -> Header {
+    pub(crate) fn inline_header(&self) -> Header {
         header(self.len, self.head_bytes, [self.first, self.last])
     }
 }
@@ -85,7 +85,7 @@ impl Edit {
 impl EndEdit {
     /// Returns the header as it is afterwards.
     #[inline(always)]
-    pub fn inline_header(&self) -> Header {
+    pub(crate) fn inline_header(&self) -> Header {
         // The last name is left out.
         header(self.len, self.len, [self.first; 2])
     }

@@ -134,7 +134,7 @@ impl Blocks {
 
     /// Whether any shelf is on disk.
     #[inline]
-    pub fn has_cold(&self) -> bool {
+    pub(crate) fn has_cold(&self) -> bool {
         self.cold_bytes > 0
     }
 
@@ -147,7 +147,7 @@ impl Blocks {
 
     /// The block with the element at an index, and the index within it.
     #[inline]
-    pub fn block_at(&self, index: usize) -> Option<(BlockView<'_>, usize)> {
+    pub(crate) fn block_at(&self, index: usize) -> Option<(BlockView<'_>, usize)> {
         if index >= self.len {
             return None;
         }
@@ -302,7 +302,7 @@ impl Blocks {
 
     /// Removes the elements from one name to another, both included. Returns the whole shelves among them, which may
     /// take long to free.
-    pub fn remove_range(&mut self, first: u128, last: u128) -> Blocks {
+    pub(crate) fn remove_range(&mut self, first: u128, last: u128) -> Blocks {
         if first > last || self.shelves.is_empty() {
             return Blocks::new(self.kind);
         }

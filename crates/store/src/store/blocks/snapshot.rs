@@ -89,7 +89,7 @@ impl Shelves {
     }
 
     /// The next shelf, if it is cold.
-    pub fn next_cold(&self) -> Option<&ColdShelf> {
+    pub(crate) fn next_cold(&self) -> Option<&ColdShelf> {
         self.unread.front()?.cold()
     }
 

@@ -116,7 +116,7 @@ impl<'a> BlockView<'a> {
     }
 
     /// Number of elements of an encoded block.
-    pub fn len_of(bytes: &[u8]) -> usize {
+    pub(crate) fn len_of(bytes: &[u8]) -> usize {
         varint::after(bytes, &mut 0) as usize
     }
 
@@ -158,7 +158,7 @@ impl<'a> BlockView<'a> {
     }
 
     /// Appends the effect that sets these elements of a key.
-    pub fn encode_effect(&self, key: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn encode_effect(&self, key: &[u8], out: &mut Vec<u8>) {
         let converted = self.for_effect();
         let plain = converted.as_ref().map_or(*self, |block| block.view());
         let (kind, block) = (self.kind, &plain.encoded(&[])[..]);

@@ -92,7 +92,7 @@ impl Stub {
     }
 
     /// Whether the summary is all of it.
-    pub fn fits_inline(&self) -> bool {
+    pub(crate) fn fits_inline(&self) -> bool {
         self.compressed.is_none() && self.loaded.is_none() && self.only_polled.is_none()
     }
 

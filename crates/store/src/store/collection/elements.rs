@@ -225,7 +225,7 @@ impl Elements {
     }
 
     /// Consumes the container and returns its elements; those of a sequence in order.
-    pub fn into_entries(self) -> impl Iterator<Item = Entry> {
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = Entry> {
         let (mut table, mut sorted, mut sequence) = (None, None, None);
         match self {
             Elements::Table(all) => table = Some(all.into_elements()),

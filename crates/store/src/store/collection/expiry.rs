@@ -57,7 +57,7 @@ impl Collection {
     }
 
     /// Visible elements with their values and times of expiry.
-    pub fn iter_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
+    pub(crate) fn iter_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
         let elements = self.elements.iter();
         elements.map(|entry| (entry.key(), entry.value(), entry.expire_at()))
     }
@@ -69,7 +69,7 @@ impl Collection {
     }
 
     /// Whether at least one field has expired.
-    pub fn has_lapsed(&self, now_ms: u64) -> bool {
+    pub(crate) fn has_lapsed(&self, now_ms: u64) -> bool {
         self.next_lapse().is_some_and(|at| at < now_ms)
     }
 
@@ -128,7 +128,7 @@ impl Collection {
     }
 
     /// Returns the fields that [`Collection::lapse`] would remove.
-    pub fn lapsed_fields(&self, now_ms: u64, max: usize) -> Vec<Vec<u8>> {
+    pub(crate) fn lapsed_fields(&self, now_ms: u64, max: usize) -> Vec<Vec<u8>> {
         let (Some(expiries), Elements::Table(table)) = (&self.expiries, &self.elements) else {
             return Vec::new();
         };
@@ -143,7 +143,7 @@ impl Collection {
     }
 
     /// Whether an expired field is still kept in the history.
-    pub fn remembers_lapsed(&self, field: &[u8]) -> bool {
+    pub(crate) fn remembers_lapsed(&self, field: &[u8]) -> bool {
         let history = self.history.as_ref();
         history.is_some_and(|history| history.has_lapsed(field))
     }

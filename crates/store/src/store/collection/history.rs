@@ -106,13 +106,13 @@ impl History {
     }
 
     /// Whether an expired field is still kept.
-    pub fn has_lapsed(&self, element: &[u8]) -> bool {
+    pub(crate) fn has_lapsed(&self, element: &[u8]) -> bool {
         self.find(element)
             .is_some_and(|entry| entry.expire_at().is_some())
     }
 
     /// Whether all expired fields have expired on every replica, given the horizon.
-    pub fn all_over(&self, horizon: Version) -> bool {
+    pub(crate) fn all_over(&self, horizon: Version) -> bool {
         self.hidden.iter().all(|entry| is_over(entry, horizon))
     }
 
@@ -209,7 +209,7 @@ impl Collection {
     }
 
     /// Removes the history and with it all hidden elements.
-    pub fn end_history(&mut self) {
+    pub(crate) fn end_history(&mut self) {
         self.history = None;
         let entries = self.take_entries();
         self.elements = Elements::plain(self.kind, self.seed);
@@ -249,12 +249,12 @@ impl Collection {
     }
 
     /// Whether nothing is left of the collection, not even tombstones.
-    pub fn is_forgotten(&self) -> bool {
+    pub(crate) fn is_forgotten(&self) -> bool {
         self.is_empty() && !self.has_hidden()
     }
 
     /// Whether it has hidden elements or trims.
-    pub fn has_hidden(&self) -> bool {
+    pub(crate) fn has_hidden(&self) -> bool {
         let history = self.history.as_ref();
         let attributes = self.attributes.as_ref();
         history.is_some_and(|history| !history.hidden.is_empty() || !history.trims.is_empty())
@@ -279,7 +279,7 @@ impl Collection {
     }
 
     /// The attributes of a stream for [`Collection::merge`]. Creates them if necessary.
-    pub fn attributes_to_merge(&mut self) -> &mut Collection {
+    pub(crate) fn attributes_to_merge(&mut self) -> &mut Collection {
         let mark = self.history_mut().mark;
         let attributes = self.attributes_mut();
         attributes.raise(mark);
@@ -410,7 +410,7 @@ impl Collection {
     }
 
     /// Names and registers of all elements below this one, which a trim would change.
-    pub fn registers_below(&self, below: &[u8; 16]) -> Vec<(Vec<u8>, Register)> {
+    pub(crate) fn registers_below(&self, below: &[u8; 16]) -> Vec<(Vec<u8>, Register)> {
         let history = self.history.iter();
         let hidden = history.flat_map(|history| history.hidden.iter());
         let visible = self.below(below).map(|entry| (entry, false));
@@ -422,14 +422,14 @@ impl Collection {
     }
 
     /// Restores the trims of a former state, to undo a change of the elements below `below`.
-    pub fn put_trims_back(&mut self, trims: &Trims, below: &[u8; 16]) {
+    pub(crate) fn put_trims_back(&mut self, trims: &Trims, below: &[u8; 16]) {
         if self.history.is_some() {
             self.set_trims(trims.0.clone(), below);
         }
     }
 
     /// Stamps of the trims in effect, each with the element that it is below.
-    pub fn all_trims(&self) -> impl Iterator<Item = (Stamp, [u8; 16])> {
+    pub(crate) fn all_trims(&self) -> impl Iterator<Item = (Stamp, [u8; 16])> {
         let trims = self.history.iter().flat_map(|history| &history.trims);
         trims.map(|trim| (trim.stamp, trim.below))
     }

@@ -12,12 +12,12 @@ use crate::store::table::Table;
 
 impl Collection {
     /// Whether its layout and its effects are all of its state.
-    pub fn can_be_encoded(&self) -> bool {
+    pub(crate) fn can_be_encoded(&self) -> bool {
         self.history.is_none() && !self.blocks().is_some_and(|it| it.has_cold())
     }
 
     /// Appends the state that effects leave out.
-    pub fn encode_layout(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode_layout(&self, out: &mut Vec<u8>) {
         out.put_u32_le(self.extent.peak_len);
         out.put_u32_le(self.extent.longest_bytes);
         out.put_u8(self.extent.has_text.into());

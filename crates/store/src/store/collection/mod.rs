@@ -180,7 +180,7 @@ impl Collection {
     }
 
     /// The same, to change how they are kept.
-    pub fn blocks_mut(&mut self) -> Option<&mut Blocks> {
+    pub(crate) fn blocks_mut(&mut self) -> Option<&mut Blocks> {
         match &mut self.elements {
             Elements::Blocks(blocks) => Some(blocks),
             _ => None,
@@ -220,7 +220,7 @@ impl Collection {
     }
 
     /// Visible attributes of a stream with their values, in no particular order.
-    pub fn iter_attributes(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pub(crate) fn iter_attributes(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let attributes = self.attributes.iter();
         attributes.flat_map(|attributes| {
             let elements = attributes.elements.iter();
@@ -230,7 +230,7 @@ impl Collection {
 
     /// Memory of the elements, their container and its order index, in bytes.
     #[inline]
-    pub fn content_bytes(&self) -> usize {
+    pub(crate) fn content_bytes(&self) -> usize {
         let order = self.order.as_ref().map_or(0, |it| it.allocated_bytes());
         self.elements.allocated_bytes() + self.element_bytes + order
     }
@@ -256,7 +256,7 @@ impl Collection {
 
     /// Like [`Collection::set`], with an optional time of expiry in Unix milliseconds.
     #[inline]
-    pub fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
+    pub(crate) fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             if let Some(name) = name_of(self.kind, element) {
                 self.readers.keep_shelves(name, name);
@@ -290,7 +290,7 @@ impl Collection {
     }
 
     /// Sets all elements of a block. Only for databases that are not replicated.
-    pub fn set_block(&mut self, block: BlockView<'_>) {
+    pub(crate) fn set_block(&mut self, block: BlockView<'_>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             self.readers.keep_shelves(block.end(true), block.end(false));
             blocks.set_all(block);
@@ -309,12 +309,12 @@ impl Collection {
     }
 
     /// Sets an attribute. Only for databases that are not replicated.
-    pub fn set_attribute(&mut self, name: &[u8], value: &[u8]) {
+    pub(crate) fn set_attribute(&mut self, name: &[u8], value: &[u8]) {
         self.attributes_mut().set(name, value);
     }
 
     /// Removes an attribute. Only for databases that are not replicated.
-    pub fn remove_attribute(&mut self, name: &[u8]) {
+    pub(crate) fn remove_attribute(&mut self, name: &[u8]) {
         if let Some(attributes) = &mut self.attributes {
             attributes.remove(name);
         }
@@ -408,7 +408,7 @@ impl Collection {
     }
 
     /// Restores the former register of an attribute, to undo a change.
-    pub fn put_attribute_back(&mut self, name: &[u8], register: Register) {
+    pub(crate) fn put_attribute_back(&mut self, name: &[u8], register: Register) {
         let attributes = self.attributes_mut();
         let extent = attributes.extent;
         attributes.put_back(name, register, extent);

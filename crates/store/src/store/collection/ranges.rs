@@ -60,7 +60,7 @@ impl Collection {
     }
 
     /// Names and registers of the elements at these indices, to undo their removal.
-    pub fn registers_at(&self, indices: Range<usize>) -> Vec<(Vec<u8>, Register)> {
+    pub(crate) fn registers_at(&self, indices: Range<usize>) -> Vec<(Vec<u8>, Register)> {
         let saved = |element: &[u8], value: &[u8]| (element.to_vec(), super::plain_register(value));
         match &self.elements {
             Elements::Blocks(blocks) => {
@@ -78,7 +78,7 @@ impl Collection {
     }
 
     /// Removes the elements within bounds. Returns those that are still to be freed.
-    pub fn remove_range(&mut self, bounds: Bounds<'_>) -> Option<Collection> {
+    pub(crate) fn remove_range(&mut self, bounds: Bounds<'_>) -> Option<Collection> {
         let (Elements::Blocks(blocks), Bounds::Names(first, last)) = (&mut self.elements, bounds)
         else {
             return self.remove_ranks(self.indices(bounds));

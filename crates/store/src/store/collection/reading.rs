@@ -59,7 +59,7 @@ impl Collection {
     }
 
     /// Returns a stream that has a copy of the attributes, and no elements.
-    pub fn attributes_only(&self) -> Collection {
+    pub(crate) fn attributes_only(&self) -> Collection {
         Collection {
             attributes: self.attributes().map(|it| Box::new(it.duplicate())),
             ..Collection::plain(self.kind, self.seed)

@@ -333,7 +333,7 @@ impl Entry {
 
 impl Collection {
     /// Sets the versions of a stream between which only consumers were seen.
-    pub fn set_only_polled(&mut self, versions: (Version, Version)) {
+    pub(crate) fn set_only_polled(&mut self, versions: (Version, Version)) {
         if let Some(groups) = &mut self.attributes_mut().groups {
             groups.only_polled = versions;
         }

@@ -92,7 +92,7 @@ impl<T> Chunked<T> {
     }
 
     /// Consumes the vector and returns its elements in order of number.
-    pub fn into_elements(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = T> {
         self.chunks.into_iter().flatten()
     }
 

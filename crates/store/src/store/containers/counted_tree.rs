@@ -177,7 +177,7 @@ impl<T: Keyed> CountedTree<T> {
     }
 
     /// Consumes the tree and returns its items in order.
-    pub fn into_items(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_items(self) -> impl Iterator<Item = T> {
         let mut nodes = vec![self.root];
         let leaves = std::iter::from_fn(move || {
             loop {

@@ -34,7 +34,7 @@ impl<E> Numbered<E> {
     }
 
     /// Returns the elements in this many places at the end.
-    pub fn last_places(&self, count: usize) -> impl Iterator<Item = &E> + Clone {
+    pub(crate) fn last_places(&self, count: usize) -> impl Iterator<Item = &E> + Clone {
         (self.places().saturating_sub(count)..self.places()).filter_map(|number| self.get(number))
     }
 
@@ -57,7 +57,7 @@ impl<E> Numbered<E> {
     }
 
     /// Returns a number for [`Numbered::put`]: a vacant one if that is soon found, else the one after the highest.
-    pub fn vacancy(&mut self) -> usize {
+    pub(crate) fn vacancy(&mut self) -> usize {
         let end = self.places.len();
         if end - self.length > end / 8 {
             for _ in 0..SEARCHED_MAX {
@@ -112,7 +112,7 @@ impl<E> Numbered<E> {
         self.places.iter().flatten()
     }
 
-    pub fn into_elements(self) -> impl Iterator<Item = E> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = E> {
         self.places.into_elements().flatten()
     }
 }

@@ -142,7 +142,7 @@ impl ScoreIndex {
     }
 
     /// Replaces the handle of the element at a rank; the member stays the same. O(log n).
-    pub fn set_handle(&mut self, rank: usize, handle: u32) {
+    pub(crate) fn set_handle(&mut self, rank: usize, handle: u32) {
         self.tree.update(rank, |item| item.handle = handle);
     }
 

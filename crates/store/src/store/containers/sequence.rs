@@ -67,7 +67,7 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
     }
 
     /// Index of the first element with this key or a greater one.
-    pub fn first_at(&self, key: T::Key) -> usize {
+    pub(crate) fn first_at(&self, key: T::Key) -> usize {
         self.tree.partition_point(|other| other < key)
     }
 
@@ -133,7 +133,7 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
     }
 
     /// Consumes the sequence and returns its elements in order.
-    pub fn into_elements(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = T> {
         self.tree.into_items()
     }
 }

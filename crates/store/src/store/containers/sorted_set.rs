@@ -338,7 +338,7 @@ impl<E: Scored> SortedSet<E> {
     }
 
     /// Consumes the set and returns its elements, in no particular order.
-    pub fn into_elements(self) -> impl Iterator<Item = E> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = E> {
         self.elements.into_elements()
     }
 }

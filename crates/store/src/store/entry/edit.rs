@@ -98,7 +98,7 @@ impl Entry {
     }
 
     /// Sets or removes the expiry, without copying a value that is in a buffer.
-    pub fn set_expire_at(&mut self, expire_at: Option<u64>) {
+    pub(crate) fn set_expire_at(&mut self, expire_at: Option<u64>) {
         if let (Some(_), Some(at)) = (self.expire_at(), expire_at) {
             let expiry_at = self.fields().expiry_at;
             self.write(expiry_at, &at.to_ne_bytes());

@@ -241,7 +241,7 @@ impl Entry {
     }
 
     /// Appends the effects of [`Entry::encode_as`] that follow the elements.
-    pub fn encode_attributes_and_expiry(&self, key: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn encode_attributes_and_expiry(&self, key: &[u8], out: &mut Vec<u8>) {
         for (name, value) in self.attributes() {
             Effect::AttributeSet { key, name, value }.encode(out);
         }
@@ -251,7 +251,7 @@ impl Entry {
     }
 
     /// Whether the value is a collection that takes more memory than this, and should be encoded in slices.
-    pub fn is_collection_above(&self, bytes: usize) -> bool {
+    pub(crate) fn is_collection_above(&self, bytes: usize) -> bool {
         self.own_collection().is_some_and(|collection| {
             collection.allocated_bytes() > bytes || self.has_cold_shelves()
         })

@@ -39,14 +39,14 @@ impl Tail<'_> {
         }
     }
 
-    pub fn of_long(text: Vec<u8>) -> Self {
+    pub(crate) fn of_long(text: Vec<u8>) -> Self {
         match u16::try_from(text.len()) {
             Ok(1..) if text.len() == text.capacity() => Tail::Exact(text.into()),
             _ => Tail::Buffer(Buffer::new(Memory::Growable(text))),
         }
     }
 
-    pub fn of_stub(stub: Stub) -> Self {
+    pub(crate) fn of_stub(stub: Stub) -> Self {
         match stub.fits_inline() {
             true => Tail::Summary(stub.summary.to_bytes()),
             false => Tail::Stub(Box::new(stub)),
@@ -55,7 +55,7 @@ impl Tail<'_> {
 
     /// Moves a value out of the entry if the bytes before it would push it into a much larger size class.
     #[inline]
-    pub fn placed_after(self, bytes: usize) -> Self {
+    pub(crate) fn placed_after(self, bytes: usize) -> Self {
         let apart = |length| size_class(bytes + size_of::<usize>()) + size_class(length);
         match self {
             Tail::Inline(text)

@@ -27,7 +27,7 @@ pub use join::join;
 pub use sparse::Run;
 
 /// Number of registers.
-pub const REGISTERS: usize = 1 << REGISTER_BITS;
+pub(crate) const REGISTERS: usize = 1 << REGISTER_BITS;
 /// Bits of a hash that choose the register.
 const REGISTER_BITS: u32 = 14;
 /// Bits of a dense register.
@@ -210,7 +210,7 @@ impl Sketch {
     }
 
     /// Creates a sketch with these registers and no valid estimate. Its bytes depend on the registers alone.
-    pub fn from_registers(registers: &Registers) -> Self {
+    pub(crate) fn from_registers(registers: &Registers) -> Self {
         let Sketch(mut bytes) = Sketch::default();
         bytes.truncate(HEADER);
         if let Some(sketch) = sparse::pack(registers, bytes) {

@@ -56,7 +56,7 @@ pub(in crate::store) struct Subscribers {
 impl Subscribers {
     /// Returns the type of an entry, if any index may care about a change from or to it.
     #[inline(always)]
-    pub fn wanted_type(&self, entry: &Entry) -> Option<ValueType> {
+    pub(crate) fn wanted_type(&self, entry: &Entry) -> Option<ValueType> {
         let may_want = self.heads.is_some_and(|it| it.fit(entry.key())) && is_document(entry);
         may_want.then(|| entry.stored_type())
     }

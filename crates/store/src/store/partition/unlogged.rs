@@ -120,7 +120,7 @@ impl Partition {
 
     /// Forgets the expiries of other partitions' keys, and of anything that exists again, which logging them would delete.
     #[cold]
-    pub fn recheck_unlogged(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
+    pub(crate) fn recheck_unlogged(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
         let mut all = std::mem::take(&mut self.observers.unlogged.all);
         all.retain(|it| {
             is_own(&it.key) && self.is_absent(it.database, &it.key, it.field.as_deref())

@@ -243,7 +243,7 @@ impl Readers {
 
     /// Lets each snapshot save what is about to change. It is given up if it then holds more than the bytes that `save` is told.
     #[inline]
-    pub fn before_change(&mut self, mut save: impl FnMut(&mut Unread, usize)) {
+    pub(crate) fn before_change(&mut self, mut save: impl FnMut(&mut Unread, usize)) {
         if self.0.get().is_some() {
             self.save_in_each(&mut save);
         }
@@ -280,7 +280,7 @@ impl Entry {
 
     /// Whether a reader depends on the value staying in memory.
     #[inline]
-    pub fn is_being_read(&self) -> bool {
+    pub(crate) fn is_being_read(&self) -> bool {
         self.readers().is_some_and(Readers::is_any)
     }
 

@@ -102,7 +102,7 @@ impl KeyState {
 
     /// Packs the state into an entry, and returns whether it is visible to clients. `None` if there is nothing
     /// to store.
-    pub fn into_entry(mut self, key: &[u8], context: Context) -> Option<(Entry, bool)> {
+    pub(crate) fn into_entry(mut self, key: &[u8], context: Context) -> Option<(Entry, bool)> {
         let mark = self.mark(context);
         let stand_in = self.take_stand_in();
         let (shown, register) = std::mem::take(&mut self.register).show(mark);
@@ -187,7 +187,7 @@ impl KeyState {
     }
 
     /// Packs the state into an entry for a database that is not replicated, which keeps only what clients see.
-    pub fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
+    pub(crate) fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
         let mark = self.mark(context);
         let stand_in = self.take_stand_in();
         let (mut shown, _) = std::mem::take(&mut self.register).show(mark);

@@ -31,7 +31,7 @@ static NO_TEXT: Register = Register {
 impl<'a> Known<'a> {
     /// Reads the state from a collection's entry, whether it is visible to clients or not; `None` for the entry
     /// of a string.
-    pub fn of_collection(entry: &'a Entry, context: Context) -> Option<Self> {
+    pub(crate) fn of_collection(entry: &'a Entry, context: Context) -> Option<Self> {
         let collection = entry.collection()?;
         let metadata = entry.metadata();
         let mut known = Known {

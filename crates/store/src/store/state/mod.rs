@@ -124,7 +124,7 @@ impl KeyState {
     }
 
     /// Whether the value was dropped because the key expired, or is damaged.
-    pub fn lacks_value(&self) -> bool {
+    pub(crate) fn lacks_value(&self) -> bool {
         matches!(self.register.last, Some((_, Content::Dropped { .. })))
             || self
                 .stub
@@ -439,7 +439,7 @@ impl KeyState {
     }
 
     /// Resets access bits and extent, for a key that did not exist for clients before this change.
-    pub fn begin_use(&mut self, clock: &AccessClock) {
+    pub(crate) fn begin_use(&mut self, clock: &AccessClock) {
         self.access = clock.initial();
         if let Some(collection) = &mut self.collection {
             collection.measure();
@@ -447,7 +447,7 @@ impl KeyState {
     }
 
     /// Updates the access bits for a use of the key.
-    pub fn note_use(&mut self, clock: &AccessClock) {
+    pub(crate) fn note_use(&mut self, clock: &AccessClock) {
         self.access = clock.touched(self.access);
     }
 
@@ -499,7 +499,7 @@ impl KeyState {
     }
 
     /// Hides up to `max` expired fields. Returns the number of them.
-    pub fn lapse_fields(&mut self, now_ms: u64, max: usize) -> usize {
+    pub(crate) fn lapse_fields(&mut self, now_ms: u64, max: usize) -> usize {
         let collection = self.collection.as_mut();
         collection.map_or(0, |collection| collection.lapse(now_ms, max))
     }
@@ -529,7 +529,7 @@ impl KeyState {
     }
 
     /// Whether there are tombstones or other hidden elements.
-    pub fn has_hidden_elements(&self) -> bool {
+    pub(crate) fn has_hidden_elements(&self) -> bool {
         let collection = self.collection.as_ref();
         collection.is_some_and(|collection| collection.has_hidden())
     }

@@ -19,7 +19,7 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Rebuilds a table with the same seed, from its elements in the order of [`Table::iter`].
-    pub fn with_layout(mut layout: &[u8], elements: Vec<T>, seed: u64) -> Option<Self> {
+    pub(crate) fn with_layout(mut layout: &[u8], elements: Vec<T>, seed: u64) -> Option<Self> {
         let depth = layout
             .try_get_u8()
             .ok()

@@ -128,13 +128,13 @@ impl<T: Hashed> Table<T> {
 
     /// Returns the address of the bucket of a hash, to prefetch it.
     #[inline]
-    pub fn bucket_address(&self, hash: u64) -> *const u8 {
+    pub(crate) fn bucket_address(&self, hash: u64) -> *const u8 {
         self.segments[self.index(hash)].elements.address(hash)
     }
 
     /// Like [`Table::find`], but mutable. The element's hash must not change.
     #[inline]
-    pub fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
+    pub(crate) fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
         self.at_mut(self.locate(hash, is_it)?)
     }
 
@@ -154,7 +154,7 @@ impl<T: Hashed> Table<T> {
 
     /// Returns the element at a location. The table must not have changed since [`Table::locate`] returned it.
     #[inline]
-    pub fn at_mut(&mut self, place: Place) -> Option<&mut T> {
+    pub(crate) fn at_mut(&mut self, place: Place) -> Option<&mut T> {
         self.segments[place.segment].elements.at_mut(place.spot)
     }
 
@@ -327,7 +327,7 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Consumes the table and iterates over its elements, in no particular order.
-    pub fn into_elements(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_elements(self) -> impl Iterator<Item = T> {
         self.segments
             .into_iter()
             .flat_map(|segment| segment.elements.into_elements())

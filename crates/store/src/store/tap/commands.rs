@@ -102,7 +102,7 @@ impl Commands {
         }
     }
 
-    pub fn is_restated(&self, database: DatabaseId, key: &[u8]) -> bool {
+    pub(crate) fn is_restated(&self, database: DatabaseId, key: &[u8]) -> bool {
         !self.restated.is_empty() && self.restated.contains(&(database, key.to_vec()))
     }
 
@@ -218,7 +218,7 @@ impl About<'_> {
     }
 
     /// Takes back the last command.
-    pub fn unsay(&mut self) {
+    pub(crate) fn unsay(&mut self) {
         self.commands.list.pop();
     }
 
@@ -235,7 +235,7 @@ impl About<'_> {
     }
 
     /// Has the key sent whole at the end of the transaction.
-    pub fn restate(&mut self) {
+    pub(crate) fn restate(&mut self) {
         let name = (self.database, self.key.to_vec());
         self.commands.restated.insert(name);
     }

@@ -134,7 +134,7 @@ impl Partition {
     }
 
     /// Forgets the changes of a transaction that was rolled back.
-    pub fn take_back_told(&mut self) {
+    pub(crate) fn take_back_told(&mut self) {
         self.with_tap(|tap, _| tap.commands.take_back());
     }
 

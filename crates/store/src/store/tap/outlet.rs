@@ -189,7 +189,7 @@ impl Outlet {
     }
 
     /// Returns whether the outlet has ended.
-    pub fn is_ended(&self) -> bool {
+    pub(crate) fn is_ended(&self) -> bool {
         self.ended.get().is_some()
     }
 }

@@ -122,7 +122,7 @@ impl Snapshot {
     }
 
     /// Returns whether the snapshot has ended.
-    pub fn is_ended(&self) -> bool {
+    pub(crate) fn is_ended(&self) -> bool {
         self.ended.get().is_some()
     }
 
@@ -175,7 +175,7 @@ pub(super) struct Copying {
 
 impl Copying {
     /// Encodes a key that is about to change, unless the snapshot has it.
-    pub fn preserve(
+    pub(crate) fn preserve(
         &mut self,
         partition: &Partition,
         database: DatabaseId,

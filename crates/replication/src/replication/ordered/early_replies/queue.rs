@@ -54,12 +54,12 @@ impl ReplyQueue {
         !self.0.lock().unsent.is_empty()
     }
 
-    pub fn has_unconfirmed(&self) -> bool {
+    pub(crate) fn has_unconfirmed(&self) -> bool {
         !self.0.lock().sent.is_empty()
     }
 
     /// Notes that no receipt of an earlier stream will come.
-    pub fn begin_stream(&self) {
+    pub(crate) fn begin_stream(&self) {
         let mut state = self.0.lock();
         state.last_receipt = state.last_sent;
     }
@@ -76,7 +76,7 @@ impl ReplyQueue {
     }
 
     /// Takes what follows the first byte of a receipt.
-    pub fn take_receipt(&self, body: &[u8]) {
+    pub(crate) fn take_receipt(&self, body: &[u8]) {
         let mut from = Reader::new(body);
         let (Ok(number), Ok(is_released)) = (from.u64(), from.u8()) else {
             return self.fall_back();

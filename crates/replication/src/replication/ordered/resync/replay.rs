@@ -124,7 +124,7 @@ impl Replay {
     }
 
     /// Returns the offset at which the stream has to wait for the next piece.
-    pub fn next_piece_at(&self) -> Option<LogOffset> {
+    pub(crate) fn next_piece_at(&self) -> Option<LogOffset> {
         self.pieces.front().map(|(_, piece, _)| piece.at)
     }
 

@@ -235,7 +235,7 @@ impl SmallMut<'_> {
 
     /// Like [`SmallMut::remove`], unless that might leave no element. Returns whether there were several.
     #[inline]
-    pub fn remove_one_of_several(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove_one_of_several(&mut self, name: &[u8]) -> bool {
         let are_several = self.view().len() > 1;
         if are_several {
             self.remove(name);
@@ -256,7 +256,7 @@ impl SmallMut<'_> {
     }
 
     /// Removes the elements within bounds.
-    pub fn remove_range(&mut self, bounds: Bounds<'_>) {
+    pub(crate) fn remove_range(&mut self, bounds: Bounds<'_>) {
         let small = self.view();
         match (bounds, small.block()) {
             (Bounds::Names(first, last), Some(_)) if first <= last => {

@@ -70,7 +70,7 @@ impl SmallMut<'_> {
     }
 
     /// Replaces the elements of a list. Returns `false`, and changes nothing, if they exceed the limits.
-    pub fn set_list(&mut self, block: BlockView<'_>) -> bool {
+    pub(crate) fn set_list(&mut self, block: BlockView<'_>) -> bool {
         let fits = is_short_list(block.len(), block.bytes());
         if fits {
             let end = self.view().end();
