@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::aws_lc_rs};
 use tempfile::TempDir;
 
 use crate::error::{Context, Result};
@@ -33,8 +33,11 @@ impl Tls {
         write(KEY, made.signing_key.serialize_pem()).context("writing a key")?;
         let mut trusted = RootCertStore::empty();
         trusted.add(made.cert.der().clone())?;
-        let client = ClientConfig::builder().with_root_certificates(trusted);
-        let client = client.with_no_client_auth().into();
+        let client = ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(trusted)
+            .with_no_client_auth()
+            .into();
         Ok(Self { files, client })
     }
 
