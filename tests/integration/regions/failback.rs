@@ -145,8 +145,8 @@ fn a_failback_waits_for_its_file_and_goes_on_after_a_crash() {
     for number in 0..64 {
         write(&west, &format!("SETRANGE key:{number} 1000 x"));
     }
-    // The size of hashes in memory is not known in advance, so their load begins.
-    for number in 0..40 {
+    // The size of hashes in memory is not known in advance, so their load begins if there is room for a fifth of it.
+    for number in 0..200 {
         write(
             &west,
             &format!("HSET hash:{number} f {}", "x".repeat(100_000)),
@@ -154,7 +154,8 @@ fn a_failback_waits_for_its_file_and_goes_on_after_a_crash() {
     }
     let obstacle = east.dir(0).join("unsent");
     fs::write(&obstacle, "").unwrap();
-    write(&east, "CONFIG SET maxmemory 2mb");
+    let limit = client(&east).info("maxmemory_reserve") + (5 << 20);
+    write(&east, &format!("CONFIG SET maxmemory {limit}"));
     east.operate(0, &["region", "follow", &address(&west), "--no-wait"]);
     wait_for_error(&east, "can't write to");
     assert!(
