@@ -21,7 +21,7 @@ pub const CONFIG: Target = Target {
                 .flat_map(u16::to_le_bytes)
                 .collect(),
         );
-        seeds.push(b"# caf\xe9\nport = 1\n".into());
+        seeds.push("\u{feff}# café\nport = 1\n".into());
         seeds
     },
 };
