@@ -10,7 +10,7 @@ use coterie_executor::node::Node;
 
 use super::{NodeError, Prepared, configured, preflight};
 
-/// As [`Prepared::new`], for settings from the command line of this process. The node takes over what [`start_again`] has
+/// Prepares a node with settings from the command line of this process. The node takes over what [`start_again`] has
 /// left, and accepts requests to restart.
 pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
     let unsaved = handed_over(&config).map_err(|error| {
