@@ -85,7 +85,9 @@ fn a_server_may_have_version_1_and_clients_are_told_what_to_change() {
     assert_refused(&good, &old, VERSION_3);
     let for_servers = folder.signed("web", "-extfile <(echo extendedKeyUsage=serverAuth)");
     assert_refused(&good, &for_servers, "with clientAuth");
-    let unusual = folder.signed("unusual", &format!("-sha512 {VERSION_3}"));
+    let long = folder.signed("long", &format!("-sha512 {VERSION_3}"));
+    assert!(is_served(port, &long));
+    let unusual = folder.signed("unusual", &format!("-sha224 {VERSION_3}"));
     assert_refused(&good, &unusual, "-sha256");
 }
 
