@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 
 use super::report::{self, Section, Topic, render};
-use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Handler, Locks, command, string};
 use crate::executor::{CommandResult, Control};
 use crate::node::error_codes::with_original_bytes;
 
@@ -12,31 +12,20 @@ const HOT_KEYS: &str = "Hotkeys";
 const TIER: &str = "Tier";
 
 /// The family's part of the command table.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "info",
-    arity: -1,
-    handler: Handler::Control(info),
-    locks: Locks::All,
-    flags: Flags::LOADING.union(Flags::STALE),
-    categories: Categories::DANGEROUS,
-    tips: &[
+pub static COMMANDS: &[CommandSpec] = &[command("info", -1, CommandSpec::NEW)
+    .handler(Handler::Control(info))
+    .summary("Returns the server's state and statistics.")
+    .flags(&[Flags::ANYTIME])
+    .categories(&[Categories::DANGEROUS])
+    .locks(Locks::All)
+    .tips(&[
         "nondeterministic_output",
         "request_policy:all_shards",
         "response_policy:special",
-    ],
-    docs: Docs {
-        summary: "Returns the server's state and statistics.",
-        group: "server",
-        history: &[("7.0.0", "Several sections in one call.")],
-        arguments: &[Argument {
-            name: "section",
-            flags: &["optional", "multiple"],
-            ..Argument::NEW
-        }],
-        ..Docs::NEW
-    },
-    ..CommandSpec::NEW
-}];
+    ])
+    .group("server")
+    .history(&[("7.0.0", "Several sections in one call.")])
+    .arguments(&[string("section").zero_or_more()])];
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
     let asked = |title: &str, is_default: bool| {

@@ -1,7 +1,7 @@
 //! `MODULE`: this server can't load modules. It lists the built-in features that clients know as modules.
 
 use super::report::{Field, Value};
-use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{CommandSpec, Flags, Handler, Secrets, command, container};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 
@@ -18,102 +18,41 @@ const HELP: &[&str] = &[
 
 const NO_MODULES: &str = "This server has no modules: it can't load or unload any. Commands of your own can be functions (FUNCTION LOAD)";
 
-const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
-const CHANGES: Flags = ADMIN.union(Flags::NO_ASYNC_LOADING);
-
-const fn command(
-    name: &'static str,
-    arity: i32,
-    handler: Handler,
-    flags: Flags,
-    summary: &'static str,
-) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity,
-        handler,
-        flags,
-        docs: Docs {
-            summary,
-            since: "4.0.0",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    }
-}
+/// Common properties of the subcommands of `MODULE`.
+const MODULE: CommandSpec = CommandSpec::NEW.group("server").since("4.0.0");
 
 /// The family's part of the command table.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "module",
-    arity: -2,
-    docs: Docs {
-        summary: "Commands about modules, which this server can't load.",
-        since: "4.0.0",
-        group: "server",
-        complexity: "Depends on subcommand.",
-        ..Docs::NEW
-    },
-    subcommands: SUBCOMMANDS,
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("module", MODULE)
+    .summary("Commands about modules, which this server can't load.")
+    .subcommands(SUBCOMMANDS)];
 
 const SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        docs: Docs {
-            summary: "Lists the subcommands.",
-            since: "5.0.0",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..command(
-            "module|help",
-            2,
-            Handler::Control(help),
-            Flags::LOADING.union(Flags::STALE),
-            "",
-        )
-    },
-    CommandSpec {
-        tips: &["nondeterministic_output_order"],
-        ..command(
-            "module|list",
-            2,
-            Handler::Control(list),
-            ADMIN,
-            "Lists the built-in features that are modules in Redis.",
-        )
-    },
-    CommandSpec {
-        secrets: Secrets::From(3),
-        ..command(
-            "module|load",
-            -3,
-            Handler::Control(load),
-            CHANGES,
-            "Always an error: modules can't be loaded.",
-        )
-    },
-    CommandSpec {
-        secrets: Secrets::From(3),
-        docs: Docs {
-            summary: "Always an error: modules can't be loaded.",
-            since: "7.0.0",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..command("module|loadex", -3, Handler::Control(load), CHANGES, "")
-    },
-    CommandSpec {
-        secrets: Secrets::None,
-        ..command(
-            "module|unload",
-            3,
-            Handler::Control(refuse),
-            CHANGES,
-            "Always an error: modules can't be loaded.",
-        )
-    },
+    command("module|help", 2, MODULE)
+        .handler(Handler::Control(help))
+        .summary("Lists the subcommands.")
+        .flags(&[Flags::ANYTIME])
+        .since("5.0.0"),
+    command("module|list", 2, MODULE)
+        .handler(Handler::Control(list))
+        .summary("Lists the built-in features that are modules in Redis.")
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
+        .tips(&["nondeterministic_output_order"]),
+    command("module|load", -3, MODULE)
+        .handler(Handler::Control(load))
+        .summary("Always an error: modules can't be loaded.")
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+        .secrets(Secrets::From(3)),
+    command("module|loadex", -3, MODULE)
+        .handler(Handler::Control(load))
+        .summary("Always an error: modules can't be loaded.")
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+        .secrets(Secrets::From(3))
+        .since("7.0.0"),
+    command("module|unload", 3, MODULE)
+        .handler(Handler::Control(refuse))
+        .summary("Always an error: modules can't be loaded.")
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+        .secrets(Secrets::None),
 ];
 
 /// The modules that this build stands in for, each with its last version before Redis 8.

@@ -3,7 +3,7 @@
 use super::value::{encoding_name, may_fit_listpack};
 use crate::config::MaxmemoryPolicy;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
+    Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, container,
 };
 use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::store::Kind;
@@ -27,107 +27,47 @@ const HELP: &[&str] = &[
     "    Tell how many references there are to the value of <key>.",
 ];
 
-/// Key of the subcommands that take one.
-const KEY_SPECS: &[KeySpec] = &[KeySpec::range(KeyFlags::RO, 2, 0, 1)];
+/// Common properties of the subcommands of `OBJECT`.
+const OBJECT: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::KEYSPACE])
+    .group("generic")
+    .since("2.2.3");
 
-/// Marks a subcommand that leaves a cold value on disk.
-const fn without_value(spec: CommandSpec) -> CommandSpec {
-    const KEY_SPECS: &[KeySpec] = &[KeySpec::range(
-        KeyFlags::RO.union(KeyFlags::METADATA),
-        2,
-        0,
-        1,
-    )];
-    CommandSpec {
-        key_specs: KEY_SPECS,
-        ..spec
-    }
-}
-
-const fn of_key(
-    name: &'static str,
-    handler: fn(&mut Call<'_, '_>) -> CommandResult,
-    summary: &'static str,
-    since: &'static str,
-) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity: 3,
-        handler: Handler::Data(handler),
-        flags: Flags::READONLY,
-        categories: Categories::KEYSPACE,
-        keys: Keys::SECOND,
-        key_specs: KEY_SPECS,
-        tips: &["nondeterministic_output"],
-        docs: Docs {
-            summary,
-            since,
-            group: "generic",
-            arguments: &[Argument {
-                name: "key",
-                kind: "key",
-                key_spec_index: Some(0),
-                ..Argument::NEW
-            }],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    }
-}
+/// A subcommand about one key.
+const OF_KEY: CommandSpec = OBJECT
+    .flags(&[Flags::READONLY])
+    .tips(&["nondeterministic_output"])
+    .arguments(&[KEY]);
 
 /// The family's part of the command table.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "object",
-    arity: -2,
-    docs: Docs {
-        summary: "Commands about the encoding and use of a key's value.",
-        since: "2.2.3",
-        group: "generic",
-        complexity: "Depends on subcommand.",
-        ..Docs::NEW
-    },
-    subcommands: &[
-        CommandSpec {
-            name: "object|help",
-            arity: 2,
-            handler: Handler::Control(help),
-            flags: Flags::LOADING.union(Flags::STALE),
-            categories: Categories::KEYSPACE,
-            docs: Docs {
-                summary: "Explains the subcommands.",
-                since: "6.2.0",
-                group: "generic",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        of_key(
-            "object|encoding",
-            encoding,
-            "Returns the encoding of a value.",
-            "2.2.3",
-        ),
-        without_value(of_key(
-            "object|idletime",
-            idletime,
-            "Returns the seconds since a key was last used.",
-            "2.2.3",
-        )),
-        of_key(
-            "object|refcount",
-            refcount,
-            "Returns the number of references to a value.",
-            "2.2.3",
-        ),
-        without_value(of_key(
-            "object|freq",
-            freq,
-            "Returns the logarithmic use counter of a key.",
-            "4.0.0",
-        )),
-    ],
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("object", OBJECT)
+    .summary("Commands about the encoding and use of a key's value.")
+    .subcommands(SUBCOMMANDS)];
+
+static SUBCOMMANDS: &[CommandSpec] = &[
+    command("object|help", 2, OBJECT)
+        .handler(Handler::Control(help))
+        .summary("Explains the subcommands.")
+        .flags(&[Flags::ANYTIME])
+        .since("6.2.0"),
+    command("object|encoding", 3, OF_KEY)
+        .handler(Handler::Data(encoding))
+        .summary("Returns the encoding of a value.")
+        .keys(&[KeySpec::at(KeyFlags::RO, 2)]),
+    command("object|idletime", 3, OF_KEY)
+        .handler(Handler::Data(idletime))
+        .summary("Returns the seconds since a key was last used.")
+        .keys(&[KeySpec::at(KeyFlags::RO.union(KeyFlags::METADATA), 2)]),
+    command("object|refcount", 3, OF_KEY)
+        .handler(Handler::Data(refcount))
+        .summary("Returns the number of references to a value.")
+        .keys(&[KeySpec::at(KeyFlags::RO, 2)]),
+    command("object|freq", 3, OF_KEY)
+        .handler(Handler::Data(freq))
+        .summary("Returns the logarithmic use counter of a key.")
+        .keys(&[KeySpec::at(KeyFlags::RO.union(KeyFlags::METADATA), 2)])
+        .since("4.0.0"),
+];
 
 fn help(control: &mut Control<'_, '_>) -> CommandResult {
     super::help::help(control.reply, "OBJECT", HELP);

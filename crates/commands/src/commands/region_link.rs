@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::acl;
 use crate::executor::spec::{
-    Argument, CommandSpec, Databases, Docs, Flags, Handler, Keys, Locks, Secrets,
+    CommandSpec, Databases, Flags, Handler, Keys, Locks, Secrets, command, string,
 };
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::region_link::HeardBarrier;
@@ -42,113 +42,51 @@ fn link(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-const QUIET: Flags = Flags::NOSCRIPT
-    .union(Flags::ALLOW_BUSY)
-    .union(Flags::SKIP_MONITOR)
-    .union(Flags::SKIP_SLOWLOG);
+/// Common properties of the commands between regions.
+const LINK: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::NOSCRIPT, Flags::UNLOGGED, Flags::ALLOW_BUSY])
+    .group("server");
 
-const fn internal(
-    name: &'static str,
-    arity: i32,
-    handler: Handler,
-    summary: &'static str,
-) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity,
-        handler,
-        flags: QUIET.union(Flags::INTERNAL),
-        docs: Docs {
-            summary,
-            group: "server",
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    }
-}
-
-/// Returns a command for messages to partitions. Like those of transactions, they pass key locks and seals.
-const fn on_partitions(
-    name: &'static str,
-    locks: Locks,
-    flags: Flags,
-    summary: &'static str,
-) -> CommandSpec {
-    CommandSpec {
-        locks,
-        flags: flags
-            .union(QUIET)
-            .union(Flags::INTERNAL)
-            .union(Flags::TWO_PHASE),
-        keys: Keys::Range {
-            first: 2,
-            last: -1,
-            step: 1,
-        },
-        ..internal(name, -3, Handler::Data(handler::handle), summary)
-    }
-}
+/// A command for messages to partitions. Like those of transactions, they pass key locks and seals.
+const ON_PARTITIONS: CommandSpec = LINK
+    .handler(Handler::Data(handler::handle))
+    .flags(&[Flags::INTERNAL, Flags::TWO_PHASE])
+    .positions(Keys::Range {
+        first: 2,
+        last: -1,
+        step: 1,
+    });
 
 /// The commands of a link between regions.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: wire::COMMAND,
-        arity: 3,
-        handler: Handler::Control(link),
+    command(wire::COMMAND, 3, LINK)
+        .handler(Handler::Control(link))
+        .summary("Streams all changes to a standby region, which sends this command by itself.")
+        .flags(&[Flags::ADMIN, Flags::NO_MULTI, Flags::ABOUT_CONNECTION])
+        .databases(Databases::All)
         // A hello may name keys.
-        secrets: Secrets::From(2),
-        flags: QUIET
-            .union(Flags::ADMIN)
-            .union(Flags::NO_MULTI)
-            .union(Flags::ABOUT_CONNECTION),
-        databases: Databases::All,
-        docs: Docs {
-            summary: "Streams all changes to a standby region, which sends this command by itself.",
-            group: "server",
-            arguments: &[
-                Argument::new("kind", "string"),
-                Argument::new("message", "string"),
-            ],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    on_partitions(
-        message::APPLY,
-        Locks::KeysWithUndo,
-        Flags::WRITE.union(Flags::STALE),
-        "Internal: seals partitions, or applies another region's changes.",
-    ),
-    on_partitions(
-        message::READ,
-        Locks::Keys,
-        Flags::READONLY
-            .union(Flags::BEFORE_WRITE)
-            .union(Flags::STALE),
-        "Internal: how far a partition has followed another region.",
-    ),
-    on_partitions(
-        message::MERGE,
-        Locks::Keys,
-        Flags::WRITE,
-        "Internal: stores another region's eventually consistent keys.",
-    ),
-    internal(
-        message::GATHER,
-        1,
-        Handler::Deferred(|call| apply::GATHERING.serve(call)),
-        "Internal: merges the writes of all replicas into their leaders.",
-    ),
-    internal(
-        news::NEWS,
-        2,
-        Handler::Control(news::hear),
-        "Internal: the progress of the node that follows another region.",
-    ),
-    internal(
-        news::BARRIER,
-        1,
-        Handler::Deferred(news::barrier),
-        "Internal: waits until a standby has caught up.",
-    ),
+        .secrets(Secrets::From(2))
+        .arguments(&[string("kind"), string("message")]),
+    command(message::APPLY, -3, ON_PARTITIONS)
+        .summary("Internal: seals partitions, or applies another region's changes.")
+        .flags(&[Flags::WRITE, Flags::STALE])
+        .locks(Locks::KeysWithUndo),
+    command(message::READ, -3, ON_PARTITIONS)
+        .summary("Internal: how far a partition has followed another region.")
+        .flags(&[Flags::READONLY, Flags::STALE, Flags::BEFORE_WRITE]),
+    command(message::MERGE, -3, ON_PARTITIONS)
+        .summary("Internal: stores another region's eventually consistent keys.")
+        .flags(&[Flags::WRITE]),
+    command(message::GATHER, 1, LINK)
+        .handler(Handler::Deferred(|call| apply::GATHERING.serve(call)))
+        .summary("Internal: merges the writes of all replicas into their leaders.")
+        .flags(&[Flags::INTERNAL]),
+    command(news::NEWS, 2, LINK)
+        .handler(Handler::Control(news::hear))
+        .summary("Internal: the progress of the node that follows another region.")
+        .flags(&[Flags::INTERNAL]),
+    command(news::BARRIER, 1, LINK)
+        .handler(Handler::Deferred(news::barrier))
+        .summary("Internal: waits until a standby has caught up.")
+        .flags(&[Flags::INTERNAL]),
 ];

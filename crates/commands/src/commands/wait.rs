@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::executor::forward::ask_others;
 use crate::executor::session::Session;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Databases, Docs, Flags, Handler, Secrets,
+    Argument, Categories, CommandSpec, Databases, Flags, Handler, Secrets, command,
 };
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
@@ -30,55 +30,39 @@ const TIPS: &[&str] = &["request_policy:all_shards", "response_policy:agg_min"];
 const REPLICAS: Argument = Argument::new("numreplicas", "integer");
 const TIMEOUT: Argument = Argument::new("timeout", "integer");
 
+/// Common properties of the commands that wait for writes.
+const WAITS: CommandSpec = CommandSpec::NEW.flags(&[Flags::NOSCRIPT]).group("generic");
+
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "wait",
-        arity: 3,
-        handler: Handler::Deferred(wait),
-        flags: Flags::NOSCRIPT,
-        categories: Categories::CONNECTION,
-        tips: TIPS,
-        docs: Docs {
-            summary: "Waits until enough other nodes have this connection's writes.",
-            since: "3.0.0",
-            group: "generic",
-            arguments: &[REPLICAS, TIMEOUT],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: "waitaof",
-        arity: 4,
-        handler: Handler::Deferred(wait_for_disks),
-        flags: Flags::NOSCRIPT,
-        categories: Categories::CONNECTION,
-        tips: TIPS,
-        docs: Docs {
-            summary: "Waits until this connection's writes are on the disks of this node and of enough others.",
-            since: "7.2.0",
-            group: "generic",
-            arguments: &[Argument::new("numlocal", "integer"), REPLICAS, TIMEOUT],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: "coterie.waitreplicas",
-        arity: 3,
-        handler: Handler::Deferred(wait_for_redis_replicas),
-        flags: Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_MULTI),
-        secrets: Secrets::None,
-        databases: Databases::All,
-        docs: Docs {
-            summary: "Waits until enough Redis replicas of this node have every write that the cluster has acknowledged.",
-            group: "server",
-            arguments: &[REPLICAS, TIMEOUT],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
+    command("wait", 3, WAITS)
+        .handler(Handler::Deferred(wait))
+        .summary("Waits until enough other nodes have this connection's writes.")
+        .categories(&[Categories::CONNECTION])
+        .tips(TIPS)
+        .since("3.0.0")
+        .arguments(&[REPLICAS, TIMEOUT]),
+    command("waitaof", 4, WAITS)
+        .handler(Handler::Deferred(wait_for_disks))
+        .summary(
+            "Waits until this connection's writes are on the disks of this node and of enough \
+             others.",
+        )
+        .categories(&[Categories::CONNECTION])
+        .tips(TIPS)
+        .since("7.2.0")
+        .arguments(&[Argument::new("numlocal", "integer"), REPLICAS, TIMEOUT]),
+    command("coterie.waitreplicas", 3, WAITS)
+        .handler(Handler::Deferred(wait_for_redis_replicas))
+        .summary(
+            "Waits until enough Redis replicas of this node have every write that the cluster has \
+             acknowledged.",
+        )
+        .flags(&[Flags::ADMIN, Flags::NO_MULTI])
+        .databases(Databases::All)
+        .secrets(Secrets::None)
+        .group("server")
+        .arguments(&[REPLICAS, TIMEOUT]),
 ];
 
 fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

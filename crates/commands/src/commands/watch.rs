@@ -9,43 +9,35 @@ use crate::changes::Keys;
 use crate::changes::watch::poll::{Timeout, poll};
 use crate::changes::watch::{Selection, admit_key};
 use crate::executor::blocking::{Absence, UNBLOCKED, ended};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler};
+use crate::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, command, integer, one_of, string,
+};
 use crate::executor::{CommandError, Control, Deferred, reply, reply_limit};
 use crate::node::blocked::End;
 
 /// Largest page that is encoded on the connection's thread.
 const INLINE_BYTES: usize = 256 << 10;
 
-const KEYS: &[Argument] = &[
-    Argument::new("key", "string").after("KEY"),
-    Argument::new("prefix", "string").after("PREFIX"),
-];
+const KEYS: &[Argument] = &[string("key").after("KEY"), string("prefix").after("PREFIX")];
 
 /// The family's part of the command table. It declares no key, since any node serves any watch.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "coterie.watch",
-    arity: -2,
-    handler: Handler::Deferred(watch),
-    flags: Flags::READONLY
-        .union(Flags::BLOCKING)
-        .union(Flags::NOSCRIPT)
-        .union(Flags::NO_MULTI),
-    tips: &["nondeterministic_output"],
-    docs: Docs {
-        summary: "Returns the committed changes of a key, a prefix or the database after a cursor.",
-        group: "generic",
-        complexity: "O(N) where N is the number of changes after the cursor.",
-        arguments: &[
-            Argument::new("cursor", "string"),
-            Argument::one_of("selection", KEYS).optional(),
-            Argument::new("milliseconds", "integer")
-                .after("BLOCK")
-                .optional(),
-        ],
-        ..Docs::NEW
-    },
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[command("coterie.watch", -2, CommandSpec::NEW)
+    .handler(Handler::Deferred(watch))
+    .summary("Returns the committed changes of a key, a prefix or the database after a cursor.")
+    .flags(&[
+        Flags::READONLY,
+        Flags::NOSCRIPT,
+        Flags::BLOCKING,
+        Flags::NO_MULTI,
+    ])
+    .tips(&["nondeterministic_output"])
+    .group("generic")
+    .complexity("O(N) where N is the number of changes after the cursor.")
+    .arguments(&[
+        string("cursor"),
+        one_of("selection", KEYS).optional(),
+        integer("milliseconds").after("BLOCK").optional(),
+    ])];
 
 fn watch(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let request = call.request;

@@ -4,243 +4,143 @@ use coterie_types::DataType;
 use coterie_vector_sets::{VectorSetType, commands};
 
 use super::host::run;
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
+use crate::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, double, integer,
+    one_of, string, word,
+};
 
 pub static TYPES: &[&dyn DataType] = &[&VectorSetType];
 
-const READS: CommandSpec = CommandSpec {
-    flags: Flags::READONLY,
-    keys: Keys::FIRST,
-    key_specs: &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))],
-    ..CommandSpec::NEW
-};
-const FAST: CommandSpec = CommandSpec {
-    flags: Flags::READONLY.union(Flags::FAST),
-    ..READS
-};
-const WRITES: CommandSpec = CommandSpec {
-    flags: Flags::WRITE,
-    key_specs: &[KeySpec::first(
-        KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE),
-    )],
-    ..READS
-};
-const GROWS: CommandSpec = CommandSpec {
-    flags: Flags::WRITE.union(Flags::DENYOOM),
-    ..WRITES
-};
-
 const LOGARITHMIC: &str = "O(log N)";
 
-const KEY: Argument = Argument::key("key");
-const ELEMENT: Argument = text("element");
-const COUNT: Argument = integer("count");
-const WITH_SCORES: Argument = flag("withscores", "WITHSCORES");
-const BLOB: Argument = text("blob").after("FP32");
-const VALUES: Argument = Argument::block(
-    "values",
-    &[
-        Argument::new("num", "integer"),
-        Argument::new("value", "double").flagged(&["multiple"]),
-    ],
-)
-.after("VALUES");
+const ELEMENT: Argument = string("element");
+const COUNT: Argument = integer("count").optional();
+const WITH_SCORES: Argument = word("withscores", "WITHSCORES").optional();
+const BLOB: Argument = string("blob").after("FP32");
+const VALUES: Argument =
+    block("values", &[integer("num"), double("value").multiple()]).after("VALUES");
 const QUANTIZATIONS: &[Argument] = &[
-    Argument::word("noquant", "NOQUANT"),
-    Argument::word("bin", "BIN"),
-    Argument::word("q8", "Q8"),
+    word("noquant", "NOQUANT"),
+    word("bin", "BIN"),
+    word("q8", "Q8"),
 ];
 const ADDITION: &[Argument] = &[
     KEY,
-    integer("dim").after("REDUCE"),
-    Argument::one_of("vector", &[BLOB, VALUES]),
+    integer("dim").after("REDUCE").optional(),
+    one_of("vector", &[BLOB, VALUES]),
     ELEMENT,
-    flag("cas", "CAS"),
-    Argument::one_of("quantization", QUANTIZATIONS).optional(),
-    integer("candidates").after("EF"),
-    text("attributes").after("SETATTR").optional(),
-    integer("numlinks").after("M"),
+    word("cas", "CAS").optional(),
+    one_of("quantization", QUANTIZATIONS).optional(),
+    integer("candidates").after("EF").optional(),
+    string("attributes").after("SETATTR").optional(),
+    integer("numlinks").after("M").optional(),
 ];
 const QUERY: &[Argument] = &[
     KEY,
-    Argument::one_of("origin", &[ELEMENT.after("ELE"), BLOB, VALUES]),
+    one_of("origin", &[ELEMENT.after("ELE"), BLOB, VALUES]),
     WITH_SCORES,
-    flag("withattribs", "WITHATTRIBS"),
+    word("withattribs", "WITHATTRIBS").optional(),
     COUNT.after("COUNT"),
-    Argument::new("distance", "double")
-        .after("EPSILON")
-        .optional(),
-    integer("candidates").after("EF"),
-    text("expression").after("FILTER").optional(),
-    integer("effort").after("FILTER-EF"),
-    flag("truth", "TRUTH"),
-    flag("nothread", "NOTHREAD"),
+    double("distance").after("EPSILON").optional(),
+    integer("candidates").after("EF").optional(),
+    string("expression").after("FILTER").optional(),
+    integer("effort").after("FILTER-EF").optional(),
+    word("truth", "TRUTH").optional(),
+    word("nothread", "NOTHREAD").optional(),
 ];
 
-const fn text(name: &'static str) -> Argument {
-    Argument::new(name, "string")
-}
-
-const fn integer(name: &'static str) -> Argument {
-    Argument::new(name, "integer").optional()
-}
-
-const fn flag(name: &'static str, token: &'static str) -> Argument {
-    Argument::word(name, token).optional()
-}
-
-const fn docs(
-    summary: &'static str,
-    complexity: &'static str,
-    arguments: &'static [Argument],
-) -> Docs {
-    Docs {
-        summary,
-        since: "8.0.0",
-        group: "vector-set",
-        complexity,
-        arguments,
-        ..Docs::NEW
-    }
-}
+/// Common properties of the vector set commands.
+const VECTOR_SET: CommandSpec = CommandSpec::NEW.group("vector-set").since("8.0.0");
 
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "vadd",
-        arity: -5,
-        handler: Handler::Data(|call| run(call, commands::vadd)),
-        docs: docs(
-            "Adds an element, or replaces its vector.",
-            LOGARITHMIC,
-            ADDITION,
-        ),
-        ..GROWS
-    },
-    CommandSpec {
-        name: "vcard",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::vcard)),
-        docs: docs("Counts the elements.", "O(1)", &[KEY]),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vdim",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::vdim)),
-        docs: docs(
-            "Returns the dimensions of the stored vectors.",
-            "O(1)",
-            &[KEY],
-        ),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vemb",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::vemb)),
-        docs: docs(
-            "Returns the stored vector of an element.",
-            LOGARITHMIC,
-            &[KEY, ELEMENT, flag("raw", "RAW")],
-        ),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vgetattr",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::vgetattr)),
-        docs: docs(
-            "Returns the attributes of an element.",
-            LOGARITHMIC,
-            &[KEY, ELEMENT],
-        ),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vinfo",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::vinfo)),
-        docs: docs("Describes a vector set.", "O(1)", &[KEY]),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vismember",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::vismember)),
-        docs: Docs {
-            since: "8.2.0",
-            ..docs(
-                "Tells whether an element exists.",
-                LOGARITHMIC,
-                &[KEY, ELEMENT],
-            )
-        },
-        ..READS
-    },
-    CommandSpec {
-        name: "vlinks",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::vlinks)),
-        docs: docs(
-            "Lists the neighbors of an element in each layer of the graph.",
-            "O(log N) for each element that is not yet linked",
-            &[KEY, ELEMENT, WITH_SCORES],
-        ),
-        ..FAST
-    },
-    CommandSpec {
-        name: "vrandmember",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::vrandmember)),
-        docs: docs(
-            "Returns random elements.",
-            "O(log N) for each result",
-            &[KEY, COUNT],
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "vrange",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::vrange)),
-        docs: Docs {
-            since: "8.4.0",
-            ..docs(
-                "Lists the elements between two names.",
-                "O(log N + M), M being the number of results",
-                &[KEY, text("start"), text("end"), COUNT],
-            )
-        },
-        ..READS
-    },
-    CommandSpec {
-        name: "vrem",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::vrem)),
-        docs: docs("Removes an element.", LOGARITHMIC, &[KEY, ELEMENT]),
-        ..WRITES
-    },
-    CommandSpec {
-        name: "vsetattr",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::vsetattr)),
-        flags: GROWS.flags.union(Flags::FAST),
-        docs: docs(
-            "Sets or removes the attributes of an element.",
-            LOGARITHMIC,
-            &[KEY, ELEMENT, text("json")],
-        ),
-        ..WRITES
-    },
-    CommandSpec {
-        name: "vsim",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::vsim)),
-        docs: docs(
-            "Finds the elements that are most similar to a vector or an element.",
-            "O(log N), or O(N) with TRUTH",
-            QUERY,
-        ),
-        ..READS
-    },
+    command("vadd", -5, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vadd)))
+        .summary("Adds an element, or replaces its vector.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity(LOGARITHMIC)
+        .arguments(ADDITION),
+    command("vcard", 2, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vcard)))
+        .summary("Counts the elements.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("vdim", 2, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vdim)))
+        .summary("Returns the dimensions of the stored vectors.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("vemb", -3, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vemb)))
+        .summary("Returns the stored vector of an element.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(LOGARITHMIC)
+        .arguments(&[KEY, ELEMENT, word("raw", "RAW").optional()]),
+    command("vgetattr", 3, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vgetattr)))
+        .summary("Returns the attributes of an element.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(LOGARITHMIC)
+        .arguments(&[KEY, ELEMENT]),
+    command("vinfo", 2, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vinfo)))
+        .summary("Describes a vector set.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("vismember", 3, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vismember)))
+        .summary("Tells whether an element exists.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .since("8.2.0")
+        .complexity(LOGARITHMIC)
+        .arguments(&[KEY, ELEMENT]),
+    command("vlinks", -3, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vlinks)))
+        .summary("Lists the neighbors of an element in each layer of the graph.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity("O(log N) for each element that is not yet linked")
+        .arguments(&[KEY, ELEMENT, WITH_SCORES]),
+    command("vrandmember", -2, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vrandmember)))
+        .summary("Returns random elements.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity("O(log N) for each result")
+        .arguments(&[KEY, COUNT]),
+    command("vrange", -4, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vrange)))
+        .summary("Lists the elements between two names.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .since("8.4.0")
+        .complexity("O(log N + M), M being the number of results")
+        .arguments(&[KEY, string("start"), string("end"), COUNT]),
+    command("vrem", 3, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vrem)))
+        .summary("Removes an element.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity(LOGARITHMIC)
+        .arguments(&[KEY, ELEMENT]),
+    command("vsetattr", 4, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vsetattr)))
+        .summary("Sets or removes the attributes of an element.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity(LOGARITHMIC)
+        .arguments(&[KEY, ELEMENT, string("json")]),
+    command("vsim", -4, VECTOR_SET)
+        .handler(Handler::Data(|call| run(call, commands::vsim)))
+        .summary("Finds the elements that are most similar to a vector or an element.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity("O(log N), or O(N) with TRUTH")
+        .arguments(QUERY),
 ];

@@ -9,7 +9,7 @@ use coterie_protocol::text::parse_i64;
 use super::ClientType;
 use crate::acl::Account;
 use crate::executor::session::client_info::flags;
-use crate::executor::spec::Argument;
+use crate::executor::spec::{Argument, one_of};
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -235,7 +235,7 @@ const fn later(name: &'static str, kind: &'static str, token: &'static str) -> A
 }
 
 /// The filters that came after Redis 7.0, for `COMMAND DOCS`.
-pub const LATER_FILTERS: Argument = Argument::one_of(
+pub const LATER_FILTERS: Argument = one_of(
     "filter",
     &[
         later("maxage", "integer", "MAXAGE"),
@@ -250,4 +250,4 @@ pub const LATER_FILTERS: Argument = Argument::one_of(
     ],
 )
 .since("7.4.0")
-.flagged(&["optional", "multiple"]);
+.zero_or_more();

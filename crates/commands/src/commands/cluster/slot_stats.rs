@@ -9,7 +9,7 @@ use coterie_protocol::{DatabaseId, Partitions, ReplyWriter, Request, RespVersion
 use super::keys::Walk;
 use crate::commands::help::wrong_subcommand;
 use crate::executor::call::at_once;
-use crate::executor::spec::Argument;
+use crate::executor::spec::{Argument, integer, one_of, string, word};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::cluster_view::ClusterView;
 use crate::store::View;
@@ -25,13 +25,9 @@ const KEY_COUNT: usize = 0;
 
 /// The words after `ORDERBY`, for `COMMAND DOCS`.
 pub const ORDER_ARGUMENTS: &[Argument] = &[
-    Argument::new("metric", "string"),
-    Argument::new("limit", "integer").after("LIMIT").optional(),
-    Argument::one_of(
-        "order",
-        &[Argument::word("asc", "ASC"), Argument::word("desc", "DESC")],
-    )
-    .optional(),
+    string("metric"),
+    integer("limit").after("LIMIT").optional(),
+    one_of("order", &[word("asc", "ASC"), word("desc", "DESC")]).optional(),
 ];
 
 /// The order of `ORDERBY`. Equal slots stay in the order of their numbers.

@@ -1,135 +1,54 @@
 //! Table of the configuration commands.
 
 use super::{get, help, reset_statistics, rewrite, set};
-use crate::executor::spec::{Argument, Audit, CommandSpec, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::spec::{
+    Audit, CommandSpec, Flags, Handler, Locks, Secrets, block, command, container, string,
+};
+
+/// Common properties of the subcommands of `CONFIG`.
+const CONFIG: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ANYTIME])
+    .group("server")
+    .since("2.0.0");
+
+/// An administrative subcommand.
+const ADMIN: CommandSpec = CONFIG.flags(&[Flags::ADMIN, Flags::NOSCRIPT]);
 
 /// The family's part of the command table.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "config",
-    arity: -2,
-    docs: Docs {
-        summary: "Reads and changes settings.",
-        since: "2.0.0",
-        group: "server",
-        complexity: "Depends on subcommand.",
-        ..Docs::NEW
-    },
-    subcommands: &[
-        CommandSpec {
-            name: "config|get",
-            arity: -3,
-            handler: Handler::Control(get),
-            flags: Flags::ADMIN
-                .union(Flags::NOSCRIPT)
-                .union(Flags::LOADING)
-                .union(Flags::STALE),
-            secrets: Secrets::None,
-            docs: Docs {
-                summary: "Returns the settings whose names match patterns.",
-                since: "2.0.0",
-                group: "server",
-                complexity: "O(N) when N is the number of configuration parameters provided",
-                history: &[("7.0.0", "Several patterns in one call.")],
-                arguments: &[Argument {
-                    name: "parameter",
-                    kind: "block",
-                    flags: &["multiple"],
-                    arguments: &[Argument {
-                        name: "parameter",
-                        ..Argument::NEW
-                    }],
-                    ..Argument::NEW
-                }],
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "config|set",
-            arity: -4,
-            handler: Handler::Agreed(set),
-            flags: Flags::ADMIN
-                .union(Flags::NOSCRIPT)
-                .union(Flags::LOADING)
-                .union(Flags::STALE),
-            secrets: Secrets::Settings(2),
-            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            audit: Some(Audit::Settings),
-            docs: Docs {
-                summary: "Changes settings while the server runs, all of them or none.",
-                since: "2.0.0",
-                group: "server",
-                complexity: "O(N) when N is the number of configuration parameters provided",
-                history: &[("7.0.0", "Several settings in one call.")],
-                arguments: &[Argument {
-                    name: "parameter_value",
-                    kind: "block",
-                    flags: &["multiple"],
-                    arguments: &[
-                        Argument {
-                            name: "parameter",
-                            ..Argument::NEW
-                        },
-                        Argument {
-                            name: "value",
-                            ..Argument::NEW
-                        },
-                    ],
-                    ..Argument::NEW
-                }],
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "config|resetstat",
-            arity: 2,
-            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            handler: Handler::Control(reset_statistics),
-            locks: Locks::All,
-            flags: Flags::ADMIN
-                .union(Flags::NOSCRIPT)
-                .union(Flags::LOADING)
-                .union(Flags::STALE),
-            docs: Docs {
-                summary: "Sets the counters of INFO back to zero.",
-                since: "2.0.0",
-                group: "server",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "config|rewrite",
-            arity: 2,
-            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            handler: Handler::Deferred(rewrite),
-            flags: Flags::ADMIN
-                .union(Flags::NOSCRIPT)
-                .union(Flags::LOADING)
-                .union(Flags::STALE),
-            audit: Some(Audit::Settings),
-            docs: Docs {
-                summary: "Writes the current settings to the configuration file.",
-                since: "2.8.0",
-                group: "server",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "config|help",
-            arity: 2,
-            handler: Handler::Control(help),
-            flags: Flags::LOADING.union(Flags::STALE),
-            docs: Docs {
-                summary: "Lists the subcommands.",
-                since: "5.0.0",
-                group: "server",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-    ],
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("config", CONFIG)
+    .summary("Reads and changes settings.")
+    .subcommands(SUBCOMMANDS)];
+
+static SUBCOMMANDS: &[CommandSpec] = &[
+    command("config|get", -3, ADMIN)
+        .handler(Handler::Control(get))
+        .summary("Returns the settings whose names match patterns.")
+        .secrets(Secrets::None)
+        .complexity("O(N) when N is the number of configuration parameters provided")
+        .history(&[("7.0.0", "Several patterns in one call.")])
+        .arguments(&[block("parameter", &[string("parameter")]).multiple()]),
+    command("config|set", -4, ADMIN)
+        .handler(Handler::Agreed(set))
+        .summary("Changes settings while the server runs, all of them or none.")
+        .audited(Audit::Settings)
+        .secrets(Secrets::Settings(2))
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .complexity("O(N) when N is the number of configuration parameters provided")
+        .history(&[("7.0.0", "Several settings in one call.")])
+        .arguments(&[block("parameter_value", &[string("parameter"), string("value")]).multiple()]),
+    command("config|resetstat", 2, ADMIN)
+        .handler(Handler::Control(reset_statistics))
+        .summary("Sets the counters of INFO back to zero.")
+        .locks(Locks::All)
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
+    command("config|rewrite", 2, ADMIN)
+        .handler(Handler::Deferred(rewrite))
+        .summary("Writes the current settings to the configuration file.")
+        .audited(Audit::Settings)
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .since("2.8.0"),
+    command("config|help", 2, CONFIG)
+        .handler(Handler::Control(help))
+        .summary("Lists the subcommands.")
+        .since("5.0.0"),
+];

@@ -22,7 +22,7 @@ use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
 use crate::executor::cold::unreadable;
 use crate::executor::reply::encoded;
-use crate::executor::spec::{CommandSpec, Databases, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::spec::{CommandSpec, Databases, Flags, Handler, Locks, Secrets, command};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint_in_turn;
@@ -32,26 +32,16 @@ use crate::store::{Entry, Kind};
 use crate::wal::checkpoint::Checkpoint;
 
 /// Command table of `DEBUG`.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "debug",
-    arity: -2,
-    handler: Handler::Deferred(debug),
-    locks: Locks::All,
-    flags: Flags::ADMIN
-        .union(Flags::NOSCRIPT)
-        .union(Flags::LOADING)
-        .union(Flags::STALE),
-    secrets: Secrets::None,
-    databases: Databases::All,
-    docs: Docs {
-        summary: "Tools for tests.",
-        group: "server",
-        complexity: "Depends on subcommand.",
-        flags: &["syscmd"],
-        ..Docs::NEW
-    },
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[command("debug", -2, CommandSpec::NEW)
+    .handler(Handler::Deferred(debug))
+    .summary("Tools for tests.")
+    .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::ANYTIME])
+    .locks(Locks::All)
+    .databases(Databases::All)
+    .secrets(Secrets::None)
+    .group("server")
+    .complexity("Depends on subcommand.")
+    .for_system()];
 
 const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", \
     you can run it from a local connection, otherwise you need to set this option in the configuration file, \

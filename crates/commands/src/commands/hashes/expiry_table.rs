@@ -5,240 +5,135 @@ use super::expiry::{
 };
 use super::timed::{hgetdel, hgetex, hsetex};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
+    integer, one_of, string, unix_time, word,
 };
-use crate::executor::{Call, CommandResult};
 
-type DataHandler = fn(&mut Call<'_, '_>) -> CommandResult;
-
-const UPDATED: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::UPDATE))];
-const ACCESSED: &[KeySpec] = &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))];
-
-const KEY: Argument = Argument::key("key");
-const FIELDS: Argument = Argument::block(
+const FIELDS: Argument = block(
     "fields",
-    &[
-        Argument::new("numfields", "integer"),
-        Argument::new("field", "string").flagged(&["multiple"]),
-    ],
+    &[integer("numfields"), string("field").multiple()],
 )
 .after("FIELDS");
-const CONDITION: Argument = Argument::one_of(
+const CONDITION: Argument = one_of(
     "condition",
     &[
-        Argument::word("nx", "NX"),
-        Argument::word("xx", "XX"),
-        Argument::word("gt", "GT"),
-        Argument::word("lt", "LT"),
+        word("nx", "NX"),
+        word("xx", "XX"),
+        word("gt", "GT"),
+        word("lt", "LT"),
     ],
 )
 .optional();
 
 const NAMED: &str = "O(N) where N is the number of named fields.";
 
-/// Returns the entry of a command that sets the expiry of fields.
-const fn setter(
-    name: &'static str,
-    handler: DataHandler,
-    summary: &'static str,
-    arguments: &'static [Argument],
-) -> CommandSpec {
-    CommandSpec {
-        arity: -6,
-        flags: Flags::WRITE.union(Flags::FAST),
-        key_specs: UPDATED,
-        ..teller(name, handler, summary, arguments)
-    }
-}
-
-/// Returns the entry of a command that returns the expiry of fields.
-const fn teller(
-    name: &'static str,
-    handler: DataHandler,
-    summary: &'static str,
-    arguments: &'static [Argument],
-) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity: -5,
-        handler: Handler::Data(handler),
-        flags: Flags::READONLY.union(Flags::FAST),
-        categories: Categories::HASH,
-        keys: Keys::FIRST,
-        key_specs: ACCESSED,
-        docs: Docs {
-            summary,
-            since: "7.4.0",
-            group: "hash",
-            complexity: NAMED,
-            arguments,
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    }
-}
-
-const SECONDS: Argument = Argument::new("seconds", "integer");
-const MILLISECONDS: Argument = Argument::new("milliseconds", "integer");
-const UNIX_SECONDS: Argument = Argument::new("unix-time-seconds", "unix-time");
-const UNIX_MILLISECONDS: Argument = Argument::new("unix-time-milliseconds", "unix-time");
+const SECONDS: Argument = integer("seconds");
+const MILLISECONDS: Argument = integer("milliseconds");
+const UNIX_SECONDS: Argument = unix_time("unix-time-seconds");
+const UNIX_MILLISECONDS: Argument = unix_time("unix-time-milliseconds");
 
 const EX: Argument = SECONDS.after("EX");
 const PX: Argument = MILLISECONDS.after("PX");
 const EXAT: Argument = UNIX_SECONDS.after("EXAT");
 const PXAT: Argument = UNIX_MILLISECONDS.after("PXAT");
 /// The options for the expiry of a field that is set.
-pub const EXPIRATION: Argument = Argument::one_of(
+pub const EXPIRATION: Argument = one_of(
     "expiration",
-    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+    &[EX, PX, EXAT, PXAT, word("keepttl", "KEEPTTL")],
 )
 .optional();
-const PAIR: Argument = Argument::block(
-    "data",
-    &[
-        Argument::new("field", "string"),
-        Argument::new("value", "string"),
-    ],
-);
+const PAIR: Argument = block("data", &[string("field"), string("value")]);
 
-/// Returns the entry of a command that came with Redis 8.0.
-const fn of_version_8(spec: CommandSpec) -> CommandSpec {
-    CommandSpec {
-        docs: Docs {
-            since: "8.0.0",
-            ..spec.docs
-        },
-        ..spec
-    }
-}
+/// Common properties of the commands on the expiry of fields.
+const HASH: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::FAST])
+    .categories(&[Categories::HASH])
+    .group("hash")
+    .since("7.4.0")
+    .complexity(NAMED);
+
+/// A command that sets or removes the expiry of fields.
+const SETTER: CommandSpec = HASH
+    .flags(&[Flags::WRITE])
+    .keys(&[KeySpec::first(KeyFlags::UPDATES)]);
+
+/// A command that returns the expiry of fields.
+const GETTER: CommandSpec = HASH
+    .flags(&[Flags::READONLY])
+    .keys(&[KeySpec::first(KeyFlags::READS)])
+    .arguments(&[KEY, FIELDS]);
 
 /// Commands on the expiry of hash fields.
 pub static COMMANDS: &[CommandSpec] = &[
-    setter(
-        "hexpire",
-        hexpire,
-        "Lets fields expire after a number of seconds.",
-        &[KEY, SECONDS, CONDITION, FIELDS],
-    ),
-    setter(
-        "hexpireat",
-        hexpireat,
-        "Lets fields expire at a Unix time in seconds.",
-        &[KEY, UNIX_SECONDS, CONDITION, FIELDS],
-    ),
-    CommandSpec {
-        flags: Flags::WRITE.union(Flags::FAST),
-        key_specs: &[KeySpec::first(
-            KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE),
-        )],
-        ..of_version_8(teller(
-            "hgetdel",
-            hgetdel,
-            "Returns the values of fields and removes the fields.",
-            &[KEY, FIELDS],
-        ))
-    },
-    CommandSpec {
-        flags: Flags::WRITE.union(Flags::FAST),
-        key_specs: &[
-            KeySpec::first(KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))
-                .noted("Changes the expiry, hence RW and UPDATE"),
-        ],
-        ..of_version_8(teller(
-            "hgetex",
-            hgetex,
-            "Returns the values of fields; can set or remove their expiry.",
-            &[
-                KEY,
-                Argument::one_of(
-                    "expiration",
-                    &[EX, PX, EXAT, PXAT, Argument::word("persist", "PERSIST")],
-                )
-                .optional(),
-                FIELDS,
-            ],
-        ))
-    },
-    CommandSpec {
-        flags: Flags::WRITE.union(Flags::FAST).union(Flags::DENYOOM),
-        ..of_version_8(setter(
-            "hsetex",
-            hsetex,
-            "Sets fields, on request with a condition and an expiry.",
-            &[
-                KEY,
-                Argument::one_of(
-                    "key-condition",
-                    &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
-                )
-                .optional(),
-                Argument::one_of(
-                    "condition",
-                    &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
-                )
-                .optional(),
-                EXPIRATION,
-                Argument::block(
-                    "fields",
-                    &[
-                        Argument::new("numfields", "integer"),
-                        PAIR.flagged(&["multiple"]),
-                    ],
-                )
-                .after("FIELDS"),
-            ],
-        ))
-    },
-    teller(
-        "hexpiretime",
-        hexpiretime,
-        "Returns when fields expire, as Unix times in seconds.",
-        &[KEY, FIELDS],
-    ),
-    CommandSpec {
-        flags: Flags::WRITE.union(Flags::FAST),
-        key_specs: UPDATED,
-        ..teller(
-            "hpersist",
-            hpersist,
-            "Removes the expiry of fields.",
-            &[KEY, FIELDS],
-        )
-    },
-    setter(
-        "hpexpire",
-        hpexpire,
-        "Lets fields expire after a number of milliseconds.",
-        &[KEY, MILLISECONDS, CONDITION, FIELDS],
-    ),
-    setter(
-        "hpexpireat",
-        hpexpireat,
-        "Lets fields expire at a Unix time in milliseconds.",
-        &[KEY, UNIX_MILLISECONDS, CONDITION, FIELDS],
-    ),
-    teller(
-        "hpexpiretime",
-        hpexpiretime,
-        "Returns when fields expire, as Unix times in milliseconds.",
-        &[KEY, FIELDS],
-    ),
-    CommandSpec {
-        tips: &["nondeterministic_output"],
-        ..teller(
-            "hpttl",
-            hpttl,
-            "Returns the remaining milliseconds until fields expire.",
-            &[KEY, FIELDS],
-        )
-    },
-    CommandSpec {
-        tips: &["nondeterministic_output"],
-        ..teller(
-            "httl",
-            httl,
-            "Returns the remaining seconds until fields expire.",
-            &[KEY, FIELDS],
-        )
-    },
+    command("hexpire", -6, SETTER)
+        .handler(Handler::Data(hexpire))
+        .summary("Lets fields expire after a number of seconds.")
+        .arguments(&[KEY, SECONDS, CONDITION, FIELDS]),
+    command("hexpireat", -6, SETTER)
+        .handler(Handler::Data(hexpireat))
+        .summary("Lets fields expire at a Unix time in seconds.")
+        .arguments(&[KEY, UNIX_SECONDS, CONDITION, FIELDS]),
+    command("hgetdel", -5, HASH)
+        .handler(Handler::Data(hgetdel))
+        .summary("Returns the values of fields and removes the fields.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::TAKES)])
+        .since("8.0.0")
+        .arguments(&[KEY, FIELDS]),
+    command("hgetex", -5, HASH)
+        .handler(Handler::Data(hgetex))
+        .summary("Returns the values of fields; can set or remove their expiry.")
+        .flags(&[Flags::WRITE])
+        .keys(&[
+            KeySpec::first(KeyFlags::EXCHANGES).noted("Changes the expiry, hence RW and UPDATE")
+        ])
+        .since("8.0.0")
+        .arguments(&[
+            KEY,
+            one_of(
+                "expiration",
+                &[EX, PX, EXAT, PXAT, word("persist", "PERSIST")],
+            )
+            .optional(),
+            FIELDS,
+        ]),
+    command("hsetex", -6, HASH)
+        .handler(Handler::Data(hsetex))
+        .summary("Sets fields, on request with a condition and an expiry.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .since("8.0.0")
+        .arguments(&[
+            KEY,
+            one_of("key-condition", &[word("nx", "NX"), word("xx", "XX")]).optional(),
+            one_of("condition", &[word("fnx", "FNX"), word("fxx", "FXX")]).optional(),
+            EXPIRATION,
+            block("fields", &[integer("numfields"), PAIR.multiple()]).after("FIELDS"),
+        ]),
+    command("hexpiretime", -5, GETTER)
+        .handler(Handler::Data(hexpiretime))
+        .summary("Returns when fields expire, as Unix times in seconds."),
+    command("hpersist", -5, SETTER)
+        .handler(Handler::Data(hpersist))
+        .summary("Removes the expiry of fields.")
+        .arguments(&[KEY, FIELDS]),
+    command("hpexpire", -6, SETTER)
+        .handler(Handler::Data(hpexpire))
+        .summary("Lets fields expire after a number of milliseconds.")
+        .arguments(&[KEY, MILLISECONDS, CONDITION, FIELDS]),
+    command("hpexpireat", -6, SETTER)
+        .handler(Handler::Data(hpexpireat))
+        .summary("Lets fields expire at a Unix time in milliseconds.")
+        .arguments(&[KEY, UNIX_MILLISECONDS, CONDITION, FIELDS]),
+    command("hpexpiretime", -5, GETTER)
+        .handler(Handler::Data(hpexpiretime))
+        .summary("Returns when fields expire, as Unix times in milliseconds."),
+    command("hpttl", -5, GETTER)
+        .handler(Handler::Data(hpttl))
+        .summary("Returns the remaining milliseconds until fields expire.")
+        .tips(&["nondeterministic_output"]),
+    command("httl", -5, GETTER)
+        .handler(Handler::Data(httl))
+        .summary("Returns the remaining seconds until fields expire.")
+        .tips(&["nondeterministic_output"]),
 ];

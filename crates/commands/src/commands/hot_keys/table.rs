@@ -1,111 +1,71 @@
 //! Command table of `HOTKEYS`.
 
-use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
-
-const DOCS: Docs = Docs {
-    since: "8.6.0",
-    group: "server",
-    ..Docs::NEW
+use crate::executor::spec::{
+    Argument, CommandSpec, Databases, Flags, Handler, Secrets, block, command, container, integer,
+    word,
 };
 
-/// Describes a subcommand without arguments.
-const fn subcommand(name: &'static str, handler: Handler, summary: &'static str) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity: 2,
-        handler,
-        flags: Flags::ADMIN.union(Flags::NOSCRIPT),
-        secrets: Secrets::None,
-        tips: &["request_policy:special"],
-        docs: Docs { summary, ..DOCS },
-        ..CommandSpec::NEW
-    }
-}
+/// Common properties of the subcommands of `HOTKEYS`.
+const HOTKEYS: CommandSpec = CommandSpec::NEW
+    .secrets(Secrets::None)
+    .group("server")
+    .since("8.6.0");
+
+/// A subcommand that controls or reads the tracking.
+const TRACKING: CommandSpec = HOTKEYS.flags(&[Flags::ADMIN, Flags::NOSCRIPT]);
 
 /// `HOTKEYS` and its subcommands.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "hotkeys",
-    arity: -2,
-    docs: Docs {
-        summary: "Finds the keys with the highest load.",
-        complexity: "Depends on subcommand.",
-        ..DOCS
-    },
-    subcommands: SUBCOMMANDS,
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("hotkeys", HOTKEYS)
+    .summary("Finds the keys with the highest load.")
+    .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        tips: &[
+    command("hotkeys|get", 2, TRACKING)
+        .handler(Handler::Control(super::get))
+        .summary("Lists the keys with the highest load.")
+        // It shows the keys in other clients' requests.
+        .databases(Databases::All)
+        .tips(&[
             "nondeterministic_output",
             "request_policy:special",
             "response_policy:special",
-        ],
-        // It shows the keys in other clients' requests.
-        databases: Databases::All,
-        ..subcommand(
-            "hotkeys|get",
-            Handler::Control(super::get),
-            "Lists the keys with the highest load.",
-        )
-    },
-    CommandSpec {
-        flags: Flags::LOADING.union(Flags::STALE),
-        tips: &[],
-        docs: Docs {
-            summary: "Lists the subcommands.",
-            since: "8.6.1",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..subcommand("hotkeys|help", Handler::Control(super::help), "")
-    },
-    subcommand(
-        "hotkeys|reset",
-        Handler::Control(super::reset),
-        "Forgets the load of keys.",
-    ),
-    CommandSpec {
-        arity: -2,
-        docs: Docs {
-            summary: "Begins to count the load of keys.",
-            arguments: START_ARGUMENTS,
-            ..DOCS
-        },
-        ..subcommand("hotkeys|start", Handler::Control(super::start), "")
-    },
-    subcommand(
-        "hotkeys|stop",
-        Handler::Control(super::stop),
-        "Stops counting the load of keys.",
-    ),
+        ]),
+    command("hotkeys|help", 2, HOTKEYS)
+        .handler(Handler::Control(super::help))
+        .summary("Lists the subcommands.")
+        .flags(&[Flags::ANYTIME])
+        .since("8.6.1"),
+    command("hotkeys|reset", 2, TRACKING)
+        .handler(Handler::Control(super::reset))
+        .summary("Forgets the load of keys.")
+        .tips(&["request_policy:special"]),
+    command("hotkeys|start", -2, TRACKING)
+        .handler(Handler::Control(super::start))
+        .summary("Begins to count the load of keys.")
+        .tips(&["request_policy:special"])
+        .arguments(START_ARGUMENTS),
+    command("hotkeys|stop", 2, TRACKING)
+        .handler(Handler::Control(super::stop))
+        .summary("Stops counting the load of keys.")
+        .tips(&["request_policy:special"]),
 ];
 
-const COUNT: Argument = Argument::new("count", "integer");
+const COUNT: Argument = integer("count");
 
 const START_ARGUMENTS: &[Argument] = &[
-    Argument::block(
+    block(
         "metrics",
         &[
             COUNT,
-            Argument::word("cpu", "CPU").optional(),
-            Argument::word("net", "NET").optional(),
+            word("cpu", "CPU").optional(),
+            word("net", "NET").optional(),
         ],
     )
     .after("METRICS"),
-    Argument::new("k", "integer").after("COUNT").optional(),
-    Argument::new("seconds", "integer")
-        .after("DURATION")
+    integer("k").after("COUNT").optional(),
+    integer("seconds").after("DURATION").optional(),
+    integer("ratio").after("SAMPLE").optional(),
+    block("slots", &[COUNT, integer("slot").multiple()])
+        .after("SLOTS")
         .optional(),
-    Argument::new("ratio", "integer").after("SAMPLE").optional(),
-    Argument::block(
-        "slots",
-        &[
-            COUNT,
-            Argument::new("slot", "integer").flagged(&["multiple"]),
-        ],
-    )
-    .after("SLOTS")
-    .optional(),
 ];

@@ -3,270 +3,148 @@
 use super::{batch, compute, functions, read, write};
 use crate::commands::hashes::EXPIRATION;
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Locks,
+    block, command, container, integer, one_of, string, word,
 };
 
-const KEY: Argument = Argument::key("key");
-const RANGE_KEY: Argument = Argument::new("range-key", "string");
-const FUNCTION: Argument = Argument::new("function", "string");
-const VALUE: Argument = Argument::new("value", "string");
+const RANGE_KEY: Argument = string("range-key");
+const FUNCTION: Argument = string("function");
+const VALUE: Argument = string("value");
 
-const CONDITIONS: Argument = Argument::block(
+const CONDITIONS: Argument = block(
     "conditions",
     &[
-        Argument::one_of(
-            "existence",
-            &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
-        )
-        .optional(),
-        Argument::new("etag", "string").after("IFMATCH").optional(),
-        Argument::new("other-etag", "string")
-            .after("IFNONEMATCH")
-            .optional(),
-        Argument::new("version", "integer")
-            .after("IFVERSION")
-            .optional(),
+        one_of("existence", &[word("nx", "NX"), word("xx", "XX")]).optional(),
+        string("etag").after("IFMATCH").optional(),
+        string("other-etag").after("IFNONEMATCH").optional(),
+        integer("version").after("IFVERSION").optional(),
     ],
 );
 
-const OPERATION: Argument = Argument::one_of(
+const OPERATION: Argument = one_of(
     "operation",
     &[
-        Argument::block("put", &[RANGE_KEY, VALUE, CONDITIONS, EXPIRATION]).after("PUT"),
-        Argument::block("del", &[RANGE_KEY, CONDITIONS]).after("DEL"),
-        Argument::block("check", &[RANGE_KEY, CONDITIONS]).after("CHECK"),
+        block("put", &[RANGE_KEY, VALUE, CONDITIONS, EXPIRATION]).after("PUT"),
+        block("del", &[RANGE_KEY, CONDITIONS]).after("DEL"),
+        block("check", &[RANGE_KEY, CONDITIONS]).after("CHECK"),
     ],
 );
 
-const SELECTION: Argument = Argument::block(
+const SELECTION: Argument = block(
     "selection",
     &[
-        Argument::new("prefix", "string").after("PREFIX").optional(),
-        Argument::new("lowest", "string").after("FROM").optional(),
-        Argument::new("highest", "string").after("TO").optional(),
+        string("prefix").after("PREFIX").optional(),
+        string("lowest").after("FROM").optional(),
+        string("highest").after("TO").optional(),
         RANGE_KEY.after("AFTER").optional(),
-        Argument::word("rev", "REV").optional(),
-        Argument::new("count", "integer").after("LIMIT").optional(),
+        word("rev", "REV").optional(),
+        integer("count").after("LIMIT").optional(),
     ],
 );
-
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const UPDATED: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
-
-/// No version of Redis has these commands. One above 7.0 keeps them out of the way in which ACL rules are shown.
-const DOCS: Docs = Docs {
-    since: "8.8.0",
-    group: "items",
-    ..Docs::NEW
-};
-
-/// Common properties of the commands on the items of one key.
-const ITEM: CommandSpec = CommandSpec {
-    categories: Categories::HASH,
-    keys: Keys::FIRST,
-    key_specs: &[KeySpec::first(READ)],
-    ..CommandSpec::NEW
-};
 
 const WRITE_COMPLEXITY: &str = "O(1), or O(log N) if the key's N items have an order index.";
 
-/// Common properties of `ITEM.CALL` and `ITEM.CALL_RO`.
-const CALL: CommandSpec = CommandSpec {
-    arity: -3,
-    flags: Flags::NOSCRIPT
-        .union(Flags::CALLS_FUNCTION)
-        .union(Flags::SKIP_MONITOR),
-    categories: Categories::SCRIPTING,
-    keys: Keys::SECOND,
-    docs: Docs {
-        complexity: "Depends on the function that is executed.",
-        arguments: &[
-            FUNCTION,
-            KEY,
-            SELECTION,
-            Argument::new("arg", "string")
-                .after("ARGS")
-                .flagged(&["optional", "multiple"]),
-        ],
-        ..DOCS
-    },
-    ..CommandSpec::NEW
-};
+/// No version of Redis has these commands. One above 7.0 keeps them out of the way in which ACL rules are shown.
+const ITEM: CommandSpec = CommandSpec::NEW.group("items").since("8.8.0");
 
-/// Common properties of the subcommands of `ITEM.FUNCTION`.
-const FUNCTION_PART: CommandSpec = CommandSpec {
-    flags: Flags::NOSCRIPT,
-    categories: Categories::SCRIPTING,
-    ..CommandSpec::NEW
-};
+/// Common properties of `ITEM.CALL` and `ITEM.CALL_RO`.
+const CALL: CommandSpec = ITEM
+    .flags(&[Flags::NOSCRIPT, Flags::SKIP_MONITOR, Flags::CALLS_FUNCTION])
+    .categories(&[Categories::SCRIPTING])
+    .complexity("Depends on the function that is executed.")
+    .arguments(&[
+        FUNCTION,
+        KEY,
+        SELECTION,
+        string("arg").after("ARGS").zero_or_more(),
+    ]);
+
+/// A command on the items of one key.
+const ON_ITEMS: CommandSpec = ITEM.categories(&[Categories::HASH]);
+
+/// A subcommand of `ITEM.FUNCTION`.
+const FUNCTION_PART: CommandSpec = ITEM
+    .flags(&[Flags::NOSCRIPT])
+    .categories(&[Categories::SCRIPTING]);
 
 static FUNCTION_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "item.function|del",
-        arity: 3,
-        handler: Handler::Deferred(functions::delete),
-        flags: Flags::NOSCRIPT.union(Flags::WRITE),
-        docs: Docs {
-            summary: "Deletes a compute function.",
-            arguments: &[FUNCTION],
-            ..DOCS
-        },
-        ..FUNCTION_PART
-    },
-    CommandSpec {
-        name: "item.function|get",
-        arity: 3,
-        handler: Handler::Control(functions::get),
-        docs: Docs {
-            summary: "Returns the script of a compute function.",
-            arguments: &[FUNCTION],
-            ..DOCS
-        },
-        ..FUNCTION_PART
-    },
-    CommandSpec {
-        name: "item.function|help",
-        arity: 2,
-        handler: Handler::Control(functions::help),
-        flags: Flags::LOADING.union(Flags::STALE),
-        docs: Docs {
-            summary: "Describes the subcommands.",
-            ..DOCS
-        },
-        ..FUNCTION_PART
-    },
-    CommandSpec {
-        name: "item.function|list",
-        arity: 2,
-        handler: Handler::Control(functions::list),
-        docs: Docs {
-            summary: "Returns the names of all compute functions.",
-            complexity: "O(N) where N is the number of libraries.",
-            ..DOCS
-        },
-        ..FUNCTION_PART
-    },
-    CommandSpec {
-        name: "item.function|set",
-        arity: 4,
-        handler: Handler::Deferred(functions::set),
-        flags: Flags::NOSCRIPT.union(Flags::WRITE).union(Flags::DENYOOM),
-        docs: Docs {
-            summary: "Creates or replaces a compute function.",
-            complexity: "O(N) where N is the length of the script.",
-            arguments: &[FUNCTION, Argument::new("script", "string")],
-            ..DOCS
-        },
-        ..FUNCTION_PART
-    },
+    command("item.function|del", 3, FUNCTION_PART)
+        .handler(Handler::Deferred(functions::delete))
+        .summary("Deletes a compute function.")
+        .flags(&[Flags::WRITE])
+        .arguments(&[FUNCTION]),
+    command("item.function|get", 3, FUNCTION_PART)
+        .handler(Handler::Control(functions::get))
+        .summary("Returns the script of a compute function.")
+        .arguments(&[FUNCTION]),
+    command("item.function|help", 2, ITEM)
+        .handler(Handler::Control(functions::help))
+        .summary("Describes the subcommands.")
+        .flags(&[Flags::ANYTIME])
+        .categories(&[Categories::SCRIPTING]),
+    command("item.function|list", 2, FUNCTION_PART)
+        .handler(Handler::Control(functions::list))
+        .summary("Returns the names of all compute functions.")
+        .complexity("O(N) where N is the number of libraries."),
+    command("item.function|set", 4, FUNCTION_PART)
+        .handler(Handler::Deferred(functions::set))
+        .summary("Creates or replaces a compute function.")
+        .flags(&[Flags::GROWS])
+        .complexity("O(N) where N is the length of the script.")
+        .arguments(&[FUNCTION, string("script")]),
 ];
 
 /// The `ITEM.` commands.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "item.batch",
-        arity: -5,
-        handler: Handler::Data(batch::batch),
-        locks: Locks::KeysWithUndo,
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
-        keys: Keys::Found(batch::keys),
-        key_specs: &[KeySpec::counted(UPDATED, 1)],
-        docs: Docs {
-            summary: "Stores and deletes several items if all conditions hold.",
-            complexity: "That of ITEM.PUT for each operation.",
-            arguments: &[
-                Argument::new("numkeys", "integer"),
-                KEY.flagged(&["multiple"]),
-                OPERATION.flagged(&["multiple"]),
-            ],
-            ..DOCS
-        },
-        ..ITEM
-    },
-    CommandSpec {
-        name: "item.call",
-        handler: Handler::Script(compute::call),
-        flags: CALL.flags.union(Flags::MAY_REPLICATE),
-        key_specs: &[KeySpec::range(UPDATED.union(KeyFlags::ACCESS), 2, 0, 1)],
-        docs: Docs {
-            summary: "Calls a compute function, and rolls back if it fails.",
-            ..CALL.docs
-        },
-        ..CALL
-    },
-    CommandSpec {
-        name: "item.call_ro",
-        handler: Handler::Script(compute::call_ro),
-        flags: CALL.flags.union(Flags::READONLY),
-        key_specs: &[KeySpec::range(READ, 2, 0, 1)],
-        docs: Docs {
-            summary: "Calls a compute function that only reads.",
-            ..CALL.docs
-        },
-        ..CALL
-    },
-    CommandSpec {
-        name: "item.del",
-        arity: -3,
-        handler: Handler::Data(write::delete),
-        flags: Flags::WRITE.union(Flags::FAST),
-        key_specs: &[KeySpec::first(KeyFlags::RW.union(KeyFlags::DELETE))],
-        docs: Docs {
-            summary: "Deletes an item, on request with conditions.",
-            complexity: WRITE_COMPLEXITY,
-            arguments: &[KEY, RANGE_KEY, CONDITIONS],
-            ..DOCS
-        },
-        ..ITEM
-    },
-    CommandSpec {
-        name: "item.function",
-        arity: -2,
-        subcommands: FUNCTION_SUBCOMMANDS,
-        docs: Docs {
-            summary: "Commands about compute functions.",
-            complexity: "Depends on subcommand.",
-            ..DOCS
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: "item.get",
-        arity: 3,
-        handler: Handler::Data(read::get),
-        flags: Flags::READONLY.union(Flags::FAST),
-        docs: Docs {
-            summary: "Returns an item with its ETag, version and expiry.",
-            arguments: &[KEY, RANGE_KEY],
-            ..DOCS
-        },
-        ..ITEM
-    },
-    CommandSpec {
-        name: "item.put",
-        arity: -4,
-        handler: Handler::Data(write::put),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST),
-        key_specs: &[KeySpec::first(UPDATED)],
-        docs: Docs {
-            summary: "Stores an item, on request with conditions and an expiry.",
-            complexity: WRITE_COMPLEXITY,
-            arguments: &[KEY, RANGE_KEY, VALUE, CONDITIONS, EXPIRATION],
-            ..DOCS
-        },
-        ..ITEM
-    },
-    CommandSpec {
-        name: "item.range",
-        arity: -2,
-        handler: Handler::Data(read::range),
-        flags: Flags::READONLY,
-        docs: Docs {
-            summary: "Returns a page of items in the order of their range keys.",
-            complexity: "O(log N + M) for M of N items. The first call on a large key takes O(N log N).",
-            arguments: &[KEY, SELECTION],
-            ..DOCS
-        },
-        ..ITEM
-    },
+    command("item.batch", -5, ON_ITEMS)
+        .handler(Handler::Data(batch::batch))
+        .summary("Stores and deletes several items if all conditions hold.")
+        .flags(&[Flags::GROWS])
+        .locks(Locks::KeysWithUndo)
+        .key_specs(&[KeySpec::counted(KeyFlags::UPDATES, 1)])
+        .positions(Keys::Found(batch::keys))
+        .complexity("That of ITEM.PUT for each operation.")
+        .arguments(&[integer("numkeys"), KEYS, OPERATION.multiple()]),
+    command("item.call", -3, CALL)
+        .handler(Handler::Script(compute::call))
+        .summary("Calls a compute function, and rolls back if it fails.")
+        .flags(&[Flags::MAY_REPLICATE])
+        .keys(&[KeySpec::at(KeyFlags::EXCHANGES, 2)]),
+    command("item.call_ro", -3, CALL)
+        .handler(Handler::Script(compute::call_ro))
+        .summary("Calls a compute function that only reads.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::at(KeyFlags::READS, 2)]),
+    command("item.del", -3, ON_ITEMS)
+        .handler(Handler::Data(write::delete))
+        .summary("Deletes an item, on request with conditions.")
+        .flags(&[Flags::WRITE, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::DELETES)])
+        .complexity(WRITE_COMPLEXITY)
+        .arguments(&[KEY, RANGE_KEY, CONDITIONS]),
+    container("item.function", ITEM)
+        .summary("Commands about compute functions.")
+        .subcommands(FUNCTION_SUBCOMMANDS),
+    command("item.get", 3, ON_ITEMS)
+        .handler(Handler::Data(read::get))
+        .summary("Returns an item with its ETag, version and expiry.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY, RANGE_KEY]),
+    command("item.put", -4, ON_ITEMS)
+        .handler(Handler::Data(write::put))
+        .summary("Stores an item, on request with conditions and an expiry.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(WRITE_COMPLEXITY)
+        .arguments(&[KEY, RANGE_KEY, VALUE, CONDITIONS, EXPIRATION]),
+    command("item.range", -2, ON_ITEMS)
+        .handler(Handler::Data(read::range))
+        .summary("Returns a page of items in the order of their range keys.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(
+            "O(log N + M) for M of N items. The first call on a large key takes O(N log N).",
+        )
+        .arguments(&[KEY, SELECTION]),
 ];

@@ -4,372 +4,229 @@ use coterie_json::commands;
 
 use super::{debug_help, mget, mset, run, run_on};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Parts,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, block,
+    command, container, double, integer, one_of, string, word,
 };
 use crate::redis_replication::valkey_json;
 
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const STORE: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
-const CHANGE: KeyFlags = STORE.union(KeyFlags::ACCESS);
-
-const JSON: CommandSpec = CommandSpec {
-    categories: Categories::JSON,
-    ..CommandSpec::NEW
-};
-const READS: CommandSpec = CommandSpec {
-    flags: Flags::READONLY,
-    keys: Keys::FIRST,
-    key_specs: &[KeySpec::first(READ)],
-    ..JSON
-};
-const CHANGES: CommandSpec = CommandSpec {
-    flags: Flags::WRITE,
-    key_specs: &[KeySpec::first(CHANGE)],
-    ..READS
-};
-const GROWS: CommandSpec = CommandSpec {
-    flags: Flags::WRITE.union(Flags::DENYOOM),
-    ..CHANGES
-};
-const STORES: CommandSpec = CommandSpec {
-    key_specs: &[KeySpec::first(STORE)],
-    ..GROWS
-};
-const FROM_VALKEY: CommandSpec = CommandSpec {
-    arity: -2,
-    flags: Flags::WRITE.union(Flags::INTERNAL).union(Flags::NOSCRIPT),
-    categories: Categories::empty(),
-    docs: docs("Applies a command of a Valkey source.", KEY_AND_PATH),
-    ..CHANGES
-};
-
-const KEY: Argument = Argument::key("key");
-const PATH: Argument = Argument::new("path", "string");
+const PATH: Argument = string("path");
 const KEY_AND_PATH: &[Argument] = &[KEY, PATH.optional()];
-const VALUE: Argument = Argument::new("value", "string");
-const VALUES: Argument = VALUE.flagged(&["multiple"]);
-const NUMBER: Argument = Argument::new("number", "double");
-const INDEX: Argument = Argument::new("index", "integer");
-const START: Argument = Argument::new("start", "integer");
-const STOP: Argument = Argument::new("stop", "integer");
-const CONDITION: Argument = Argument::one_of(
-    "condition",
-    &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
-)
-.optional();
-const PRECISION: Argument = Argument::one_of(
+const VALUE: Argument = string("value");
+const VALUES: Argument = VALUE.multiple();
+const NUMBER: Argument = double("number");
+const INDEX: Argument = integer("index");
+const START: Argument = integer("start");
+const STOP: Argument = integer("stop");
+const CONDITION: Argument = one_of("condition", &[word("nx", "NX"), word("xx", "XX")]).optional();
+const PRECISION: Argument = one_of(
     "precision",
     &[
-        Argument::word("fp16", "FP16"),
-        Argument::word("bf16", "BF16"),
-        Argument::word("fp32", "FP32"),
-        Argument::word("fp64", "FP64"),
+        word("fp16", "FP16"),
+        word("bf16", "BF16"),
+        word("fp32", "FP32"),
+        word("fp64", "FP64"),
     ],
 )
 .after("FPHA")
 .since("8.8.0")
 .optional();
 
-const fn docs(summary: &'static str, arguments: &'static [Argument]) -> Docs {
-    Docs {
-        summary,
-        since: "8.0.0",
-        group: "json",
-        complexity: "O(N), N being the size of what the path visits, returns or changes",
-        arguments,
-        ..Docs::NEW
-    }
-}
+/// Common properties of the JSON commands.
+const JSON: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::JSON])
+    .group("json")
+    .since("8.0.0")
+    .complexity("O(N), N being the size of what the path visits, returns or changes");
+
+/// An internal command, which is in no category of its own.
+const FROM_VALKEY: CommandSpec = CommandSpec::NEW
+    .summary("Applies a command of a Valkey source.")
+    .flags(&[Flags::WRITE, Flags::NOSCRIPT, Flags::INTERNAL])
+    .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+    .group("json")
+    .since("8.0.0")
+    .complexity("O(N), N being the size of what the path visits, returns or changes")
+    .arguments(KEY_AND_PATH);
 
 const DEBUG: &[CommandSpec] = &[
-    CommandSpec {
-        name: "json.debug|help",
-        arity: 2,
-        handler: Handler::Control(debug_help),
-        flags: Flags::LOADING.union(Flags::STALE),
-        docs: docs("Lists the subcommands.", &[]),
-        ..JSON
-    },
-    CommandSpec {
-        name: "json.debug|memory",
-        arity: -3,
-        handler: Handler::Data(|call| run_on(call, 2..3, commands::memory)),
-        keys: Keys::SECOND,
-        key_specs: &[KeySpec::range(READ, 2, 0, 1)],
-        docs: docs(
-            "Returns the memory of the values at a path, in bytes.",
-            KEY_AND_PATH,
-        ),
-        ..READS
-    },
+    command("json.debug|help", 2, JSON)
+        .handler(Handler::Control(debug_help))
+        .summary("Lists the subcommands.")
+        .flags(&[Flags::ANYTIME]),
+    command("json.debug|memory", -3, JSON)
+        .handler(Handler::Data(|call| run_on(call, 2..3, commands::memory)))
+        .summary("Returns the memory of the values at a path, in bytes.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::at(KeyFlags::READS, 2)])
+        .arguments(KEY_AND_PATH),
 ];
 
 /// The JSON commands.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "json.arrappend",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::arrappend)),
-        docs: docs(
-            "Appends values to the arrays at a path.",
-            &[KEY, PATH, VALUES],
-        ),
-        ..GROWS
-    },
-    CommandSpec {
-        name: "json.arrindex",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::arrindex)),
-        docs: docs(
-            "Returns where a value first occurs in the arrays at a path.",
-            &[
-                KEY,
-                PATH,
-                VALUE,
-                Argument::block("range", &[START, STOP.optional()]).optional(),
-            ],
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.arrinsert",
-        arity: -5,
-        handler: Handler::Data(|call| run(call, commands::arrinsert)),
-        docs: docs(
-            "Inserts values before an index of the arrays at a path.",
-            &[KEY, PATH, INDEX, VALUES],
-        ),
-        ..GROWS
-    },
-    CommandSpec {
-        name: "json.arrlen",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::arrlen)),
-        docs: docs("Returns the lengths of the arrays at a path.", KEY_AND_PATH),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.arrpop",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::arrpop)),
-        docs: docs(
-            "Removes and returns an element of the arrays at a path, by default the last.",
-            &[
-                KEY,
-                Argument::block("element", &[PATH, INDEX.optional()]).optional(),
-            ],
-        ),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.arrtrim",
-        arity: 5,
-        handler: Handler::Data(|call| run(call, commands::arrtrim)),
-        docs: docs(
-            "Keeps only an inclusive range of the arrays at a path.",
-            &[KEY, PATH, START, STOP],
-        ),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.clear",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::clear)),
-        docs: docs(
-            "Empties the arrays and objects at a path, and sets numbers to 0.",
-            KEY_AND_PATH,
-        ),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.debug",
-        arity: -2,
-        docs: docs("Inspects documents.", &[]),
-        subcommands: DEBUG,
-        ..JSON
-    },
-    CommandSpec {
-        name: "json.del",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::del)),
-        docs: docs(
-            "Removes the values at a path, and the key if that leaves the root empty.",
-            KEY_AND_PATH,
-        ),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.forget",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::del)),
-        docs: docs("Is another name of JSON.DEL.", KEY_AND_PATH),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: valkey_json::CLEAR,
-        handler: Handler::Data(|call| run(call, commands::valkey_clear)),
-        ..FROM_VALKEY
-    },
-    CommandSpec {
-        name: valkey_json::DEL,
-        handler: Handler::Data(|call| run(call, commands::valkey_del)),
-        ..FROM_VALKEY
-    },
-    CommandSpec {
-        name: "json.get",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::get)),
-        docs: docs(
-            "Returns the values at some paths as JSON text.",
-            &[
-                KEY,
-                Argument::new("indent", "string").after("INDENT").optional(),
-                Argument::new("newline", "string")
-                    .after("NEWLINE")
-                    .optional(),
-                Argument::new("space", "string").after("SPACE").optional(),
-                PATH.flagged(&["optional", "multiple"]),
-            ],
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.merge",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::merge)),
-        docs: docs(
-            "Applies a merge patch (RFC 7396) to the values at a path.",
-            &[KEY, PATH, VALUE],
-        ),
-        ..STORES
-    },
-    CommandSpec {
-        name: "json.mget",
-        arity: -3,
-        handler: Handler::Data(mget),
-        keys: Keys::Range {
-            first: 1,
-            last: -2,
-            step: 1,
-        },
-        key_specs: &[KeySpec::range(READ, 1, -2, 1)],
-        parts: Parts::Values,
-        docs: docs(
-            "Returns the values at one path of several documents.",
-            &[KEY.flagged(&["multiple"]), PATH],
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.mset",
-        arity: -4,
-        handler: Handler::Data(mset),
+    command("json.arrappend", -3, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrappend)))
+        .summary("Appends values to the arrays at a path.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, VALUES]),
+    command("json.arrindex", -4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrindex)))
+        .summary("Returns where a value first occurs in the arrays at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[
+            KEY,
+            PATH,
+            VALUE,
+            block("range", &[START, STOP.optional()]).optional(),
+        ]),
+    command("json.arrinsert", -5, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrinsert)))
+        .summary("Inserts values before an index of the arrays at a path.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, INDEX, VALUES]),
+    command("json.arrlen", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrlen)))
+        .summary("Returns the lengths of the arrays at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
+    command("json.arrpop", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrpop)))
+        .summary("Removes and returns an element of the arrays at a path, by default the last.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, block("element", &[PATH, INDEX.optional()]).optional()]),
+    command("json.arrtrim", 5, JSON)
+        .handler(Handler::Data(|call| run(call, commands::arrtrim)))
+        .summary("Keeps only an inclusive range of the arrays at a path.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, START, STOP]),
+    command("json.clear", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::clear)))
+        .summary("Empties the arrays and objects at a path, and sets numbers to 0.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(KEY_AND_PATH),
+    container("json.debug", JSON)
+        .summary("Inspects documents.")
+        .categories(&[Categories::JSON])
+        .complexity("O(N), N being the size of what the path visits, returns or changes")
+        .subcommands(DEBUG),
+    command("json.del", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::del)))
+        .summary("Removes the values at a path, and the key if that leaves the root empty.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(KEY_AND_PATH),
+    command("json.forget", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::del)))
+        .summary("Is another name of JSON.DEL.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(KEY_AND_PATH),
+    command(valkey_json::CLEAR, -2, FROM_VALKEY)
+        .handler(Handler::Data(|call| run(call, commands::valkey_clear))),
+    command(valkey_json::DEL, -2, FROM_VALKEY)
+        .handler(Handler::Data(|call| run(call, commands::valkey_del))),
+    command("json.get", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::get)))
+        .summary("Returns the values at some paths as JSON text.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[
+            KEY,
+            string("indent").after("INDENT").optional(),
+            string("newline").after("NEWLINE").optional(),
+            string("space").after("SPACE").optional(),
+            PATH.zero_or_more(),
+        ]),
+    command("json.merge", -4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::merge)))
+        .summary("Applies a merge patch (RFC 7396) to the values at a path.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, PATH, VALUE]),
+    command("json.mget", -3, JSON)
+        .handler(Handler::Data(mget))
+        .summary("Returns the values at one path of several documents.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::range(KeyFlags::READS, 1, -2, 1)])
+        .parts(Parts::Values)
+        .arguments(&[KEYS, PATH]),
+    command("json.mset", -4, JSON)
+        .handler(Handler::Data(mset))
+        .summary("Sets values in several documents, all or none.")
+        .flags(&[Flags::GROWS])
         // It is not split like `MSET`, because one part could fail after another has succeeded.
-        keys: Keys::Range {
-            first: 1,
-            last: -1,
-            step: 3,
-        },
-        key_specs: &[KeySpec::range(CHANGE, 1, -1, 3)],
-        docs: docs(
-            "Sets values in several documents, all or none.",
-            &[Argument::block("triplet", &[KEY, PATH, VALUE]).flagged(&["multiple"])],
-        ),
-        ..GROWS
-    },
-    CommandSpec {
-        name: "json.numincrby",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::numincrby)),
-        docs: docs("Adds to the numbers at a path.", &[KEY, PATH, NUMBER]),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.nummultby",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::nummultby)),
-        docs: docs("Multiplies the numbers at a path.", &[KEY, PATH, NUMBER]),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.numpowby",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::numpowby)),
-        docs: docs(
-            "Raises the numbers at a path to a power.",
-            &[KEY, PATH, NUMBER],
-        ),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.objkeys",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::objkeys)),
-        docs: docs("Returns the names in the objects at a path.", KEY_AND_PATH),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.objlen",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::objlen)),
-        docs: docs(
-            "Returns the numbers of members of the objects at a path.",
-            KEY_AND_PATH,
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.resp",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::resp)),
-        docs: docs(
-            "Returns the values at a path as nested replies.",
-            KEY_AND_PATH,
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.set",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::set)),
-        docs: docs(
-            "Creates a document, replaces the values at a path, or adds a member.",
-            &[KEY, PATH, VALUE, CONDITION, PRECISION],
-        ),
-        ..STORES
-    },
-    CommandSpec {
-        name: "json.strappend",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::strappend)),
-        docs: docs(
-            "Appends to the strings at a path.",
-            &[KEY, PATH.optional(), VALUE],
-        ),
-        ..GROWS
-    },
-    CommandSpec {
-        name: "json.strlen",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::strlen)),
-        docs: docs(
-            "Returns the lengths in bytes of the strings at a path.",
-            KEY_AND_PATH,
-        ),
-        ..READS
-    },
-    CommandSpec {
-        name: "json.toggle",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::toggle)),
-        docs: docs("Negates the booleans at a path.", &[KEY, PATH]),
-        ..CHANGES
-    },
-    CommandSpec {
-        name: "json.type",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::type_of)),
-        docs: docs("Returns the types of the values at a path.", KEY_AND_PATH),
-        ..READS
-    },
+        .keys(&[KeySpec::range(KeyFlags::EXCHANGES, 1, -1, 3)])
+        .arguments(&[block("triplet", &[KEY, PATH, VALUE]).multiple()]),
+    command("json.numincrby", 4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::numincrby)))
+        .summary("Adds to the numbers at a path.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, NUMBER]),
+    command("json.nummultby", 4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::nummultby)))
+        .summary("Multiplies the numbers at a path.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, NUMBER]),
+    command("json.numpowby", 4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::numpowby)))
+        .summary("Raises the numbers at a path to a power.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH, NUMBER]),
+    command("json.objkeys", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::objkeys)))
+        .summary("Returns the names in the objects at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
+    command("json.objlen", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::objlen)))
+        .summary("Returns the numbers of members of the objects at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
+    command("json.resp", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::resp)))
+        .summary("Returns the values at a path as nested replies.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
+    command("json.set", -4, JSON)
+        .handler(Handler::Data(|call| run(call, commands::set)))
+        .summary("Creates a document, replaces the values at a path, or adds a member.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, PATH, VALUE, CONDITION, PRECISION]),
+    command("json.strappend", -3, JSON)
+        .handler(Handler::Data(|call| run(call, commands::strappend)))
+        .summary("Appends to the strings at a path.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH.optional(), VALUE]),
+    command("json.strlen", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::strlen)))
+        .summary("Returns the lengths in bytes of the strings at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
+    command("json.toggle", 3, JSON)
+        .handler(Handler::Data(|call| run(call, commands::toggle)))
+        .summary("Negates the booleans at a path.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .arguments(&[KEY, PATH]),
+    command("json.type", -2, JSON)
+        .handler(Handler::Data(|call| run(call, commands::type_of)))
+        .summary("Returns the types of the values at a path.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(KEY_AND_PATH),
 ];

@@ -1,117 +1,87 @@
 //! Command table of the list commands that can wait.
 
-use super::table::{BOTH, DESTINATION, DOCS, LIST, POPPED, PUSHED, SIDES};
+use super::table::LIST;
+use super::table::{DESTINATION, SIDES};
 use super::{blocking, ends};
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeySpec, Keys};
+use crate::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, command, double, integer,
+    key, one_of,
+};
 
-const TIMEOUT: Argument = Argument::new("timeout", "double");
+const TIMEOUT: Argument = double("timeout");
 
 /// List commands that can wait.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "blmove",
-        arity: 6,
-        handler: Handler::Data(blocking::blmove),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::BLOCKING),
-        keys: BOTH,
-        key_specs: &[KeySpec::first(POPPED), KeySpec::range(PUSHED, 2, 0, 1)],
-        docs: Docs {
-            summary: "Moves an element like LMOVE; waits if there is none.",
-            since: "6.2.0",
-            arguments: &[
-                Argument::key("source"),
-                DESTINATION,
-                Argument::one_of("wherefrom", SIDES),
-                Argument::one_of("whereto", SIDES),
-                TIMEOUT,
-            ],
-            ..DOCS
-        },
-        ..LIST
-    },
-    CommandSpec {
-        name: "blmpop",
-        arity: -5,
-        handler: Handler::Data(blocking::blmpop),
-        flags: Flags::WRITE
-            .union(Flags::BLOCKING)
-            .union(Flags::MOVABLEKEYS),
-        keys: Keys::Found(ends::keys_of_blmpop),
-        key_specs: &[KeySpec::counted(POPPED, 2)],
-        docs: Docs {
-            summary: "Removes and returns elements of the first list that exists; waits if there is none.",
-            since: "7.0.0",
-            complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
-            arguments: &[
-                TIMEOUT,
-                Argument::new("numkeys", "integer"),
-                Argument::key("key").flagged(&["multiple"]),
-                Argument::one_of("where", SIDES),
-                Argument::new("count", "integer").after("COUNT").optional(),
-            ],
-            ..DOCS
-        },
-        ..LIST
-    },
-    CommandSpec {
-        name: "blpop",
-        arity: -3,
-        handler: Handler::Data(blocking::blpop),
-        flags: Flags::WRITE.union(Flags::BLOCKING),
-        keys: Keys::Range {
-            first: 1,
-            last: -2,
-            step: 1,
-        },
-        key_specs: &[KeySpec::range(POPPED, 1, -2, 1)],
-        docs: Docs {
-            summary: "Removes and returns the first element of the first list that exists; waits if there is none.",
-            since: "2.0.0",
-            complexity: "O(N) where N is the number of provided keys.",
-            history: &[("6.0.0", "The timeout may have a fraction.")],
-            arguments: &[Argument::key("key").flagged(&["multiple"]), TIMEOUT],
-            ..DOCS
-        },
-        ..LIST
-    },
-    CommandSpec {
-        name: "brpop",
-        arity: -3,
-        handler: Handler::Data(blocking::brpop),
-        flags: Flags::WRITE.union(Flags::BLOCKING),
-        keys: Keys::Range {
-            first: 1,
-            last: -2,
-            step: 1,
-        },
-        key_specs: &[KeySpec::range(POPPED, 1, -2, 1)],
-        docs: Docs {
-            summary: "Removes and returns the last element of the first list that exists; waits if there is none.",
-            since: "2.0.0",
-            complexity: "O(N) where N is the number of provided keys.",
-            history: &[("6.0.0", "The timeout may have a fraction.")],
-            arguments: &[Argument::key("key").flagged(&["multiple"]), TIMEOUT],
-            ..DOCS
-        },
-        ..LIST
-    },
-    CommandSpec {
-        name: "brpoplpush",
-        arity: 4,
-        handler: Handler::Data(blocking::brpoplpush),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::BLOCKING),
-        keys: BOTH,
-        key_specs: &[KeySpec::first(POPPED), KeySpec::range(PUSHED, 2, 0, 1)],
-        docs: Docs {
-            summary: "Moves an element like RPOPLPUSH; waits if there is none.",
-            since: "2.2.0",
-            flags: &["deprecated"],
-            deprecated_since: "6.2.0",
-            replaced_by: "`BLMOVE` with the `RIGHT` and `LEFT` arguments",
-            history: &[("6.0.0", "The timeout may have a fraction.")],
-            arguments: &[Argument::key("source"), DESTINATION, TIMEOUT],
-            ..DOCS
-        },
-        ..LIST
-    },
+    command("blmove", 6, LIST)
+        .handler(Handler::Data(blocking::blmove))
+        .summary("Moves an element like LMOVE; waits if there is none.")
+        .flags(&[Flags::GROWS, Flags::BLOCKING])
+        .keys(&[
+            KeySpec::first(KeyFlags::TAKES),
+            KeySpec::at(KeyFlags::INSERTS, 2),
+        ])
+        .since("6.2.0")
+        .arguments(&[
+            key("source"),
+            DESTINATION,
+            one_of("wherefrom", SIDES),
+            one_of("whereto", SIDES),
+            TIMEOUT,
+        ]),
+    command("blmpop", -5, LIST)
+        .handler(Handler::Data(blocking::blmpop))
+        .summary(
+            "Removes and returns elements of the first list that exists; waits if there is none.",
+        )
+        .flags(&[Flags::WRITE, Flags::BLOCKING])
+        .key_specs(&[KeySpec::counted(KeyFlags::TAKES, 2)])
+        .positions(Keys::Found(ends::keys_of_blmpop))
+        .since("7.0.0")
+        .complexity(
+            "O(N+M) where N is the number of provided keys and M is the number of elements \
+             returned.",
+        )
+        .arguments(&[
+            TIMEOUT,
+            integer("numkeys"),
+            KEYS,
+            one_of("where", SIDES),
+            integer("count").after("COUNT").optional(),
+        ]),
+    command("blpop", -3, LIST)
+        .handler(Handler::Data(blocking::blpop))
+        .summary(
+            "Removes and returns the first element of the first list that exists; waits if there \
+             is none.",
+        )
+        .flags(&[Flags::WRITE, Flags::BLOCKING])
+        .keys(&[KeySpec::range(KeyFlags::TAKES, 1, -2, 1)])
+        .since("2.0.0")
+        .complexity("O(N) where N is the number of provided keys.")
+        .history(&[("6.0.0", "The timeout may have a fraction.")])
+        .arguments(&[KEYS, TIMEOUT]),
+    command("brpop", -3, LIST)
+        .handler(Handler::Data(blocking::brpop))
+        .summary(
+            "Removes and returns the last element of the first list that exists; waits if there is \
+             none.",
+        )
+        .flags(&[Flags::WRITE, Flags::BLOCKING])
+        .keys(&[KeySpec::range(KeyFlags::TAKES, 1, -2, 1)])
+        .since("2.0.0")
+        .complexity("O(N) where N is the number of provided keys.")
+        .history(&[("6.0.0", "The timeout may have a fraction.")])
+        .arguments(&[KEYS, TIMEOUT]),
+    command("brpoplpush", 4, LIST)
+        .handler(Handler::Data(blocking::brpoplpush))
+        .summary("Moves an element like RPOPLPUSH; waits if there is none.")
+        .flags(&[Flags::GROWS, Flags::BLOCKING])
+        .keys(&[
+            KeySpec::first(KeyFlags::TAKES),
+            KeySpec::at(KeyFlags::INSERTS, 2),
+        ])
+        .since("2.2.0")
+        .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
+        .history(&[("6.0.0", "The timeout may have a fraction.")])
+        .arguments(&[key("source"), DESTINATION, TIMEOUT]),
 ];

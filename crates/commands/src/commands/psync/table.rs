@@ -1,86 +1,47 @@
 //! Table of the commands that Redis replicas send to their master.
 
 use super::{psync, replconf, sync};
-use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    CommandSpec, Databases, Flags, Handler, Secrets, command, integer, string,
+};
 use crate::redis_replication::outbound::leaders;
 
-const SYNC: Flags = Flags::ADMIN
-    .union(Flags::NOSCRIPT)
-    .union(Flags::NO_ASYNC_LOADING)
-    .union(Flags::NO_MULTI)
-    .union(Flags::ABOUT_CONNECTION);
+/// Common properties of the commands of replicas.
+const REPLICATION: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
+    .group("server");
+
+/// Common properties of `PSYNC` and `SYNC`.
+const SYNC: CommandSpec = REPLICATION
+    .flags(&[
+        Flags::NO_ASYNC_LOADING,
+        Flags::NO_MULTI,
+        Flags::ABOUT_CONNECTION,
+    ])
+    .databases(Databases::All)
+    .returning_all_values();
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "psync",
-        arity: -3,
-        handler: Handler::Control(psync),
-        flags: SYNC,
-        secrets: Secrets::None,
-        databases: Databases::All,
-        returns_all_values: true,
-        docs: Docs {
-            summary: "Starts replication to a Redis replica, from an offset if possible.",
-            since: "2.8.0",
-            group: "server",
-            arguments: &[
-                Argument::new("replicationid", "string"),
-                Argument::new("offset", "integer"),
-            ],
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: "sync",
-        handler: Handler::Control(sync),
-        flags: SYNC,
-        databases: Databases::All,
-        returns_all_values: true,
-        docs: Docs {
-            summary: "Starts replication to a Redis replica with a full synchronization.",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: "replconf",
-        arity: -1,
-        handler: Handler::Control(replconf),
-        flags: Flags::ADMIN
-            .union(Flags::NOSCRIPT)
-            .union(Flags::LOADING)
-            .union(Flags::STALE)
-            .union(Flags::ALLOW_BUSY)
-            .union(Flags::ABOUT_CONNECTION),
-        secrets: Secrets::None,
-        docs: Docs {
-            summary: "Reports a replica's capabilities and offset.",
-            since: "3.0.0",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
-    CommandSpec {
-        name: leaders::FEED,
-        arity: 2,
-        handler: Handler::Deferred(|call| leaders::SOURCE.serve(call)),
-        flags: Flags::INTERNAL
-            .union(Flags::ADMIN)
-            .union(Flags::NOSCRIPT)
-            .union(Flags::ALLOW_BUSY)
-            .union(Flags::SKIP_MONITOR)
-            .union(Flags::SKIP_SLOWLOG),
-        secrets: Secrets::None,
-        databases: Databases::All,
-        docs: Docs {
-            summary: "Internal: hands keys and changes to a node that has Redis replicas.",
-            group: "server",
-            ..Docs::NEW
-        },
-        ..CommandSpec::NEW
-    },
+    command("psync", -3, SYNC)
+        .handler(Handler::Control(psync))
+        .summary("Starts replication to a Redis replica, from an offset if possible.")
+        .secrets(Secrets::None)
+        .since("2.8.0")
+        .arguments(&[string("replicationid"), integer("offset")]),
+    command("sync", 1, SYNC)
+        .handler(Handler::Control(sync))
+        .summary("Starts replication to a Redis replica with a full synchronization."),
+    command("replconf", -1, REPLICATION)
+        .handler(Handler::Control(replconf))
+        .summary("Reports a replica's capabilities and offset.")
+        .flags(&[Flags::ANYTIME, Flags::ALLOW_BUSY, Flags::ABOUT_CONNECTION])
+        .secrets(Secrets::None)
+        .since("3.0.0"),
+    command(leaders::FEED, 2, REPLICATION)
+        .handler(Handler::Deferred(|call| leaders::SOURCE.serve(call)))
+        .summary("Internal: hands keys and changes to a node that has Redis replicas.")
+        .flags(&[Flags::UNLOGGED, Flags::ALLOW_BUSY, Flags::INTERNAL])
+        .databases(Databases::All)
+        .secrets(Secrets::None),
 ];

@@ -1,136 +1,81 @@
 //! Table of the subcommands of `SENTINEL`.
 
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
-use crate::executor::{CommandResult, Control};
+use crate::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, Secrets, command, container, string,
+};
+
+const MASTER_NAME: &[Argument] = &[string("master-name")];
 
 /// A server of Redis 7.0 that holds data lacks these commands, which a later version says to ACL rules.
-const DOCS: Docs = Docs {
-    group: "sentinel",
-    since: "7.2.0",
-    complexity: "O(N) where N is the number of partitions and members.",
-    ..Docs::NEW
-};
+const SENTINEL: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ANYTIME])
+    .group("sentinel")
+    .since("7.2.0")
+    .complexity("O(N) where N is the number of partitions and members.");
 
 /// Administrative, as in Sentinel. A user without `@dangerous` must not get an answer by default: StackExchange.Redis
 /// takes a server that answers `SENTINEL MASTERS` for a sentinel without data, unless `INFO` tells it better.
-const FLAGS: Flags = Flags::ADMIN
-    .union(Flags::NOSCRIPT)
-    .union(Flags::LOADING)
-    .union(Flags::STALE);
+const QUESTION: CommandSpec = SENTINEL
+    .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
+    .secrets(Secrets::None);
 
-const MASTER_NAME: &[Argument] = &[Argument::new("master-name", "string")];
-
-const fn question(
-    name: &'static str,
-    handler: fn(&mut Control<'_, '_>) -> CommandResult,
-    arguments: &'static [Argument],
-    summary: &'static str,
-) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity: 2 + arguments.len() as i32,
-        handler: Handler::Control(handler),
-        flags: FLAGS,
-        secrets: Secrets::None,
-        docs: Docs {
-            summary,
-            arguments,
-            ..DOCS
-        },
-        ..CommandSpec::NEW
-    }
-}
-
-const fn refused(name: &'static str) -> CommandSpec {
-    CommandSpec {
-        arity: -2,
-        // `SET` and `CONFIG` carry passwords.
-        secrets: Secrets::From(2),
-        ..question(
-            name,
-            super::refuse,
-            &[],
-            "Always an error: the cluster manages failover itself.",
-        )
-    }
-}
+/// A subcommand that is refused.
+const REFUSED: CommandSpec = QUESTION
+    .handler(Handler::Control(super::refuse))
+    .summary("Always an error: the cluster manages failover itself.")
+    // `SET` and `CONFIG` carry passwords.
+    .secrets(Secrets::From(2));
 
 /// The family's part of the command table.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "sentinel",
-    arity: -2,
-    docs: Docs {
-        summary: "Answers what clients ask a sentinel.",
-        complexity: "Depends on subcommand.",
-        ..DOCS
-    },
-    subcommands: SUBCOMMANDS,
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("sentinel", SENTINEL)
+    .summary("Answers what clients ask a sentinel.")
+    .subcommands(SUBCOMMANDS)];
 
 const SUBCOMMANDS: &[CommandSpec] = &[
-    question(
-        "sentinel|ckquorum",
-        super::check_quorum,
-        MASTER_NAME,
-        "Tells whether a majority of the members is alive.",
-    ),
-    question(
-        "sentinel|get-master-addr-by-name",
-        super::master_address,
-        MASTER_NAME,
-        "Returns the address of the node to connect to.",
-    ),
-    question(
-        "sentinel|master",
-        super::master,
-        MASTER_NAME,
-        "Describes the node to connect to.",
-    ),
-    question(
-        "sentinel|masters",
-        super::masters,
-        &[],
-        "Describes the node to connect to, under each configured name.",
-    ),
-    question(
-        "sentinel|myid",
-        super::my_id,
-        &[],
-        "Returns the id of this node.",
-    ),
-    question(
-        "sentinel|replicas",
-        super::replicas,
-        MASTER_NAME,
-        "Describes the members besides the master.",
-    ),
-    question(
-        "sentinel|sentinels",
-        super::sentinels,
-        MASTER_NAME,
-        "Describes the members besides this node.",
-    ),
-    question(
-        "sentinel|slaves",
-        super::replicas,
-        MASTER_NAME,
-        "Describes the members besides the master.",
-    ),
-    CommandSpec {
-        flags: Flags::LOADING.union(Flags::STALE),
-        ..question("sentinel|help", super::help, &[], "Lists the subcommands.")
-    },
-    refused("sentinel|config"),
-    refused("sentinel|debug"),
-    refused("sentinel|failover"),
-    refused("sentinel|flushconfig"),
-    refused("sentinel|info-cache"),
-    refused("sentinel|is-master-down-by-addr"),
-    refused("sentinel|monitor"),
-    refused("sentinel|pending-scripts"),
-    refused("sentinel|remove"),
-    refused("sentinel|reset"),
-    refused("sentinel|set"),
-    refused("sentinel|simulate-failure"),
+    command("sentinel|ckquorum", 3, QUESTION)
+        .handler(Handler::Control(super::check_quorum))
+        .summary("Tells whether a majority of the members is alive.")
+        .arguments(MASTER_NAME),
+    command("sentinel|get-master-addr-by-name", 3, QUESTION)
+        .handler(Handler::Control(super::master_address))
+        .summary("Returns the address of the node to connect to.")
+        .arguments(MASTER_NAME),
+    command("sentinel|master", 3, QUESTION)
+        .handler(Handler::Control(super::master))
+        .summary("Describes the node to connect to.")
+        .arguments(MASTER_NAME),
+    command("sentinel|masters", 2, QUESTION)
+        .handler(Handler::Control(super::masters))
+        .summary("Describes the node to connect to, under each configured name."),
+    command("sentinel|myid", 2, QUESTION)
+        .handler(Handler::Control(super::my_id))
+        .summary("Returns the id of this node."),
+    command("sentinel|replicas", 3, QUESTION)
+        .handler(Handler::Control(super::replicas))
+        .summary("Describes the members besides the master.")
+        .arguments(MASTER_NAME),
+    command("sentinel|sentinels", 3, QUESTION)
+        .handler(Handler::Control(super::sentinels))
+        .summary("Describes the members besides this node.")
+        .arguments(MASTER_NAME),
+    command("sentinel|slaves", 3, QUESTION)
+        .handler(Handler::Control(super::replicas))
+        .summary("Describes the members besides the master.")
+        .arguments(MASTER_NAME),
+    command("sentinel|help", 2, SENTINEL)
+        .handler(Handler::Control(super::help))
+        .summary("Lists the subcommands.")
+        .secrets(Secrets::None),
+    command("sentinel|config", -2, REFUSED),
+    command("sentinel|debug", -2, REFUSED),
+    command("sentinel|failover", -2, REFUSED),
+    command("sentinel|flushconfig", -2, REFUSED),
+    command("sentinel|info-cache", -2, REFUSED),
+    command("sentinel|is-master-down-by-addr", -2, REFUSED),
+    command("sentinel|monitor", -2, REFUSED),
+    command("sentinel|pending-scripts", -2, REFUSED),
+    command("sentinel|remove", -2, REFUSED),
+    command("sentinel|reset", -2, REFUSED),
+    command("sentinel|set", -2, REFUSED),
+    command("sentinel|simulate-failure", -2, REFUSED),
 ];

@@ -2,100 +2,65 @@
 
 use super::{parse_count, write_newest};
 use crate::commands::help;
-use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    Argument, CommandSpec, Databases, Flags, Handler, Secrets, command, container, integer, one_of,
+    word,
+};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::node::slowlog::SlowLog;
 
-const DOCS: Docs = Docs {
-    since: "8.1.0",
-    group: "server",
-    ..Docs::NEW
-};
-
-const SUBCOMMAND: CommandSpec = CommandSpec {
-    arity: 3,
-    flags: Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE),
-    secrets: Secrets::None,
-    ..CommandSpec::NEW
-};
-
-const TYPE: Argument = Argument::one_of(
+const TYPE: Argument = one_of(
     "type",
     &[
-        Argument::word("slow", "SLOW"),
-        Argument::word("large-request", "LARGE-REQUEST"),
-        Argument::word("large-reply", "LARGE-REPLY"),
+        word("slow", "SLOW"),
+        word("large-request", "LARGE-REQUEST"),
+        word("large-reply", "LARGE-REPLY"),
     ],
 );
 
+/// Common properties of the subcommands of `COMMANDLOG`.
+const COMMANDLOG: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ANYTIME])
+    .secrets(Secrets::None)
+    .group("server")
+    .since("8.1.0");
+
+/// A subcommand on one of the logs.
+const PART: CommandSpec = COMMANDLOG.flags(&[Flags::ADMIN]);
+
 /// `COMMANDLOG` and its subcommands.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "commandlog",
-    arity: -2,
-    docs: Docs {
-        summary: "Manages the logs of slow commands, large requests and large replies.",
-        complexity: "Depends on subcommand.",
-        ..DOCS
-    },
-    subcommands: SUBCOMMANDS,
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("commandlog", COMMANDLOG)
+    .summary("Manages the logs of slow commands, large requests and large replies.")
+    .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "commandlog|get",
-        arity: 4,
-        handler: Handler::Control(get),
-        tips: &["request_policy:all_nodes", "nondeterministic_output"],
+    command("commandlog|get", 4, PART)
+        .handler(Handler::Control(get))
+        .summary("Lists the latest commands of a log.")
         // It shows the keys in other clients' requests.
-        databases: Databases::All,
-        docs: Docs {
-            summary: "Lists the latest commands of a log.",
-            complexity: "O(N), N being the number of entries returned",
-            arguments: &[Argument::new("count", "integer"), TYPE],
-            ..DOCS
-        },
-        ..SUBCOMMAND
-    },
-    CommandSpec {
-        name: "commandlog|help",
-        arity: 2,
-        handler: Handler::Control(help),
-        flags: Flags::LOADING.union(Flags::STALE),
-        docs: Docs {
-            summary: "Lists the subcommands.",
-            ..DOCS
-        },
-        ..SUBCOMMAND
-    },
-    CommandSpec {
-        name: "commandlog|len",
-        handler: Handler::Control(len),
-        tips: &[
+        .databases(Databases::All)
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+        .complexity("O(N), N being the number of entries returned")
+        .arguments(&[integer("count"), TYPE]),
+    command("commandlog|help", 2, COMMANDLOG)
+        .handler(Handler::Control(help))
+        .summary("Lists the subcommands."),
+    command("commandlog|len", 3, PART)
+        .handler(Handler::Control(len))
+        .summary("Counts the commands in a log.")
+        .tips(&[
             "request_policy:all_nodes",
             "response_policy:agg_sum",
             "nondeterministic_output",
-        ],
-        docs: Docs {
-            summary: "Counts the commands in a log.",
-            arguments: &[TYPE],
-            ..DOCS
-        },
-        ..SUBCOMMAND
-    },
-    CommandSpec {
-        name: "commandlog|reset",
-        handler: Handler::Control(reset),
-        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        docs: Docs {
-            summary: "Empties a log.",
-            complexity: "O(N), N being the number of entries in the log",
-            arguments: &[TYPE],
-            ..DOCS
-        },
-        ..SUBCOMMAND
-    },
+        ])
+        .arguments(&[TYPE]),
+    command("commandlog|reset", 3, PART)
+        .handler(Handler::Control(reset))
+        .summary("Empties a log.")
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .complexity("O(N), N being the number of entries in the log")
+        .arguments(&[TYPE]),
 ];
 
 fn named<'n>(node: &'n Node, word: &[u8]) -> Result<&'n SlowLog, CommandError> {

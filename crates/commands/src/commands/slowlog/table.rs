@@ -1,91 +1,50 @@
 //! Command table of `SLOWLOG`.
 
 use super::{get, help, len, reset};
-use crate::executor::spec::{Argument, CommandSpec, Databases, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{
+    CommandSpec, Databases, Flags, Handler, Secrets, command, container, integer,
+};
+
+/// Common properties of the subcommands of `SLOWLOG`.
+const SLOWLOG: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ANYTIME])
+    .group("server")
+    .since("2.2.12");
 
 /// `SLOWLOG` and its subcommands.
-pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
-    name: "slowlog",
-    arity: -2,
-    docs: Docs {
-        summary: "Manages the log of slow commands.",
-        since: "2.2.12",
-        group: "server",
-        complexity: "Depends on subcommand.",
-        ..Docs::NEW
-    },
-    subcommands: &[
-        CommandSpec {
-            name: "slowlog|get",
-            arity: -2,
-            handler: Handler::Control(get),
-            flags: Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE),
-            secrets: Secrets::None,
-            tips: &["request_policy:all_nodes", "nondeterministic_output"],
-            // It shows the keys in other clients' requests.
-            databases: Databases::All,
-            docs: Docs {
-                summary: "Lists the latest slow commands.",
-                since: "2.2.12",
-                group: "server",
-                complexity: "O(N) where N is the number of entries returned",
-                history: &[("4.0.0", "Address and name of the client.")],
-                arguments: &[Argument {
-                    name: "count",
-                    kind: "integer",
-                    flags: &["optional"],
-                    ..Argument::NEW
-                }],
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "slowlog|len",
-            arity: 2,
-            handler: Handler::Control(len),
-            flags: Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE),
-            tips: &[
-                "request_policy:all_nodes",
-                "response_policy:agg_sum",
-                "nondeterministic_output",
-            ],
-            docs: Docs {
-                summary: "Counts the commands in the slow log.",
-                since: "2.2.12",
-                group: "server",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "slowlog|reset",
-            arity: 2,
-            handler: Handler::Control(reset),
-            flags: Flags::ADMIN.union(Flags::LOADING).union(Flags::STALE),
-            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-            docs: Docs {
-                summary: "Empties the slow log.",
-                since: "2.2.12",
-                group: "server",
-                complexity: "O(N) where N is the number of entries in the slowlog",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-        CommandSpec {
-            name: "slowlog|help",
-            arity: 2,
-            handler: Handler::Control(help),
-            flags: Flags::LOADING.union(Flags::STALE),
-            docs: Docs {
-                summary: "Lists the subcommands.",
-                since: "6.2.0",
-                group: "server",
-                ..Docs::NEW
-            },
-            ..CommandSpec::NEW
-        },
-    ],
-    ..CommandSpec::NEW
-}];
+pub static COMMANDS: &[CommandSpec] = &[container("slowlog", SLOWLOG)
+    .summary("Manages the log of slow commands.")
+    .subcommands(SUBCOMMANDS)];
+
+static SUBCOMMANDS: &[CommandSpec] = &[
+    command("slowlog|get", -2, SLOWLOG)
+        .handler(Handler::Control(get))
+        .summary("Lists the latest slow commands.")
+        .flags(&[Flags::ADMIN])
+        // It shows the keys in other clients' requests.
+        .databases(Databases::All)
+        .secrets(Secrets::None)
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+        .complexity("O(N) where N is the number of entries returned")
+        .history(&[("4.0.0", "Address and name of the client.")])
+        .arguments(&[integer("count").optional()]),
+    command("slowlog|len", 2, SLOWLOG)
+        .handler(Handler::Control(len))
+        .summary("Counts the commands in the slow log.")
+        .flags(&[Flags::ADMIN])
+        .tips(&[
+            "request_policy:all_nodes",
+            "response_policy:agg_sum",
+            "nondeterministic_output",
+        ]),
+    command("slowlog|reset", 2, SLOWLOG)
+        .handler(Handler::Control(reset))
+        .summary("Empties the slow log.")
+        .flags(&[Flags::ADMIN])
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .complexity("O(N) where N is the number of entries in the slowlog"),
+    command("slowlog|help", 2, SLOWLOG)
+        .handler(Handler::Control(help))
+        .summary("Lists the subcommands.")
+        .since("6.2.0"),
+];

@@ -2,105 +2,69 @@
 
 use super::{keys_of_sort, reads_other_keys, sort, sort_ro};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Locks, block,
+    command, integer, key, one_of, pattern, word,
 };
 
 const COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of returned elements. When the elements are not sorted, complexity is O(N).";
 
-/// Access to the key itself and to the keys that patterns name.
-const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const KEY: KeySpec = KeySpec::range(READ, 1, 0, 1);
-const NAMED: KeySpec =
-    KeySpec::unknown(READ).noted("Keys that BY and GET name by element, which depend on the data.");
-const STORED: KeySpec = KeySpec::unknown(KeyFlags::OW.union(KeyFlags::UPDATE))
+const NAMED: KeySpec = KeySpec::unknown(KeyFlags::READS)
+    .noted("Keys that BY and GET name by element, which depend on the data.");
+const STORED: KeySpec = KeySpec::unknown(KeyFlags::REPLACES)
     .noted("The key after STORE, which may be anywhere among the options.");
 
 const SORTED: &[Argument] = &[
-    Argument::key("key"),
-    Argument::new("pattern", "pattern").after("BY").optional(),
-    Argument::block(
-        "offset_count",
-        &[
-            Argument::new("offset", "integer"),
-            Argument::new("count", "integer"),
-        ],
-    )
-    .after("LIMIT")
-    .optional(),
-    Argument::new("pattern", "pattern").after("GET").flagged(&[
-        "optional",
-        "multiple",
-        "multiple_token",
-    ]),
-    Argument::one_of(
-        "order",
-        &[Argument::word("asc", "ASC"), Argument::word("desc", "DESC")],
-    )
-    .optional(),
-    Argument::word("sorting", "ALPHA").optional(),
+    KEY,
+    pattern("pattern").after("BY").optional(),
+    OFFSET_COUNT,
+    pattern("pattern").after("GET").zero_or_more_with_token(),
+    ORDER,
+    word("sorting", "ALPHA").optional(),
 ];
 
 const STORED_TOO: &[Argument] = &[
-    SORTED[0],
-    SORTED[1],
-    SORTED[2],
-    SORTED[3],
-    SORTED[4],
-    SORTED[5],
-    Argument {
-        key_spec_index: Some(2),
-        ..Argument::new("destination", "key")
-    }
-    .after("STORE")
-    .optional(),
+    KEY,
+    pattern("pattern").after("BY").optional(),
+    OFFSET_COUNT,
+    pattern("pattern").after("GET").zero_or_more_with_token(),
+    ORDER,
+    word("sorting", "ALPHA").optional(),
+    key("destination").of_key_spec(2).after("STORE").optional(),
 ];
 
-const COMMON: CommandSpec = CommandSpec {
-    arity: -2,
-    locks: Locks::Asked(reads_other_keys),
-    categories: Categories::SET
-        .union(Categories::SORTED_SET)
-        .union(Categories::LIST)
-        .union(Categories::DANGEROUS),
-    ..CommandSpec::NEW
-};
+const ORDER: Argument = one_of("order", &[word("asc", "ASC"), word("desc", "DESC")]).optional();
+const OFFSET_COUNT: Argument = block("offset_count", &[integer("offset"), integer("count")])
+    .after("LIMIT")
+    .optional();
+
+/// Common properties of `SORT` and `SORT_RO`.
+const SORT: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::WHOLE_VALUES])
+    .categories(&[
+        Categories::DANGEROUS,
+        Categories::SET,
+        Categories::SORTED_SET,
+        Categories::LIST,
+    ])
+    .locks(Locks::Asked(reads_other_keys))
+    .group("generic")
+    .complexity(COMPLEXITY);
 
 /// `SORT` and `SORT_RO`.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "sort",
-        handler: Handler::Data(sort),
-        flags: Flags::WRITE
-            .union(Flags::DENYOOM)
-            .union(Flags::MOVABLEKEYS)
-            .union(Flags::WHOLE_VALUES),
-        keys: Keys::Found(keys_of_sort),
-        key_specs: &[KEY, NAMED, STORED],
-        docs: Docs {
-            summary: "Sorts the elements of a list, set or sorted set, and can store the result.",
-            group: "generic",
-            complexity: COMPLEXITY,
-            arguments: STORED_TOO,
-            ..Docs::NEW
-        },
-        ..COMMON
-    },
-    CommandSpec {
-        name: "sort_ro",
-        handler: Handler::Data(sort_ro),
-        flags: Flags::READONLY
-            .union(Flags::MOVABLEKEYS)
-            .union(Flags::WHOLE_VALUES),
-        keys: Keys::FIRST,
-        key_specs: &[KEY, NAMED],
-        docs: Docs {
-            summary: "Sorts the elements of a list, set or sorted set.",
-            since: "7.0.0",
-            group: "generic",
-            complexity: COMPLEXITY,
-            arguments: SORTED,
-            ..Docs::NEW
-        },
-        ..COMMON
-    },
+    command("sort", -2, SORT)
+        .handler(Handler::Data(sort))
+        .summary("Sorts the elements of a list, set or sorted set, and can store the result.")
+        .flags(&[Flags::GROWS])
+        .key_specs(&[KeySpec::first(KeyFlags::READS), NAMED, STORED])
+        .positions(Keys::Found(keys_of_sort))
+        .arguments(STORED_TOO),
+    command("sort_ro", -2, SORT)
+        .handler(Handler::Data(sort_ro))
+        .summary("Sorts the elements of a list, set or sorted set.")
+        .flags(&[Flags::READONLY, Flags::MOVABLEKEYS])
+        .key_specs(&[KeySpec::first(KeyFlags::READS), NAMED])
+        .positions(Keys::FIRST)
+        .since("7.0.0")
+        .arguments(SORTED),
 ];

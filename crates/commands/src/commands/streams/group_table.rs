@@ -1,225 +1,112 @@
 //! Command table of `XGROUP` and `XINFO`.
 
-use super::table::{DOCS, STREAM};
+use super::table::STREAM;
 use super::{group, info};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
+    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, container,
+    integer, one_of, string, word,
 };
 
-const KEY: Argument = Argument::key("key");
-const GROUP: Argument = Argument::new("groupname", "string");
-const CONSUMER: Argument = Argument::new("consumername", "string");
-const ID: Argument = Argument::one_of(
-    "id",
-    &[Argument::new("id", "string"), Argument::word("new_id", "$")],
-);
-const ENTRIES_READ: Argument = Argument::new("entries_read", "integer")
-    .after("ENTRIESREAD")
-    .optional();
-
-const fn key(flags: KeyFlags) -> KeySpec {
-    KeySpec::range(KeyFlags::RW.union(flags), 2, 0, 1)
-}
-
-const READ: &[KeySpec] = &[KeySpec::range(
-    KeyFlags::RO.union(KeyFlags::ACCESS),
-    2,
-    0,
-    1,
-)];
-
-const CONTAINER: CommandSpec = CommandSpec {
-    categories: Categories::empty(),
-    arity: -2,
-    ..STREAM
-};
-
-/// Common properties of the `HELP` subcommands.
-const HELP: CommandSpec = CommandSpec {
-    arity: 2,
-    flags: Flags::LOADING.union(Flags::STALE),
-    docs: Docs {
-        summary: "Explains the subcommands.",
-        ..DOCS
-    },
-    ..STREAM
-};
+const GROUP: Argument = string("groupname");
+const CONSUMER: Argument = string("consumername");
+const ID: Argument = one_of("id", &[string("id"), word("new_id", "$")]);
+const ENTRIES_READ: Argument = integer("entries_read").after("ENTRIESREAD").optional();
 
 /// `XGROUP` and `XINFO`.
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "xgroup",
-        docs: Docs {
-            summary: "Creates and removes consumer groups and their consumers.",
-            complexity: "Depends on subcommand.",
-            ..DOCS
-        },
-        subcommands: GROUP_COMMANDS,
-        ..CONTAINER
-    },
-    CommandSpec {
-        name: "xinfo",
-        docs: Docs {
-            summary: "Describes streams, consumer groups and their consumers.",
-            complexity: "Depends on subcommand.",
-            ..DOCS
-        },
-        subcommands: INFO_COMMANDS,
-        ..CONTAINER
-    },
+    container("xgroup", STREAM)
+        .summary("Creates and removes consumer groups and their consumers.")
+        .subcommands(GROUP_COMMANDS),
+    container("xinfo", STREAM)
+        .summary("Describes streams, consumer groups and their consumers.")
+        .subcommands(INFO_COMMANDS),
 ];
 
 static GROUP_COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "xgroup|create",
-        arity: -5,
-        handler: Handler::Data(group::create),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
-        keys: Keys::SECOND,
-        key_specs: &[key(KeyFlags::INSERT)],
-        docs: Docs {
-            summary: "Creates a consumer group that reads the entries after an id.",
-            history: &[("7.0.0", "Takes the number of entries already read.")],
-            arguments: &[
-                KEY,
-                GROUP,
-                ID,
-                Argument::word("mkstream", "MKSTREAM").optional(),
-                ENTRIES_READ,
-            ],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xgroup|createconsumer",
-        arity: 5,
-        handler: Handler::Data(group::createconsumer),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
-        keys: Keys::SECOND,
-        key_specs: &[key(KeyFlags::INSERT)],
-        docs: Docs {
-            summary: "Creates a consumer in a group.",
-            since: "6.2.0",
-            arguments: &[KEY, GROUP, CONSUMER],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xgroup|delconsumer",
-        arity: 5,
-        handler: Handler::Data(group::delconsumer),
-        flags: Flags::WRITE,
-        keys: Keys::SECOND,
-        key_specs: &[key(KeyFlags::DELETE)],
-        docs: Docs {
-            summary: "Removes a consumer with its pending entries.",
-            arguments: &[KEY, GROUP, CONSUMER],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xgroup|destroy",
-        arity: 4,
-        handler: Handler::Data(group::destroy),
-        flags: Flags::WRITE,
-        keys: Keys::SECOND,
-        key_specs: &[key(KeyFlags::DELETE)],
-        docs: Docs {
-            summary: "Removes a group.",
-            complexity: "O(N) where N is the number of entries in the group's pending entries list (PEL).",
-            arguments: &[KEY, GROUP],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xgroup|help",
-        handler: Handler::Control(group::show_help),
-        ..HELP
-    },
-    CommandSpec {
-        name: "xgroup|setid",
-        arity: -5,
-        handler: Handler::Data(group::setid),
-        flags: Flags::WRITE,
-        keys: Keys::SECOND,
-        key_specs: &[key(KeyFlags::UPDATE)],
-        docs: Docs {
-            summary: "Lets a group continue after another id.",
-            history: &[("7.0.0", "Takes the number of entries already read.")],
-            arguments: &[KEY, GROUP, ID, ENTRIES_READ],
-            ..DOCS
-        },
-        ..STREAM
-    },
+    command("xgroup|create", -5, STREAM)
+        .handler(Handler::Data(group::create))
+        .summary("Creates a consumer group that reads the entries after an id.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::at(KeyFlags::INSERTS, 2)])
+        .history(&[("7.0.0", "Takes the number of entries already read.")])
+        .arguments(&[
+            KEY,
+            GROUP,
+            ID,
+            word("mkstream", "MKSTREAM").optional(),
+            ENTRIES_READ,
+        ]),
+    command("xgroup|createconsumer", 5, STREAM)
+        .handler(Handler::Data(group::createconsumer))
+        .summary("Creates a consumer in a group.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::at(KeyFlags::INSERTS, 2)])
+        .since("6.2.0")
+        .arguments(&[KEY, GROUP, CONSUMER]),
+    command("xgroup|delconsumer", 5, STREAM)
+        .handler(Handler::Data(group::delconsumer))
+        .summary("Removes a consumer with its pending entries.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::at(KeyFlags::DELETES, 2)])
+        .arguments(&[KEY, GROUP, CONSUMER]),
+    command("xgroup|destroy", 4, STREAM)
+        .handler(Handler::Data(group::destroy))
+        .summary("Removes a group.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::at(KeyFlags::DELETES, 2)])
+        .complexity(
+            "O(N) where N is the number of entries in the group's pending entries list (PEL).",
+        )
+        .arguments(&[KEY, GROUP]),
+    command("xgroup|help", 2, STREAM)
+        .handler(Handler::Control(group::show_help))
+        .summary("Explains the subcommands.")
+        .flags(&[Flags::ANYTIME]),
+    command("xgroup|setid", -5, STREAM)
+        .handler(Handler::Data(group::setid))
+        .summary("Lets a group continue after another id.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::at(KeyFlags::UPDATES, 2)])
+        .history(&[("7.0.0", "Takes the number of entries already read.")])
+        .arguments(&[KEY, GROUP, ID, ENTRIES_READ]),
 ];
 
 static INFO_COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "xinfo|consumers",
-        arity: 4,
-        handler: Handler::Data(info::consumers),
-        flags: Flags::READONLY,
-        keys: Keys::SECOND,
-        key_specs: READ,
-        tips: &["nondeterministic_output"],
-        docs: Docs {
-            summary: "Lists the consumers of a group.",
-            arguments: &[KEY, GROUP],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xinfo|groups",
-        arity: 3,
-        handler: Handler::Data(info::groups),
-        flags: Flags::READONLY,
-        keys: Keys::SECOND,
-        key_specs: READ,
-        docs: Docs {
-            summary: "Lists the groups of a stream.",
-            history: &[(
+    command("xinfo|consumers", 4, STREAM)
+        .handler(Handler::Data(info::consumers))
+        .summary("Lists the consumers of a group.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::at(KeyFlags::READS, 2)])
+        .tips(&["nondeterministic_output"])
+        .arguments(&[KEY, GROUP]),
+    command("xinfo|groups", 3, STREAM)
+        .handler(Handler::Data(info::groups))
+        .summary("Lists the groups of a stream.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::at(KeyFlags::READS, 2)])
+        .history(&[(
+            "7.0.0",
+            "Returns how many entries a group has read, and how many it has not.",
+        )])
+        .arguments(&[KEY]),
+    command("xinfo|help", 2, STREAM)
+        .handler(Handler::Control(info::show_help))
+        .summary("Explains the subcommands.")
+        .flags(&[Flags::ANYTIME]),
+    command("xinfo|stream", -3, STREAM)
+        .handler(Handler::Data(info::show_stream))
+        .summary("Describes a stream.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::at(KeyFlags::READS, 2)])
+        .history(&[
+            ("6.0.0", "Knows `FULL`."),
+            (
                 "7.0.0",
-                "Returns how many entries a group has read, and how many it has not.",
-            )],
-            arguments: &[KEY],
-            ..DOCS
-        },
-        ..STREAM
-    },
-    CommandSpec {
-        name: "xinfo|help",
-        handler: Handler::Control(info::show_help),
-        ..HELP
-    },
-    CommandSpec {
-        name: "xinfo|stream",
-        arity: -3,
-        handler: Handler::Data(info::show_stream),
-        flags: Flags::READONLY,
-        keys: Keys::SECOND,
-        key_specs: READ,
-        docs: Docs {
-            summary: "Describes a stream.",
-            history: &[
-                ("6.0.0", "Knows `FULL`."),
-                (
-                    "7.0.0",
-                    "Returns the number of entries added, the highest deleted id, the first id, and the progress of groups.",
-                ),
-            ],
-            arguments: &[
-                KEY,
-                Argument::block("full", &[COUNT]).after("FULL").optional(),
-            ],
-            ..DOCS
-        },
-        ..STREAM
-    },
+                "Returns the number of entries added, the highest deleted id, the first id, and \
+                 the progress of groups.",
+            ),
+        ])
+        .arguments(&[KEY, block("full", &[COUNT]).after("FULL").optional()]),
 ];
 
-const COUNT: Argument = Argument::new("count", "integer").after("COUNT").optional();
+const COUNT: Argument = integer("count").after("COUNT").optional();

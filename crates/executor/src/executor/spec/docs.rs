@@ -24,8 +24,8 @@ pub struct Docs {
 }
 
 impl Docs {
-    /// Default values, to be completed with `..Docs::NEW`.
-    pub const NEW: Docs = Docs {
+    /// Default values.
+    pub(super) const NEW: Docs = Docs {
         summary: "",
         since: "1.0.0",
         group: "",
@@ -59,55 +59,81 @@ pub struct Argument {
     pub arguments: &'static [Argument],
 }
 
-impl Argument {
-    /// Default values, to be completed with `..Argument::NEW`.
-    pub const NEW: Argument = Argument {
-        name: "",
-        kind: "string",
-        token: "",
-        since: "",
-        key_spec_index: None,
-        deprecated_since: "",
-        flags: &[],
-        arguments: &[],
-    };
+/// The key of the first key specification.
+pub const KEY: Argument = key("key");
+/// The keys of the first key specification.
+pub const KEYS: Argument = KEY.multiple();
 
+/// Describes a key of the first key specification.
+pub const fn key(name: &'static str) -> Argument {
+    Argument::new(name, "key").of_key_spec(0)
+}
+
+/// Describes a string.
+pub const fn string(name: &'static str) -> Argument {
+    Argument::new(name, "string")
+}
+
+/// Describes an integer.
+pub const fn integer(name: &'static str) -> Argument {
+    Argument::new(name, "integer")
+}
+
+/// Describes a floating-point number.
+pub const fn double(name: &'static str) -> Argument {
+    Argument::new(name, "double")
+}
+
+/// Describes a glob-style pattern.
+pub const fn pattern(name: &'static str) -> Argument {
+    Argument::new(name, "pattern")
+}
+
+/// Describes a Unix time.
+pub const fn unix_time(name: &'static str) -> Argument {
+    Argument::new(name, "unix-time")
+}
+
+/// Describes a literal word.
+pub const fn word(name: &'static str, token: &'static str) -> Argument {
+    Argument::new(name, "pure-token").after(token)
+}
+
+/// Describes a choice of one of these arguments.
+pub const fn one_of(name: &'static str, arguments: &'static [Argument]) -> Argument {
+    Argument {
+        arguments,
+        ..Argument::new(name, "oneof")
+    }
+}
+
+/// Describes arguments that belong together, in this order.
+pub const fn block(name: &'static str, arguments: &'static [Argument]) -> Argument {
+    Argument {
+        arguments,
+        ..Argument::new(name, "block")
+    }
+}
+
+impl Argument {
     /// Describes a value of this type.
     pub const fn new(name: &'static str, kind: &'static str) -> Argument {
         Argument {
             name,
             kind,
-            ..Argument::NEW
+            token: "",
+            since: "",
+            key_spec_index: None,
+            deprecated_since: "",
+            flags: &[],
+            arguments: &[],
         }
     }
 
-    /// Describes a key of the first key specification.
-    pub const fn key(name: &'static str) -> Argument {
-        Argument {
-            key_spec_index: Some(0),
-            ..Argument::new(name, "key")
-        }
-    }
-
-    /// Describes a literal word.
-    pub const fn word(name: &'static str, token: &'static str) -> Argument {
-        Argument::new(name, "pure-token").after(token)
-    }
-
-    /// Describes a choice of one of these arguments.
-    pub const fn one_of(name: &'static str, arguments: &'static [Argument]) -> Argument {
-        Argument {
-            arguments,
-            ..Argument::new(name, "oneof")
-        }
-    }
-
-    /// Describes arguments that belong together, in this order.
-    pub const fn block(name: &'static str, arguments: &'static [Argument]) -> Argument {
-        Argument {
-            arguments,
-            ..Argument::new(name, "block")
-        }
+    /// Sets the key specification of a key.
+    pub const fn of_key_spec(mut self, index: usize) -> Argument {
+        self.key_spec_index = Some(index);
+        self
     }
 
     /// Adds a literal word before the argument.
@@ -120,13 +146,33 @@ impl Argument {
         Argument { since, ..self }
     }
 
-    /// Sets the flags of the argument.
-    pub const fn flagged(self, flags: &'static [&'static str]) -> Argument {
-        Argument { flags, ..self }
+    /// Sets the Redis version that deprecated the argument.
+    pub const fn deprecated_since(mut self, version: &'static str) -> Argument {
+        self.deprecated_since = version;
+        self
     }
 
-    /// Makes the argument optional.
+    /// Lets the argument occur once or not at all.
     pub const fn optional(self) -> Argument {
         self.flagged(&["optional"])
+    }
+
+    /// Lets the argument occur once or more.
+    pub const fn multiple(self) -> Argument {
+        self.flagged(&["multiple"])
+    }
+
+    /// Lets the argument occur any number of times.
+    pub const fn zero_or_more(self) -> Argument {
+        self.flagged(&["optional", "multiple"])
+    }
+
+    /// Lets the argument occur any number of times, each time after its word.
+    pub const fn zero_or_more_with_token(self) -> Argument {
+        self.flagged(&["optional", "multiple", "multiple_token"])
+    }
+
+    const fn flagged(self, flags: &'static [&'static str]) -> Argument {
+        Argument { flags, ..self }
     }
 }

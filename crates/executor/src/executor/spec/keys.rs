@@ -119,18 +119,48 @@ impl Keys {
         last: 1,
         step: 1,
     };
-    /// The second argument is the only key, for subcommands.
-    pub const SECOND: Keys = Keys::Range {
-        first: 2,
-        last: 2,
-        step: 1,
-    };
     /// All arguments are keys.
     pub const ALL: Keys = Keys::Range {
         first: 1,
         last: -1,
         step: 1,
     };
+
+    /// Returns the range that these specifications cover together. They must be ranges at fixed places, without gaps.
+    pub(super) const fn spanning(specs: &[KeySpec]) -> Keys {
+        let (spec, others) = specs.split_first().expect("a key specification");
+        let (
+            Begin::Index(first),
+            Find::Range {
+                last,
+                step,
+                limit: 0,
+            },
+        ) = (spec.begin, spec.find)
+        else {
+            panic!("these keys need `key_specs` and `positions`");
+        };
+        let last = if last < 0 {
+            last
+        } else {
+            first as isize + last
+        };
+        if others.is_empty() {
+            return Keys::Range { first, last, step };
+        }
+        match Keys::spanning(others) {
+            Keys::Range {
+                first: next,
+                last: end,
+                step: 1,
+            } if step == 1 && next as isize == last + 1 => Keys::Range {
+                first,
+                last: end,
+                step,
+            },
+            _ => panic!("these keys need `key_specs` and `positions`"),
+        }
+    }
 
     /// Returns the position of the key, if there is exactly one whatever the arguments.
     #[inline]
@@ -215,6 +245,23 @@ bitflags! {
     }
 }
 
+impl KeyFlags {
+    /// Returns or copies the value, and leaves it as it is.
+    pub const READS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+    /// Changes the value, and returns none of it.
+    pub const UPDATES: KeyFlags = KeyFlags::RW.union(KeyFlags::UPDATE);
+    /// Changes the value, and returns some of it.
+    pub const EXCHANGES: KeyFlags = KeyFlags::UPDATES.union(KeyFlags::ACCESS);
+    /// Only adds to the value.
+    pub const INSERTS: KeyFlags = KeyFlags::RW.union(KeyFlags::INSERT);
+    /// Removes some of the value, and returns none of it.
+    pub const DELETES: KeyFlags = KeyFlags::RW.union(KeyFlags::DELETE);
+    /// Removes some of the value, and returns or copies it.
+    pub const TAKES: KeyFlags = KeyFlags::DELETES.union(KeyFlags::ACCESS);
+    /// Overwrites the value without reading it.
+    pub const REPLACES: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
+}
+
 /// Position from which the keys of a specification are found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Begin {
@@ -271,7 +318,17 @@ pub struct KeySpec {
 impl KeySpec {
     /// Specifies the first argument as the only key.
     pub const fn first(flags: KeyFlags) -> KeySpec {
-        KeySpec::range(flags, 1, 0, 1)
+        KeySpec::at(flags, 1)
+    }
+
+    /// Specifies the argument at `index` as the only key.
+    pub const fn at(flags: KeyFlags, index: usize) -> KeySpec {
+        KeySpec::range(flags, index, 0, 1)
+    }
+
+    /// Specifies all arguments from `index` on as keys.
+    pub const fn rest(flags: KeyFlags, index: usize) -> KeySpec {
+        KeySpec::range(flags, index, -1, 1)
     }
 
     /// Specifies the keys from `index` to `last`, at intervals of `step`. `last` is relative to `index`; if it is

@@ -1,6 +1,7 @@
 //! Static descriptions of commands. One description drives dispatch, `COMMAND`, `COMMAND DOCS`, the permissions of
 //! users, the hiding of secrets, the audit log, and routing in a cluster.
 
+mod builder;
 pub mod categories;
 mod databases;
 mod docs;
@@ -17,9 +18,13 @@ use super::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 
+pub use builder::{command, container};
 pub use coterie_base::audit::Kind as Audit;
 pub use databases::Databases;
-pub use docs::{Argument, Docs};
+pub use docs::{
+    Argument, Docs, KEY, KEYS, block, double, integer, key, one_of, pattern, string, unix_time,
+    word,
+};
 pub use guarded::{Channels, Secrets};
 pub use keys::{Begin, Find, KeyFlags, KeySpec, Keys, Positions};
 pub use spread::{Parts, Plain};
@@ -168,6 +173,13 @@ bitflags! {
 }
 
 impl Flags {
+    /// May change data, and is refused when memory is over its limit.
+    pub const GROWS: Flags = Flags::WRITE.union(Flags::DENYOOM);
+    /// Allowed while data is loaded, and on a stale replica.
+    pub const ANYTIME: Flags = Flags::LOADING.union(Flags::STALE);
+    /// Neither shown to `MONITOR` nor in the slow log.
+    pub const UNLOGGED: Flags = Flags::SKIP_MONITOR.union(Flags::SKIP_SLOWLOG);
+
     /// Returns whether the leader executes a command whatever the consistency of its database, as it must for a standby's marks.
     pub(crate) fn is_for_leader(self) -> bool {
         self.contains(Flags::TWO_PHASE | Flags::STALE)
@@ -323,7 +335,7 @@ impl CommandSpec {
                 .intersects(Categories::SEARCH | Categories::TIMESERIES)
     }
 
-    /// Default values, to be completed with `..CommandSpec::NEW`.
+    /// Default values, from which the base of a family is built. See [`command`].
     pub const NEW: CommandSpec = CommandSpec {
         name: "",
         arity: 1,
@@ -346,12 +358,6 @@ impl CommandSpec {
         docs: Docs::NEW,
         subcommands: &[],
     };
-
-    /// Returns the same command with an event in the audit log.
-    pub const fn audited(mut self, category: Audit) -> CommandSpec {
-        self.audit = Some(category);
-        self
-    }
 
     /// Returns whether the command is part of a container.
     pub fn is_subcommand(&self) -> bool {

@@ -1,28 +1,9 @@
 //! The syntax of the time series commands, for `COMMAND DOCS`.
 
-use crate::executor::spec::Argument;
+use crate::executor::spec::{Argument, KEY, block, double, integer, key, one_of, string, word};
 
-const fn integer(name: &'static str) -> Argument {
-    Argument::new(name, "integer")
-}
-
-const fn double(name: &'static str) -> Argument {
-    Argument::new(name, "double")
-}
-
-const fn string(name: &'static str) -> Argument {
-    Argument::new(name, "string")
-}
-
-const MANY: &[&str] = &["multiple"];
-const ANY: &[&str] = &["optional", "multiple"];
-
-const KEY: Argument = Argument::key("key");
-const SOURCE: Argument = Argument::key("source");
-const DESTINATION: Argument = Argument {
-    key_spec_index: Some(1),
-    ..Argument::key("destination")
-};
+const SOURCE: Argument = key("source");
+const DESTINATION: Argument = key("destination").of_key_spec(1);
 const TIMESTAMP: Argument = string("timestamp");
 const VALUE: Argument = double("value");
 const FROM: Argument = string("from");
@@ -30,99 +11,99 @@ const TO: Argument = string("to");
 const DURATION: Argument = integer("duration");
 
 const RETENTION: Argument = integer("retention").after("RETENTION").optional();
-const ENCODING: Argument = Argument::one_of(
+const ENCODING: Argument = one_of(
     "encoding",
     &[
-        Argument::word("compressed", "COMPRESSED"),
-        Argument::word("uncompressed", "UNCOMPRESSED"),
+        word("compressed", "COMPRESSED"),
+        word("uncompressed", "UNCOMPRESSED"),
     ],
 )
 .after("ENCODING")
 .optional();
 const CHUNK_SIZE: Argument = integer("size").after("CHUNK_SIZE").optional();
 const POLICIES: &[Argument] = &[
-    Argument::word("block", "BLOCK"),
-    Argument::word("first", "FIRST"),
-    Argument::word("last", "LAST"),
-    Argument::word("min", "MIN"),
-    Argument::word("max", "MAX"),
-    Argument::word("sum", "SUM"),
+    word("block", "BLOCK"),
+    word("first", "FIRST"),
+    word("last", "LAST"),
+    word("min", "MIN"),
+    word("max", "MAX"),
+    word("sum", "SUM"),
 ];
-const POLICY: Argument = Argument::one_of("policy", POLICIES)
+const POLICY: Argument = one_of("policy", POLICIES)
     .after("DUPLICATE_POLICY")
     .optional();
-const ON_DUPLICATE: Argument = Argument::one_of("override", POLICIES)
+const ON_DUPLICATE: Argument = one_of("override", POLICIES)
     .after("ON_DUPLICATE")
     .optional();
-const IGNORE: Argument = Argument::block(
+const IGNORE: Argument = block(
     "ignore",
     &[integer("time-difference"), double("value-difference")],
 )
 .after("IGNORE")
 .optional();
-const LABELS: Argument = Argument::block("labels", &[string("label"), string("value")])
+const LABELS: Argument = block("labels", &[string("label"), string("value")])
     .after("LABELS")
-    .flagged(ANY);
+    .zero_or_more();
 
-const LATEST: Argument = Argument::word("latest", "LATEST").optional();
-const BY_TIME: Argument = integer("timestamp").after("FILTER_BY_TS").flagged(ANY);
-const BY_VALUE: Argument = Argument::block("values", &[double("min"), double("max")])
+const LATEST: Argument = word("latest", "LATEST").optional();
+const BY_TIME: Argument = integer("timestamp").after("FILTER_BY_TS").zero_or_more();
+const BY_VALUE: Argument = block("values", &[double("min"), double("max")])
     .after("FILTER_BY_VALUE")
     .optional();
 const COUNT: Argument = integer("count").after("COUNT").optional();
-const AGGREGATION: Argument = Argument::block(
+const AGGREGATION: Argument = block(
     "aggregation",
     &[
         string("alignment").after("ALIGN").optional(),
         string("aggregators").after("AGGREGATION"),
         DURATION,
-        Argument::one_of(
+        one_of(
             "position",
             &[
-                Argument::word("start", "START"),
-                Argument::word("mid", "MID"),
-                Argument::word("end", "END"),
+                word("start", "START"),
+                word("mid", "MID"),
+                word("end", "END"),
             ],
         )
         .after("BUCKETTIMESTAMP")
         .optional(),
-        Argument::word("empty", "EMPTY").optional(),
+        word("empty", "EMPTY").optional(),
     ],
 )
 .optional();
 /// The first three are no reducers.
 const AGGREGATORS: &[Argument] = &[
-    Argument::word("first", "FIRST"),
-    Argument::word("last", "LAST"),
-    Argument::word("twa", "TWA"),
-    Argument::word("avg", "AVG"),
-    Argument::word("sum", "SUM"),
-    Argument::word("min", "MIN"),
-    Argument::word("max", "MAX"),
-    Argument::word("range", "RANGE"),
-    Argument::word("count", "COUNT"),
-    Argument::word("countnan", "COUNTNAN"),
-    Argument::word("countall", "COUNTALL"),
-    Argument::word("std.p", "STD.P"),
-    Argument::word("std.s", "STD.S"),
-    Argument::word("var.p", "VAR.P"),
-    Argument::word("var.s", "VAR.S"),
+    word("first", "FIRST"),
+    word("last", "LAST"),
+    word("twa", "TWA"),
+    word("avg", "AVG"),
+    word("sum", "SUM"),
+    word("min", "MIN"),
+    word("max", "MAX"),
+    word("range", "RANGE"),
+    word("count", "COUNT"),
+    word("countnan", "COUNTNAN"),
+    word("countall", "COUNTALL"),
+    word("std.p", "STD.P"),
+    word("std.s", "STD.S"),
+    word("var.p", "VAR.P"),
+    word("var.s", "VAR.S"),
 ];
-const SHOWN: Argument = Argument::one_of(
+const SHOWN: Argument = one_of(
     "labels",
     &[
-        Argument::word("withlabels", "WITHLABELS"),
-        string("label").after("SELECTED_LABELS").flagged(MANY),
+        word("withlabels", "WITHLABELS"),
+        string("label").after("SELECTED_LABELS").multiple(),
     ],
 )
 .optional();
-const MATCHERS: Argument = string("matcher").flagged(MANY);
+const MATCHERS: Argument = string("matcher").multiple();
 const FILTER: Argument = MATCHERS.after("FILTER");
-const GROUPING: Argument = Argument::block(
+const GROUPING: Argument = block(
     "grouping",
     &[
         string("label").after("GROUPBY"),
-        Argument::one_of("reducer", AGGREGATORS.split_at(3).1).after("REDUCE"),
+        one_of("reducer", AGGREGATORS.split_at(3).1).after("REDUCE"),
     ],
 )
 .optional();
@@ -144,7 +125,7 @@ pub const CREATE: &[Argument] = &[KEY, RETENTION, ENCODING, CHUNK_SIZE, POLICY, 
 pub const CREATERULE: &[Argument] = &[
     SOURCE,
     DESTINATION,
-    Argument::one_of("aggregator", AGGREGATORS).after("AGGREGATION"),
+    one_of("aggregator", AGGREGATORS).after("AGGREGATION"),
     DURATION,
     integer("alignment").optional(),
 ];
@@ -162,8 +143,8 @@ pub const INCRBY: &[Argument] = &[
     IGNORE,
     LABELS,
 ];
-pub const INFO: &[Argument] = &[KEY, Argument::word("debug", "DEBUG").optional()];
-pub const MADD: &[Argument] = &[Argument::block("sample", &[KEY, TIMESTAMP, VALUE]).flagged(MANY)];
+pub const INFO: &[Argument] = &[KEY, word("debug", "DEBUG").optional()];
+pub const MADD: &[Argument] = &[block("sample", &[KEY, TIMESTAMP, VALUE]).multiple()];
 pub const MGET: &[Argument] = &[LATEST, SHOWN, FILTER];
 pub const MRANGE: &[Argument] = &[
     FROM,

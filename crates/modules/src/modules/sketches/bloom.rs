@@ -3,29 +3,25 @@
 use coterie_sketches::bloom::{Settings, commands};
 use coterie_types::command::{self, Outcome};
 
-use super::{
-    BY_CHUNK, CAPACITY, CHUNK, CONSTANT, CREATES, CURSOR, EXPANSION, Family, GROWS, ITEM, ITEMS,
-    KEY, NOCREATE, READS, READS_FAST, double, integer,
+use super::{BY_CHUNK, CAPACITY, CHUNK, CURSOR, EXPANSION, ITEM, ITEMS, NOCREATE};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, double,
+    integer, one_of, word,
 };
-use crate::executor::spec::{Argument, Categories, CommandSpec, Handler};
 use crate::executor::{Call, CommandResult};
 use crate::modules::host::run;
 
-const FAMILY: Family = Family {
-    categories: Categories::BLOOM,
-    group: "bf",
-};
 const BY_ITEM: &str = "O(K) for each item, K being the number of hash functions of all sub-filters";
 const BY_FILTERS: &str = "O(N), N being the number of sub-filters";
-const NONSCALING: Argument = Argument::word("nonscaling", "NONSCALING").optional();
-const PROPERTY: Argument = Argument::one_of(
+const NONSCALING: Argument = word("nonscaling", "NONSCALING").optional();
+const PROPERTY: Argument = one_of(
     "property",
     &[
-        Argument::word("capacity", "CAPACITY"),
-        Argument::word("size", "SIZE"),
-        Argument::word("filters", "FILTERS"),
-        Argument::word("items", "ITEMS"),
-        Argument::word("expansion", "EXPANSION"),
+        word("capacity", "CAPACITY"),
+        word("size", "SIZE"),
+        word("filters", "FILTERS"),
+        word("items", "ITEMS"),
+        word("expansion", "EXPANSION"),
     ],
 );
 
@@ -46,140 +42,107 @@ fn run_with_settings(
     run(call, |call| handler(call, &settings))
 }
 
+/// Common properties of these commands.
+const BLOOM: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::BLOOM])
+    .group("bf")
+    .since("8.0.0");
+
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "bf.add",
-        arity: 3,
-        handler: Handler::Data(|call| run_with_settings(call, commands::add)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds an item to a Bloom filter, which is created if it is missing.",
-            BY_ITEM,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "bf.card",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::card)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns how many items a Bloom filter has taken as new.",
-            BY_FILTERS,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "bf.debug",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::debug)),
-        ..FAMILY.command(
-            READS,
-            "Describes each sub-filter of a Bloom filter.",
-            BY_FILTERS,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "bf.exists",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::exists)),
-        ..FAMILY.command(
-            READS,
-            "Returns whether a Bloom filter may have an item.",
-            BY_ITEM,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "bf.info",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::info)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the parameters and totals of a Bloom filter.",
-            BY_FILTERS,
-            &[KEY, PROPERTY.optional()],
-        )
-    },
-    CommandSpec {
-        name: "bf.insert",
-        arity: -4,
-        handler: Handler::Data(|call| run_with_settings(call, commands::insert)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds items to a Bloom filter, with parameters for its creation.",
-            BY_ITEM,
-            &[
-                KEY,
-                CAPACITY,
-                double("error").after("ERROR").optional(),
-                EXPANSION,
-                NOCREATE,
-                NONSCALING,
-                ITEMS.after("ITEMS"),
-            ],
-        )
-    },
-    CommandSpec {
-        name: "bf.loadchunk",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::loadchunk)),
-        ..FAMILY.command(
-            GROWS,
-            "Restores a chunk that BF.SCANDUMP has returned.",
-            BY_CHUNK,
-            &[KEY, CURSOR, CHUNK],
-        )
-    },
-    CommandSpec {
-        name: "bf.madd",
-        arity: -3,
-        handler: Handler::Data(|call| run_with_settings(call, commands::madd)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds items to a Bloom filter, which is created if it is missing.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "bf.mexists",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::mexists)),
-        ..FAMILY.command(
-            READS,
-            "Returns for each item whether a Bloom filter may have it.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "bf.reserve",
-        arity: -4,
-        handler: Handler::Data(|call| run_with_settings(call, commands::reserve)),
-        ..FAMILY.command(
-            CREATES,
-            "Creates an empty Bloom filter.",
-            CONSTANT,
-            &[
-                KEY,
-                double("error_rate"),
-                integer("capacity"),
-                EXPANSION,
-                NONSCALING,
-            ],
-        )
-    },
-    CommandSpec {
-        name: "bf.scandump",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::scandump)),
-        ..FAMILY.command(
-            READS,
-            "Returns the next chunk of a Bloom filter.",
-            BY_CHUNK,
-            &[KEY, CURSOR],
-        )
-    },
+    command("bf.add", 3, BLOOM)
+        .handler(Handler::Data(|call| run_with_settings(call, commands::add)))
+        .summary("Adds an item to a Bloom filter, which is created if it is missing.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEM]),
+    command("bf.card", 2, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::card)))
+        .summary("Returns how many items a Bloom filter has taken as new.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_FILTERS)
+        .arguments(&[KEY]),
+    command("bf.debug", 2, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::debug)))
+        .summary("Describes each sub-filter of a Bloom filter.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_FILTERS)
+        .arguments(&[KEY]),
+    command("bf.exists", 3, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::exists)))
+        .summary("Returns whether a Bloom filter may have an item.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEM]),
+    command("bf.info", -2, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::info)))
+        .summary("Returns the parameters and totals of a Bloom filter.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_FILTERS)
+        .arguments(&[KEY, PROPERTY.optional()]),
+    command("bf.insert", -4, BLOOM)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::insert)
+        }))
+        .summary("Adds items to a Bloom filter, with parameters for its creation.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ITEM)
+        .arguments(&[
+            KEY,
+            CAPACITY,
+            double("error").after("ERROR").optional(),
+            EXPANSION,
+            NOCREATE,
+            NONSCALING,
+            ITEMS.after("ITEMS"),
+        ]),
+    command("bf.loadchunk", 4, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::loadchunk)))
+        .summary("Restores a chunk that BF.SCANDUMP has returned.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_CHUNK)
+        .arguments(&[KEY, CURSOR, CHUNK]),
+    command("bf.madd", -3, BLOOM)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::madd)
+        }))
+        .summary("Adds items to a Bloom filter, which is created if it is missing.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("bf.mexists", -3, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::mexists)))
+        .summary("Returns for each item whether a Bloom filter may have it.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("bf.reserve", -4, BLOOM)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::reserve)
+        }))
+        .summary("Creates an empty Bloom filter.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[
+            KEY,
+            double("error_rate"),
+            integer("capacity"),
+            EXPANSION,
+            NONSCALING,
+        ]),
+    command("bf.scandump", 3, BLOOM)
+        .handler(Handler::Data(|call| run(call, commands::scandump)))
+        .summary("Returns the next chunk of a Bloom filter.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CHUNK)
+        .arguments(&[KEY, CURSOR]),
 ];

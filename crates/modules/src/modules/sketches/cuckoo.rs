@@ -3,18 +3,13 @@
 use coterie_sketches::cuckoo::{Settings, commands};
 use coterie_types::command::{self, Outcome};
 
-use super::{
-    BY_CHUNK, CAPACITY, CHUNK, CONSTANT, CREATES, CURSOR, EXPANSION, Family, GROWS, ITEM, ITEMS,
-    KEY, NOCREATE, READS, READS_FAST, SHRINKS, integer,
+use super::{BY_CHUNK, CAPACITY, CHUNK, CURSOR, EXPANSION, ITEM, ITEMS, NOCREATE};
+use crate::executor::spec::{
+    Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, integer,
 };
-use crate::executor::spec::{Categories, CommandSpec, Handler};
 use crate::executor::{Call, CommandResult};
 use crate::modules::host::run;
 
-const FAMILY: Family = Family {
-    categories: Categories::CUCKOO,
-    group: "cf",
-};
 const BY_ITEM: &str = "O(N) for each item, N being the number of sub-filters";
 const BY_ADDITION: &str =
     "O(N+M) for each item, N being the number of sub-filters and M the limit on iterations";
@@ -34,165 +29,120 @@ fn run_with_settings(
     run(call, |call| handler(call, settings))
 }
 
+/// Common properties of these commands.
+const CUCKOO: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::CUCKOO])
+    .group("cf")
+    .since("8.0.0");
+
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "cf.add",
-        arity: 3,
-        handler: Handler::Data(|call| run_with_settings(call, commands::add)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds an item to a cuckoo filter, which is created if it is missing.",
-            BY_ADDITION,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "cf.addnx",
-        arity: 3,
-        handler: Handler::Data(|call| run_with_settings(call, commands::addnx)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds an item to a cuckoo filter, unless that may have it already.",
-            BY_ADDITION,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "cf.compact",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::compact)),
-        ..FAMILY.command(
-            SHRINKS,
-            "Moves the items of a cuckoo filter into fewer sub-filters.",
-            "O(N*M), N being the size of the filter and M the number of sub-filters",
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "cf.count",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::count)),
-        ..FAMILY.command(
-            READS,
-            "Estimates how often a cuckoo filter has an item.",
-            BY_ITEM,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "cf.debug",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::debug)),
-        ..FAMILY.command(
-            READS,
-            "Describes a cuckoo filter in one line.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "cf.del",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::del)),
-        ..FAMILY.command(
-            SHRINKS,
-            "Removes one occurrence of an item from a cuckoo filter.",
-            BY_ITEM,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "cf.exists",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::exists)),
-        ..FAMILY.command(
-            READS,
-            "Returns whether a cuckoo filter may have an item.",
-            BY_ITEM,
-            &[KEY, ITEM],
-        )
-    },
-    CommandSpec {
-        name: "cf.info",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::info)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the parameters and totals of a cuckoo filter.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "cf.insert",
-        arity: -4,
-        handler: Handler::Data(|call| run_with_settings(call, commands::insert)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds items to a cuckoo filter, with a capacity for its creation.",
-            BY_ADDITION,
-            &[KEY, CAPACITY, NOCREATE, ITEMS.after("ITEMS")],
-        )
-    },
-    CommandSpec {
-        name: "cf.insertnx",
-        arity: -4,
-        handler: Handler::Data(|call| run_with_settings(call, commands::insertnx)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds the items that a cuckoo filter certainly lacks.",
-            BY_ADDITION,
-            &[KEY, CAPACITY, NOCREATE, ITEMS.after("ITEMS")],
-        )
-    },
-    CommandSpec {
-        name: "cf.loadchunk",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::loadchunk)),
-        ..FAMILY.command(
-            GROWS,
-            "Restores a chunk that CF.SCANDUMP has returned.",
-            BY_CHUNK,
-            &[KEY, CURSOR, CHUNK],
-        )
-    },
-    CommandSpec {
-        name: "cf.mexists",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::mexists)),
-        ..FAMILY.command(
-            READS,
-            "Returns for each item whether a cuckoo filter may have it.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "cf.reserve",
-        arity: -3,
-        handler: Handler::Data(|call| run_with_settings(call, commands::reserve)),
-        ..FAMILY.command(
-            CREATES,
-            "Creates an empty cuckoo filter.",
-            CONSTANT,
-            &[
-                KEY,
-                integer("capacity"),
-                integer("bucketsize").after("BUCKETSIZE").optional(),
-                integer("maxiterations").after("MAXITERATIONS").optional(),
-                EXPANSION,
-            ],
-        )
-    },
-    CommandSpec {
-        name: "cf.scandump",
-        arity: 3,
-        handler: Handler::Data(|call| run(call, commands::scandump)),
-        ..FAMILY.command(
-            READS,
-            "Returns the next chunk of a cuckoo filter.",
-            BY_CHUNK,
-            &[KEY, CURSOR],
-        )
-    },
+    command("cf.add", 3, CUCKOO)
+        .handler(Handler::Data(|call| run_with_settings(call, commands::add)))
+        .summary("Adds an item to a cuckoo filter, which is created if it is missing.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ADDITION)
+        .arguments(&[KEY, ITEM]),
+    command("cf.addnx", 3, CUCKOO)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::addnx)
+        }))
+        .summary("Adds an item to a cuckoo filter, unless that may have it already.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ADDITION)
+        .arguments(&[KEY, ITEM]),
+    command("cf.compact", 2, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::compact)))
+        .summary("Moves the items of a cuckoo filter into fewer sub-filters.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity("O(N*M), N being the size of the filter and M the number of sub-filters")
+        .arguments(&[KEY]),
+    command("cf.count", 3, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::count)))
+        .summary("Estimates how often a cuckoo filter has an item.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEM]),
+    command("cf.debug", 2, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::debug)))
+        .summary("Describes a cuckoo filter in one line.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("cf.del", 3, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::del)))
+        .summary("Removes one occurrence of an item from a cuckoo filter.")
+        .flags(&[Flags::WRITE])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEM]),
+    command("cf.exists", 3, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::exists)))
+        .summary("Returns whether a cuckoo filter may have an item.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEM]),
+    command("cf.info", 2, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::info)))
+        .summary("Returns the parameters and totals of a cuckoo filter.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("cf.insert", -4, CUCKOO)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::insert)
+        }))
+        .summary("Adds items to a cuckoo filter, with a capacity for its creation.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ADDITION)
+        .arguments(&[KEY, CAPACITY, NOCREATE, ITEMS.after("ITEMS")]),
+    command("cf.insertnx", -4, CUCKOO)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::insertnx)
+        }))
+        .summary("Adds the items that a cuckoo filter certainly lacks.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_ADDITION)
+        .arguments(&[KEY, CAPACITY, NOCREATE, ITEMS.after("ITEMS")]),
+    command("cf.loadchunk", 4, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::loadchunk)))
+        .summary("Restores a chunk that CF.SCANDUMP has returned.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity(BY_CHUNK)
+        .arguments(&[KEY, CURSOR, CHUNK]),
+    command("cf.mexists", -3, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::mexists)))
+        .summary("Returns for each item whether a cuckoo filter may have it.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("cf.reserve", -3, CUCKOO)
+        .handler(Handler::Data(|call| {
+            run_with_settings(call, commands::reserve)
+        }))
+        .summary("Creates an empty cuckoo filter.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[
+            KEY,
+            integer("capacity"),
+            integer("bucketsize").after("BUCKETSIZE").optional(),
+            integer("maxiterations").after("MAXITERATIONS").optional(),
+            EXPANSION,
+        ]),
+    command("cf.scandump", 3, CUCKOO)
+        .handler(Handler::Data(|call| run(call, commands::scandump)))
+        .summary("Returns the next chunk of a cuckoo filter.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CHUNK)
+        .arguments(&[KEY, CURSOR]),
 ];

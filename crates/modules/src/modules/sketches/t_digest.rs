@@ -2,23 +2,19 @@
 
 use coterie_sketches::t_digest::commands;
 
-use super::{
-    CONSTANT, CREATES, DESTINATION, Family, GROWS, KEY, MERGES, READS, READS_FAST, SOURCES, double,
-    integer, several,
+use super::{DESTINATION, SOURCES};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Positions,
+    command, double, integer, word,
 };
-use crate::executor::spec::{Argument, Categories, CommandSpec, Handler};
 use crate::executor::{Call, CommandResult};
 use crate::modules::host::{run, run_on_keys};
 use crate::store::effect::Effect;
 
-const FAMILY: Family = Family {
-    categories: Categories::TDIGEST,
-    group: "tdigest",
-};
 const BY_CENTROIDS: &str = "O((C+N) log(C)), C being the compression and N the number of arguments";
 const COMPRESSION: Argument = integer("compression").after("COMPRESSION").optional();
-const VALUES: Argument = several(double("value"));
-const RANKS: Argument = several(integer("rank"));
+const VALUES: Argument = double("value").multiple();
+const RANKS: Argument = integer("rank").multiple();
 
 /// As in Redis, the destination loses its expiry.
 fn merge(call: &mut Call<'_, '_>) -> CommandResult {
@@ -32,165 +28,116 @@ fn merge(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
+/// Common properties of these commands.
+const T_DIGEST: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::TDIGEST])
+    .group("tdigest")
+    .since("8.0.0");
+
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "tdigest.add",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::add)),
-        ..FAMILY.command(
-            GROWS,
-            "Adds observations to a t-digest.",
-            "O(log(C)) on average for each value, C being the compression",
-            &[KEY, VALUES],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.byrank",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::byrank)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates the observations with these ranks, counted from the lowest.",
-            BY_CENTROIDS,
-            &[KEY, RANKS],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.byrevrank",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::byrevrank)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates the observations with these ranks, counted from the highest.",
-            BY_CENTROIDS,
-            &[KEY, RANKS],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.cdf",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::cdf)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates the fraction of observations below each value.",
-            BY_CENTROIDS,
-            &[KEY, VALUES],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.create",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::create)),
-        ..FAMILY.command(
-            CREATES,
-            "Creates an empty t-digest.",
-            CONSTANT,
-            &[KEY, COMPRESSION],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.info",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::info)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the parameters and totals of a t-digest.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.max",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::max)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the highest observation of a t-digest.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.merge",
-        arity: -4,
-        handler: Handler::Data(merge),
-        ..FAMILY.command(
-            MERGES,
-            "Adds the observations of t-digests to another.",
-            "O(C log(C)) for each source, C being the compression",
-            &[
-                DESTINATION,
-                integer("numkeys"),
-                SOURCES,
-                COMPRESSION,
-                Argument::word("override", "OVERRIDE").optional(),
-            ],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.min",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::min)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the lowest observation of a t-digest.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.quantile",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::quantile)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates quantiles of the observations in a t-digest.",
-            BY_CENTROIDS,
-            &[KEY, several(double("quantile"))],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.rank",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::rank)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates the number of observations below each value.",
-            BY_CENTROIDS,
-            &[KEY, VALUES],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.reset",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::reset)),
-        ..FAMILY.command(
-            CREATES,
-            "Removes all observations from a t-digest.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.revrank",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::revrank)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Estimates the number of observations above each value.",
-            BY_CENTROIDS,
-            &[KEY, VALUES],
-        )
-    },
-    CommandSpec {
-        name: "tdigest.trimmed_mean",
-        arity: 4,
-        handler: Handler::Data(|call| run(call, commands::trimmed_mean)),
-        ..FAMILY.command(
-            READS,
-            "Estimates the mean of the observations between two quantiles.",
-            BY_CENTROIDS,
-            &[KEY, double("low_cut_quantile"), double("high_cut_quantile")],
-        )
-    },
+    command("tdigest.add", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::add)))
+        .summary("Adds observations to a t-digest.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .complexity("O(log(C)) on average for each value, C being the compression")
+        .arguments(&[KEY, VALUES]),
+    command("tdigest.byrank", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::byrank)))
+        .summary("Estimates the observations with these ranks, counted from the lowest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, RANKS]),
+    command("tdigest.byrevrank", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::byrevrank)))
+        .summary("Estimates the observations with these ranks, counted from the highest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, RANKS]),
+    command("tdigest.cdf", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::cdf)))
+        .summary("Estimates the fraction of observations below each value.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, VALUES]),
+    command("tdigest.create", -2, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::create)))
+        .summary("Creates an empty t-digest.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, COMPRESSION]),
+    command("tdigest.info", 2, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::info)))
+        .summary("Returns the parameters and totals of a t-digest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("tdigest.max", 2, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::max)))
+        .summary("Returns the highest observation of a t-digest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("tdigest.merge", -4, T_DIGEST)
+        .handler(Handler::Data(merge))
+        .summary("Adds the observations of t-digests to another.")
+        .flags(&[Flags::GROWS])
+        .key_specs(&[
+            KeySpec::first(KeyFlags::UPDATES),
+            KeySpec::counted(KeyFlags::READS, 2),
+        ])
+        .positions(Keys::Found(|request| {
+            Positions::counted(request, 2).after(1)
+        }))
+        .complexity("O(C log(C)) for each source, C being the compression")
+        .arguments(&[
+            DESTINATION,
+            integer("numkeys"),
+            SOURCES,
+            COMPRESSION,
+            word("override", "OVERRIDE").optional(),
+        ]),
+    command("tdigest.min", 2, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::min)))
+        .summary("Returns the lowest observation of a t-digest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("tdigest.quantile", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::quantile)))
+        .summary("Estimates quantiles of the observations in a t-digest.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, double("quantile").multiple()]),
+    command("tdigest.rank", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::rank)))
+        .summary("Estimates the number of observations below each value.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, VALUES]),
+    command("tdigest.reset", 2, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::reset)))
+        .summary("Removes all observations from a t-digest.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY]),
+    command("tdigest.revrank", -3, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::revrank)))
+        .summary("Estimates the number of observations above each value.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, VALUES]),
+    command("tdigest.trimmed_mean", 4, T_DIGEST)
+        .handler(Handler::Data(|call| run(call, commands::trimmed_mean)))
+        .summary("Estimates the mean of the observations between two quantiles.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_CENTROIDS)
+        .arguments(&[KEY, double("low_cut_quantile"), double("high_cut_quantile")]),
 ];

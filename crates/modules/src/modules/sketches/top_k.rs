@@ -2,98 +2,71 @@
 
 use coterie_sketches::top_k::commands;
 
-use super::{
-    CONSTANT, COUNTS, CREATES, Family, INCREMENTS, ITEMS, KEY, READS, READS_FAST, double, integer,
+use super::{INCREMENTS, ITEMS};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
+    double, integer, word,
 };
-use crate::executor::spec::{Argument, Categories, CommandSpec, Handler};
 use crate::modules::host::run;
 
-const FAMILY: Family = Family {
-    categories: Categories::TOPK,
-    group: "topk",
-};
 const BY_ITEM: &str = "O(K+D) for each item, D being the depth";
-const PARAMETERS: Argument = Argument::block(
+const PARAMETERS: Argument = block(
     "parameters",
     &[integer("width"), integer("depth"), double("decay")],
 );
 
+/// Common properties of these commands.
+const TOP_K: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::TOPK])
+    .group("topk")
+    .since("8.0.0");
+
 pub static COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "topk.add",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::add)),
-        ..FAMILY.command(
-            COUNTS,
-            "Counts items in a top-k list, and returns those that they expel.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "topk.count",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::count)),
-        ..FAMILY.command(
-            READS,
-            "Estimates the counts of items in a top-k list.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "topk.incrby",
-        arity: -4,
-        handler: Handler::Data(|call| run(call, commands::incrby)),
-        ..FAMILY.command(
-            COUNTS,
-            "Raises the counts of items in a top-k list, and returns those that they expel.",
-            "O(K+D*N) for each item, D being the depth and N the increment",
-            &[KEY, INCREMENTS],
-        )
-    },
-    CommandSpec {
-        name: "topk.info",
-        arity: 2,
-        handler: Handler::Data(|call| run(call, commands::info)),
-        ..FAMILY.command(
-            READS_FAST,
-            "Returns the parameters of a top-k list.",
-            CONSTANT,
-            &[KEY],
-        )
-    },
-    CommandSpec {
-        name: "topk.list",
-        arity: -2,
-        handler: Handler::Data(|call| run(call, commands::list)),
-        ..FAMILY.command(
-            READS,
-            "Returns the items of a top-k list, the most frequent first.",
-            "O(K log(K))",
-            &[KEY, Argument::word("withcount", "WITHCOUNT").optional()],
-        )
-    },
-    CommandSpec {
-        name: "topk.query",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::query)),
-        ..FAMILY.command(
-            READS,
-            "Returns for each item whether it is in a top-k list.",
-            BY_ITEM,
-            &[KEY, ITEMS],
-        )
-    },
-    CommandSpec {
-        name: "topk.reserve",
-        arity: -3,
-        handler: Handler::Data(|call| run(call, commands::reserve)),
-        ..FAMILY.command(
-            CREATES,
-            "Creates an empty top-k list.",
-            CONSTANT,
-            &[KEY, integer("topk"), PARAMETERS.optional()],
-        )
-    },
+    command("topk.add", -3, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::add)))
+        .summary("Counts items in a top-k list, and returns those that they expel.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("topk.count", -3, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::count)))
+        .summary("Estimates the counts of items in a top-k list.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("topk.incrby", -4, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::incrby)))
+        .summary("Raises the counts of items in a top-k list, and returns those that they expel.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity("O(K+D*N) for each item, D being the depth and N the increment")
+        .arguments(&[KEY, INCREMENTS]),
+    command("topk.info", 2, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::info)))
+        .summary("Returns the parameters of a top-k list.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("topk.list", -2, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::list)))
+        .summary("Returns the items of a top-k list, the most frequent first.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity("O(K log(K))")
+        .arguments(&[KEY, word("withcount", "WITHCOUNT").optional()]),
+    command("topk.query", -3, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::query)))
+        .summary("Returns for each item whether it is in a top-k list.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+    command("topk.reserve", -3, TOP_K)
+        .handler(Handler::Data(|call| run(call, commands::reserve)))
+        .summary("Creates an empty top-k list.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, integer("topk"), PARAMETERS.optional()]),
 ];

@@ -10,16 +10,9 @@ pub use blocking::BLOCKING_COMMANDS;
 pub use members::MEMBER_COMMANDS;
 pub use ranges::RANGE_COMMANDS;
 
-use crate::executor::spec::{Categories, CommandSpec, Docs};
+use crate::executor::spec::{Categories, CommandSpec};
 
 /// Common properties of the sorted set commands.
-const SORTED_SET: CommandSpec = CommandSpec {
-    categories: Categories::SORTED_SET,
-    ..CommandSpec::NEW
-};
-
-/// Common documentation of the sorted set commands.
-const DOCS: Docs = Docs {
-    group: "sorted-set",
-    ..Docs::NEW
-};
+const SORTED_SET: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::SORTED_SET])
+    .group("sorted-set");
