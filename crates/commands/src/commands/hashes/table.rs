@@ -2,8 +2,8 @@
 
 use super::{many, number, random, scan, single};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Plain, block,
-    command, double, integer, pattern, string, word,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Plain, Portable,
+    block, command, double, integer, pattern, string, word,
 };
 
 const FIELD: Argument = string("field");
@@ -27,6 +27,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .plain(Plain::Always)
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of fields to be removed.")
         .history(&[("2.4.0", "Takes more than one field.")])
         .arguments(&[KEY, FIELDS]),
@@ -35,18 +36,21 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns whether a field exists.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .arguments(&[KEY, FIELD]),
     command("hget", 3, HASH)
         .handler(Handler::Data(single::hget))
         .summary("Returns the value of a field.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .arguments(&[KEY, FIELD]),
     command("hgetall", 2, HASH)
         .handler(Handler::Data(many::hgetall))
         .summary("Returns all fields with their values.")
         .flags(&[Flags::READONLY, Flags::WHOLE_VALUES])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .tips(&["nondeterministic_output_order"])
         .complexity(WHOLE)
         .arguments(&[KEY]),
@@ -55,6 +59,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Adds a number to the integer in a field; a missing field counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .arguments(&[KEY, FIELD, integer("increment")]),
     command("hincrbyfloat", 4, HASH)
         .handler(Handler::Data(number::hincrbyfloat))
@@ -78,12 +83,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the number of fields.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("hmget", -3, HASH)
         .handler(Handler::Data(many::hmget))
         .summary("Returns the values of several fields.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of fields being requested.")
         .arguments(&[KEY, FIELDS]),
     command("hmset", -4, HASH)
@@ -92,6 +99,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::Always)
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of fields being set.")
         .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
         .arguments(&[KEY, PAIRS]),
@@ -139,6 +147,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::Always)
+        .portable(Portable::Always)
         .complexity(
             "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the \
              command is called with multiple field/value pairs.",
@@ -150,6 +159,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Sets a field, unless it exists.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
+        .portable(Portable::Always)
         .arguments(&[KEY, FIELD, VALUE]),
     command("hstrlen", 3, HASH)
         .handler(Handler::Data(single::hstrlen))

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::executor::spec::{
     Argument, Audit, Categories, CommandSpec, Databases, Flags, Handler, KEY, KEYS, KeyFlags,
-    KeySpec, Locks, Parts, Plain, command, integer, key, one_of, word,
+    KeySpec, Locks, Parts, Plain, Portable, command, integer, key, one_of, word,
 };
 
 /// Tells clients to add up the replies of all shards.
@@ -58,6 +58,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         )])
         .parts(Parts::Sum)
         .plain(Plain::Always)
+        .portable(Portable::Always)
         .tips(SUM_OF_SHARDS)
         .complexity(
             "O(N) where N is the number of keys that will be removed. When a key to remove holds a \
@@ -92,6 +93,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::rest(KeyFlags::RO.union(KeyFlags::METADATA), 1)])
         .parts(Parts::Sum)
+        .portable(Portable::Always)
         .tips(SUM_OF_SHARDS)
         .complexity("O(N) where N is the number of keys to check.")
         .history(&[("3.0.3", "Takes more than one key.")])
@@ -101,6 +103,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the type of a key's value.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO.union(KeyFlags::METADATA))])
+        .portable(Portable::Always)
         .arguments(KEY_ARGUMENT),
     command("touch", -2, GENERIC)
         .handler(Handler::Data(touch))

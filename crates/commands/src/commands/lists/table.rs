@@ -2,8 +2,8 @@
 
 use super::{change, ends, lookup, transfer};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, command,
-    integer, key, one_of, string, word,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
+    Portable, command, integer, key, one_of, string, word,
 };
 
 const ELEMENT: Argument = string("element");
@@ -25,6 +25,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the element at an index.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .complexity(
             "O(N) where N is the number of elements to traverse to get to the element at index. \
              This makes asking for the first or the last element of the list O(1).",
@@ -52,6 +53,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the number of elements.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("lmove", 5, LIST)
         .handler(Handler::Data(transfer::lmove))
@@ -61,6 +63,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             KeySpec::first(KeyFlags::TAKES),
             KeySpec::at(KeyFlags::INSERTS, 2),
         ])
+        .portable(Portable::Always)
         .since("6.2.0")
         .arguments(&[
             key("source"),
@@ -90,6 +93,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Removes and returns the first elements; deletes the key with the last element.")
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of elements returned")
         .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[KEY, integer("count").since("6.2.0").optional()]),
@@ -119,6 +123,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         )
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
+        .portable(Portable::Always)
         .complexity(BY_ADDED)
         .history(&[("2.4.0", "Takes more than one element.")])
         .arguments(&[KEY, ELEMENTS]),
@@ -136,6 +141,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the elements between two indices.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .complexity(
             "O(S+N) where S is the distance of start offset from HEAD for small lists, from \
              nearest end (HEAD or TAIL) for large lists; and N is the number of elements in the \
@@ -147,6 +153,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Removes elements with a value, counted from either end.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
+        .portable(Portable::Always)
         .complexity(
             "O(N+M) where N is the length of the list and M is the number of elements removed.",
         )
@@ -166,6 +173,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Keeps the elements between two indices, and removes the others.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of elements to be removed by the operation.")
         .arguments(&[KEY, integer("start"), integer("stop")]),
     command("rpop", -2, LIST)
@@ -173,6 +181,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Removes and returns the last elements; deletes the key with the last element.")
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of elements returned")
         .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[KEY, integer("count").since("6.2.0").optional()]),
@@ -184,6 +193,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             KeySpec::first(KeyFlags::TAKES),
             KeySpec::at(KeyFlags::INSERTS, 2),
         ])
+        .portable(Portable::Always)
         .since("1.2.0")
         .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
         .arguments(&[key("source"), DESTINATION]),
@@ -192,6 +202,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Appends elements to a list; creates the list if it is missing.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
+        .portable(Portable::Always)
         .complexity(BY_ADDED)
         .history(&[("2.4.0", "Takes more than one element.")])
         .arguments(&[KEY, ELEMENTS]),

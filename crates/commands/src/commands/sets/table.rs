@@ -2,8 +2,8 @@
 
 use super::{algebra, members, random};
 use crate::executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, command, integer,
-    key, pattern, string,
+    Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Portable, command,
+    integer, key, pattern, string,
 };
 
 const BY_SMALLEST: &str =
@@ -20,6 +20,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Adds members; creates the set if it is missing.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
+        .portable(Portable::Always)
         .complexity(
             "O(1) for each element added, so O(N) to add N elements when the command is called \
              with multiple arguments.",
@@ -31,6 +32,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the number of members.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("sdiff", -2, SET)
         .handler(Handler::Data(algebra::sdiff))
@@ -86,6 +88,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns whether a set has a member.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .arguments(&[KEY, string("member")]),
     command("smembers", 2, SET)
         .handler(Handler::Data(members::smembers))
@@ -145,6 +148,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Removes members; deletes the key with the last member.")
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
+        .portable(Portable::Always)
         .complexity("O(N) where N is the number of members to be removed.")
         .history(&[("2.4.0", "Takes more than one member.")])
         .arguments(&[KEY, string("member").multiple()]),

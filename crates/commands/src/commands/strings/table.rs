@@ -4,7 +4,7 @@ use super::conditional_table::{IFDEQ, IFDNE, IFEQ, IFNE};
 use super::{lcs, many, number, range, set};
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, Plain,
-    block, command, double, integer, key, one_of, string, unix_time, word,
+    Portable, block, command, double, integer, key, one_of, string, unix_time, word,
 };
 
 pub(super) const VALUE: Argument = string("value");
@@ -23,6 +23,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Adds bytes to the end of a string, or creates it.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
+        .portable(Portable::Always)
         .since("2.0.0")
         .complexity("O(1) amortized, for short additions")
         .arguments(&[KEY, VALUE]),
@@ -31,12 +32,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Subtracts one from an integer; a missing key counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("decrby", 3, STRING)
         .handler(Handler::Data(number::decrby))
         .summary("Subtracts a number from an integer; a missing key counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .arguments(&[KEY, integer("decrement")]),
     command("get", 2, STRING)
         .handler(Handler::Data(set::get))
@@ -45,6 +48,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(
             KeyFlags::READS.union(KeyFlags::LOADED_BY_HANDLER),
         )])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("getdel", 2, STRING)
         .handler(Handler::Data(set::getdel))
@@ -95,12 +99,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Adds one to an integer; a missing key counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .arguments(&[KEY]),
     command("incrby", 3, STRING)
         .handler(Handler::Data(number::incrby))
         .summary("Adds a number to an integer; a missing key counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .arguments(&[KEY, integer("increment")]),
     command("incrbyfloat", 3, STRING)
         .handler(Handler::Data(number::incrbyfloat))
@@ -130,6 +136,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::rest(KeyFlags::READS, 1)])
         .parts(Parts::Values)
+        .portable(Portable::Always)
         .tips(&["request_policy:multi_shard"])
         .complexity("O(N), N being the number of keys")
         .arguments(&[KEYS]),
@@ -176,6 +183,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .depending(set::key_flags)
             .noted("The option `GET` reads the old value, hence RW and ACCESS")])
         .plain(Plain::If(set::is_unconditional))
+        .portable(Portable::WithoutOptions)
         .history(&[
             ("2.6.12", "New options `EX`, `PX`, `NX` and `XX`."),
             ("6.0.0", "New option `KEEPTTL`."),
@@ -241,6 +249,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the length of a string.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .since("2.2.0")
         .arguments(&[KEY]),
     command("substr", 4, STRING)

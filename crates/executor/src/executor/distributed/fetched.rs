@@ -12,11 +12,6 @@ use crate::executor::{Call, Haste, Patience};
 use crate::node::Node;
 use crate::store::intents::Changes;
 
-/// The commands whose results depend on nothing but their arguments and values. Others may use the leader's clock or versions.
-const PORTABLE: &str = "append decr decrby del exists get hdel hexists hget hgetall hincrby hlen hmget hmset hset hsetnx incr \
-    incrby lindex llen lmove lpop lpush lrange lrem ltrim mget rpop rpoplpush rpush sadd scard sismember srem strlen type \
-    zadd zcard zcount zincrby zpopmin zrange zrangebyscore zrem zremrangebyscore zscore";
-
 #[derive(Default)]
 pub(super) struct Fetched {
     /// The present value of each key, in the database of its script. A missing key has no effects.
@@ -26,10 +21,8 @@ pub(super) struct Fetched {
 }
 
 fn is_portable(statement: &Statement) -> bool {
-    let (name, request) = (statement.spec.name, statement.request.request());
-    let is_plain_set = name == "set" && request.len() == 3;
-    request.bytes_max() <= FETCHED_BYTES_MAX
-        && (is_plain_set || PORTABLE.split(' ').any(|it| it == name))
+    let request = statement.request.request();
+    request.bytes_max() <= FETCHED_BYTES_MAX && statement.spec.is_portable(request)
 }
 
 /// Returns whether changes are quick to replay for each command, and are adopted at once by the step that takes them along.

@@ -17,7 +17,7 @@
 
 use super::{
     Argument, Audit, Categories, Channels, CommandSpec, Databases, Declares, Flags, Handler,
-    KeySpec, Keys, Locks, Parts, Plain, Precedes, Secrets,
+    KeySpec, Keys, Locks, Parts, Plain, Portable, Precedes, Secrets,
 };
 
 /// Begins the description of a command, with the properties of `base`.
@@ -134,6 +134,12 @@ impl CommandSpec {
     /// Sets whether its writes are blind and idempotent.
     pub const fn plain(mut self, plain: Plain) -> Self {
         self.plain = plain;
+        self
+    }
+
+    /// Sets whether it may be executed on copies of its keys.
+    pub const fn portable(mut self, portable: Portable) -> Self {
+        self.portable = portable;
         self
     }
 

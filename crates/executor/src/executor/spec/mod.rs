@@ -27,7 +27,7 @@ pub use docs::{
 };
 pub use guarded::{Channels, Secrets};
 pub use keys::{Begin, Find, KeyFlags, KeySpec, Keys, Positions};
-pub use spread::{Parts, Plain};
+pub use spread::{Parts, Plain, Portable};
 
 /// How a command is executed.
 #[derive(Clone, Copy)]
@@ -295,6 +295,8 @@ pub struct CommandSpec {
     pub parts: Parts,
     /// Whether its writes are blind and idempotent.
     pub plain: Plain,
+    /// Whether a node may execute it on copies of its keys.
+    pub portable: Portable,
     /// Function that returns what the called script or function declares, for commands that call one.
     pub declares: Option<Declares>,
     /// Hints for clients and proxies (`request_policy:all_shards`, `nondeterministic_output`, …).
@@ -353,6 +355,7 @@ impl CommandSpec {
         secrets: Secrets::Unsaid,
         parts: Parts::Refused,
         plain: Plain::Never,
+        portable: Portable::Never,
         declares: None,
         tips: &[],
         docs: Docs::NEW,

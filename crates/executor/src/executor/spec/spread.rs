@@ -1,4 +1,4 @@
-//! How commands can be executed by several nodes: whether they can be split, and whether they can be repeated.
+//! How commands can be executed by several nodes: whether they can be split, repeated, or executed on copies.
 
 use coterie_protocol::Request;
 
@@ -34,7 +34,28 @@ pub enum Plain {
     If(fn(Request<'_>) -> bool),
 }
 
+/// Whether a command's result depends on nothing but its arguments and the values of its keys, so that the coordinator of
+/// a script may execute it on copies of them.
+#[derive(Clone, Copy, Debug)]
+pub enum Portable {
+    /// No: it may use the leader's clock or versions.
+    Never,
+    /// Yes, whatever the arguments.
+    Always,
+    /// Yes, if the request has only the arguments that are required.
+    WithoutOptions,
+}
+
 impl CommandSpec {
+    /// Returns whether a request may be executed on copies of its keys.
+    pub(crate) fn is_portable(&self, request: Request<'_>) -> bool {
+        match self.portable {
+            Portable::Never => false,
+            Portable::Always => true,
+            Portable::WithoutOptions => request.len() == self.arity.unsigned_abs() as usize,
+        }
+    }
+
     /// Returns whether a request is a blind and idempotent write.
     pub fn is_plain(&self, request: Request<'_>) -> bool {
         match self.plain {

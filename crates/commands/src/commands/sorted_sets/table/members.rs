@@ -3,8 +3,8 @@
 use super::SORTED_SET;
 use crate::commands::sorted_sets::{add, members, pop, random};
 use crate::executor::spec::{
-    Argument, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Plain, block,
-    command, double, integer, one_of, pattern, string, word,
+    Argument, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Plain, Portable,
+    block, command, double, integer, one_of, pattern, string, word,
 };
 
 const BY_POPPED: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of elements popped.";
@@ -22,6 +22,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::If(add::has_no_options))
+        .portable(Portable::Always)
         .since("1.2.0")
         .complexity(
             "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
@@ -48,6 +49,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .summary("Returns the number of members.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
+        .portable(Portable::Always)
         .since("1.2.0")
         .arguments(&[KEY]),
     command("zincrby", 4, SORTED_SET)
@@ -55,6 +57,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .summary("Adds to the score of a member; a missing member counts as 0.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .portable(Portable::Always)
         .since("1.2.0")
         .complexity("O(log(N)) where N is the number of elements in the sorted set.")
         .arguments(&[KEY, integer("increment"), string("member")]),
@@ -105,6 +108,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         )
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
+        .portable(Portable::Always)
         .since("5.0.0")
         .complexity(BY_POPPED)
         .arguments(&[KEY, integer("count").optional()]),
@@ -142,6 +146,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .plain(Plain::Always)
+        .portable(Portable::Always)
         .since("1.2.0")
         .complexity(
             "O(M*log(N)) with N being the number of elements in the sorted set and M the number of \
@@ -182,6 +187,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .summary("Returns the score of a member.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .since("1.2.0")
         .arguments(&[KEY, string("member")]),
 ];

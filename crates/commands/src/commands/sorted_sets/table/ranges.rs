@@ -3,8 +3,8 @@
 use super::SORTED_SET;
 use crate::commands::sorted_sets::{range, span};
 use crate::executor::spec::{
-    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, double, integer,
-    key, one_of, string, word,
+    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Portable, block, command,
+    double, integer, key, one_of, string, word,
 };
 
 const LIMIT: Argument = block("offset_count", &[integer("offset"), integer("count")])
@@ -24,6 +24,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .summary("Counts the members in a range of scores.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .since("2.0.0")
         .complexity("O(log(N)) with N being the number of elements in the sorted set.")
         .arguments(&[KEY, double("min"), double("max")]),
@@ -40,6 +41,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .summary("Returns the members in a range, in order.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .since("1.2.0")
         .complexity(BY_RETURNED)
         .history(&[("6.2.0", "Takes `REV`, `BYSCORE`, `BYLEX` and `LIMIT`.")])
@@ -74,6 +76,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .summary("Returns the members in a range of scores, the lowest first.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
+        .portable(Portable::Always)
         .since("1.0.5")
         .complexity(BY_RETURNED_OR_LIMIT)
         .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument")
@@ -132,6 +135,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .summary("Removes the members in a range of scores.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
+        .portable(Portable::Always)
         .since("1.2.0")
         .complexity(BY_REMOVED)
         .arguments(&[KEY, double("min"), double("max")]),
