@@ -1,12 +1,9 @@
-//! Benchmarks of the containers of collections: a sorted set and a sequence with a million elements, and small packed
-//! collections.
+//! Benchmarks of the containers of collections: a sorted set and a sequence with a million elements.
 //!
 //! Times are per operation. Memory usage is printed first.
 
 use coterie_protocol::{Actor, Version};
-use coterie_store::store::containers::{
-    Bound, Element, Keyed, Packed, ScoreIndex, Scored, Sequence, SortedSet,
-};
+use coterie_store::store::containers::{Bound, Keyed, ScoreIndex, Scored, Sequence, SortedSet};
 use coterie_store::store::effect::StringEncoding;
 use coterie_store::store::{Entry, Hashed, Parts};
 use divan::counter::ItemsCount;
@@ -91,10 +88,6 @@ fn print_memory() {
     (0..MILLION).for_each(|n| sequence.insert(Placed(n as i64)));
     let bytes = sequence.allocated_bytes() as f64 / MILLION as f64;
     println!("sequence, pushed at the end: {bytes:.2} bytes an element of 8");
-    println!(
-        "packed, 5 fields of 15 bytes: {} bytes",
-        packed(5).allocated_bytes()
-    );
 }
 
 /// Returns the numbers of the elements to operate on, spread over the set.
@@ -255,53 +248,6 @@ fn sequence_search(bencher: Bencher<'_, '_>) {
     bencher.counter(ItemsCount::new(BATCH)).bench_local(|| {
         for n in picks() {
             black_box(sequence.find((n as i64) << 20));
-        }
-    });
-}
-
-fn field(n: usize) -> String {
-    format!("field{n:03}")
-}
-
-fn packed(length: usize) -> Packed {
-    let mut packed = Packed::new(false);
-    for n in 0..length {
-        packed.set(Element {
-            name: field(n).as_bytes(),
-            value: b"a value",
-            stamp: (0, 0),
-        });
-    }
-    packed
-}
-
-#[divan::bench(args = [5, 32, 128])]
-fn packed_find(bencher: Bencher<'_, '_>, length: usize) {
-    let packed = packed(length);
-    let fields: Vec<_> = (0..length).map(field).collect();
-    let mut n = 0;
-    bencher.bench_local(|| {
-        n = (n + 7) % length;
-        packed
-            .view()
-            .find(fields[n].as_bytes())
-            .map(|e| e.value.len())
-    });
-}
-
-#[divan::bench(args = [5, 32, 128])]
-fn packed_set_longer_and_back(bencher: Bencher<'_, '_>, length: usize) {
-    let mut packed = packed(length);
-    let fields: Vec<_> = (0..length).map(field).collect();
-    let mut n = 0;
-    bencher.bench_local(|| {
-        n = (n + 7) % length;
-        for value in [&b"a longer value"[..], b"a value"] {
-            packed.set(Element {
-                name: fields[n].as_bytes(),
-                value,
-                stamp: (0, 0),
-            });
         }
     });
 }

@@ -1,26 +1,22 @@
-//! Ordered and packed containers for the elements of collections. Pure data structures: no keys, no effects,
-//! no stamps beyond ten bytes that are kept with an element.
+//! Ordered containers for the elements of collections. Pure data structures: no keys, no effects, no stamps.
 //!
 //! | container | for |
 //! | --- | --- |
 //! | [`SortedSet`] | elements found by hash and by order of score |
 //! | [`Sequence`] | elements sorted by a key of their own: lists by position, streams by ID |
-//! | [`Packed`] | few small elements in one byte buffer |
 //!
-//! The first two share one mechanism, the [`CountedTree`]. All report the memory they take as the allocator
+//! They share one mechanism, the [`CountedTree`]. Both report the memory they take as the allocator
 //! counts it, without the heap memory that their elements point to.
 
 mod chunked;
 mod counted_tree;
 mod numbered;
-mod packed;
 mod score_index;
 mod sequence;
 mod sorted_set;
 
 pub use chunked::Chunked;
 pub use counted_tree::{CountedTree, Keyed, Range};
-pub use packed::{Element, Packed, PackedView, STAMP_BYTES};
 pub use score_index::{Bound, Members, ScoreIndex};
 pub use sequence::Sequence;
 pub use sorted_set::{Scored, SortedSet};
