@@ -48,12 +48,6 @@ impl Present {
     }
 }
 
-/// Returns the new replicas of each partition, the preferred coordinator first: `replicas` of them, or one on each
-/// candidate if there are fewer. Without candidates everything stays.
-pub fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) -> Vec<Vec<NodeId>> {
-    assign_with(Wishes::default(), candidates, present, replicas)
-}
-
 /// What an assignment should have besides balance.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Wishes<'a> {
@@ -63,7 +57,9 @@ pub(super) struct Wishes<'a> {
     pub limits_sets: bool,
 }
 
-pub(super) fn assign_with(
+/// Returns the new replicas of each partition, the preferred coordinator first: `replicas` of them, or one on each
+/// candidate if there are fewer. Without candidates everything stays.
+pub(super) fn assign(
     Wishes {
         leader_zone,
         limits_sets,

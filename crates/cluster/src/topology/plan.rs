@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::{NodeId, PartitionId};
 
-use super::assignment::{Candidate, Present, Wishes, assign_with};
+use super::assignment::{Candidate, Present, Wishes, assign};
 use super::replica_set;
 use super::state::{MemberState, Topology};
 use super::substitutes::Substitutes;
@@ -82,7 +82,7 @@ impl Topology {
             leader_zone: self.leader_zone(),
             limits_sets: self.limits_replica_sets(),
         };
-        let mut targets = assign_with(wishes, &candidates, present, replicas);
+        let mut targets = assign(wishes, &candidates, present, replicas);
         Substitutes::new(self, down, lost, &targets).apply(&mut targets);
         targets
     }

@@ -6,9 +6,13 @@ use coterie_protocol::NodeId;
 use proptest::prelude::*;
 
 use super::node;
-use crate::topology::assignment::{Candidate, Present, Wishes, assign, assign_with};
+use crate::topology::assignment::{self, Candidate, Present, Wishes};
 
 const PARTITIONS: usize = 64;
+
+fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) -> Vec<Vec<NodeId>> {
+    assignment::assign(Wishes::default(), candidates, present, replicas)
+}
 
 fn candidate(number: u8, zone: u8, weight: u32) -> Candidate {
     Candidate {
@@ -278,7 +282,11 @@ fn a_cluster_with_many_sets_merges_them_only_on_request() {
         limits_sets: true,
         ..Wishes::default()
     };
-    check(&all, &assign_with(wishes, &all, &present(&scattered), 3), 3);
+    check(
+        &all,
+        &assignment::assign(wishes, &all, &present(&scattered), 3),
+        3,
+    );
 }
 
 #[test]
