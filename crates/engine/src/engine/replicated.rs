@@ -138,14 +138,8 @@ impl Engine {
         Ok(offset)
     }
 
-    /// Merges the state of keys as another replica knows it: stamped effects, the first of database 0. The caller must have
-    /// checked that the log has room.
-    pub fn merge_state(&self, partition: PartitionId, state: &[u8]) -> Result<(), MalformedEffect> {
-        let guards = self.lock_all_of(partition, DatabaseId::DEFAULT, state)?;
-        self.merge_locked(guards, partition, state)
-    }
-
-    /// The same without blocking for cold values.
+    /// Merges the state of keys of one partition as another replica knows it: stamped effects, the first of database 0. The
+    /// caller must have checked that the log has room.
     pub async fn merge_loaded(
         &self,
         partition: PartitionId,
@@ -158,16 +152,7 @@ impl Engine {
                 missing.add_effects(it, database, state)
             })
             .await;
-        self.merge_locked([guard].into(), partition, state)
-    }
-
-    fn merge_locked(
-        &self,
-        mut guards: Guards<'_>,
-        partition: PartitionId,
-        state: &[u8],
-    ) -> Result<(), MalformedEffect> {
-        let database = DatabaseId::DEFAULT;
+        let mut guards = Guards::from([guard]);
         if self.merge_all(&mut guards, Stamped::new(database, Stamp::ZERO, state))? {
             let header = RecordHeader {
                 version: guards
@@ -185,17 +170,6 @@ impl Engine {
         Ok(())
     }
 
-    /// Like [`Self::append_loaded`], but blocks for cold values.
-    #[cfg(test)]
-    pub(super) fn append_state<'k>(
-        &self,
-        partition: PartitionId,
-        keys: impl Iterator<Item = (DatabaseId, &'k [u8])>,
-    ) -> Option<LogOffset> {
-        self.append_locked(&self.store.lock_merging(partition), keys, Wait::Block)
-            .ok()?
-    }
-
     /// Appends what is known of keys of one partition as a record of this node, so that replicas receive it. Returns
     /// the end of the record; `None` if nothing is known, or the node is not part of a cluster.
     pub async fn append_loaded(
@@ -209,23 +183,14 @@ impl Engine {
                     .for_each(|&(database, key)| missing.add_key(it, database, key))
             })
             .await;
-        self.append_locked(&guard, keys.iter().copied(), Wait::No)
-    }
-
-    fn append_locked<'k>(
-        &self,
-        guard: &PartitionGuard<'_>,
-        keys: impl Iterator<Item = (DatabaseId, &'k [u8])>,
-        wait: Wait,
-    ) -> Result<Option<LogOffset>, ColdError> {
         let Some(actor) = self.store.actor() else {
             return Ok(None);
         };
-        let (partition, mut payload) = (guard.id(), Vec::new());
+        let mut payload = Vec::new();
         encode_actor(actor, &mut payload);
         let before = payload.len();
-        for (database, key) in keys {
-            guard.try_encode_state(database, key, wait, &mut payload)?;
+        for &(database, key) in keys {
+            guard.try_encode_state(database, key, Wait::No, &mut payload)?;
         }
         if payload.len() == before {
             return Ok(None);

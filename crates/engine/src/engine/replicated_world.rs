@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
+use futures_util::FutureExt;
 use proptest::prelude::*;
 
 use super::records::{COORDINATED, effects_of};
@@ -301,9 +302,14 @@ impl Node {
             }
             drop(partition);
             wait_for_room(&self.engine, state.len() + 100);
-            self.engine.merge_state(id, &state).expect("a state");
+            at_once(self.engine.merge_loaded(id, &state)).expect("a state");
         }
     }
+}
+
+/// Runs something that waits only for cold values, of which these nodes have none.
+pub(super) fn at_once<T>(future: impl Future<Output = T>) -> T {
+    future.now_or_never().expect("no value is cold")
 }
 
 /// Makes the change that a command would.
@@ -477,8 +483,8 @@ impl World {
             Step::Repair(node, key) => {
                 let engine = &self.nodes[*node].engine;
                 let key = key_of(*key);
-                let names = std::iter::once((DatabaseId::DEFAULT, &key[..]));
-                engine.append_state(engine.store().partition_of(&key), names);
+                let names = [(DatabaseId::DEFAULT, &key[..])];
+                at_once(engine.append_loaded(engine.store().partition_of(&key), &names)).unwrap();
             }
             Step::Settle(left_out) => {
                 self.exchange();

@@ -7,7 +7,7 @@ use coterie_protocol::{DatabaseId, Stamp, Version};
 use proptest::prelude::*;
 
 use super::recovery_tests::{moment, wait_for_room};
-use super::replicated_world::{Node, START_MS};
+use super::replicated_world::{Node, START_MS, at_once};
 use super::{EvictionPolicy, EvictionSettings, Replacement, Scope, Transaction};
 use crate::config::MaxmemoryPolicy;
 use crate::store::Databases;
@@ -189,7 +189,7 @@ impl<'c> Case<'c> {
             .lock_merging(id)
             .encode_state(DATABASE, self.key, &mut state);
         wait_for_room(&self.nodes[at].engine, state.len() + 100);
-        self.nodes[at].engine.merge_state(id, &state).unwrap();
+        at_once(self.nodes[at].engine.merge_loaded(id, &state)).unwrap();
         let other = self.models[from].clone();
         self.models[at].join(&other);
     }
