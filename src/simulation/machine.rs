@@ -219,8 +219,7 @@ impl Machine {
         if let Some(values) = &self.values {
             tier.values = Some(values.clone());
         }
-        let (engine, _) =
-            Engine::open_tiered(options, None, tier).expect("the data directory opens");
+        let (engine, _) = Engine::open_tiered(options, tier).expect("the data directory opens");
         let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
         let is_back = std::mem::replace(&mut self.has_run, true);
         let settings = (&self.config, &self.view);

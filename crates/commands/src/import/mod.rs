@@ -49,8 +49,8 @@ pub fn load_aside(
     config.durability = Durability::Os;
     config.log_segment_size = 8 << 20;
     let options = EngineOptions::of(&config).expect("the default number of partitions");
-    let (engine, _) = Engine::open_tiered(options, None, TierOptions::of(&config))
-        .map_err(ImportError::storage)?;
+    let (engine, _) =
+        Engine::open_tiered(options, TierOptions::of(&config)).map_err(ImportError::storage)?;
     // No earlier program reads this directory, and the target checks for itself what it may store.
     (engine.raise_cluster_version(ClusterVersion::NEWEST)).map_err(ImportError::storage)?;
     let node = Node::new(engine, config, Clock::System, known_commands());

@@ -238,28 +238,19 @@ pub struct Engine {
 impl Engine {
     /// Opens a data directory, recovering what it holds.
     pub fn open(options: EngineOptions) -> Result<(Engine, RecoverySummary), RecoveryError> {
-        Self::open_counting(options, None)
+        Self::open_tiered(options, TierOptions::default())
     }
 
-    /// As [`Engine::open`], with the initial settings of [`Engine::count_uses`].
-    pub fn open_counting(
-        options: EngineOptions,
-        lfu: Option<LfuSettings>,
-    ) -> Result<(Engine, RecoverySummary), RecoveryError> {
-        Self::open_tiered(options, lfu, TierOptions::default())
-    }
-
-    /// As [`Engine::open_counting`], with a disk tier.
+    /// As [`Engine::open`], with a disk tier.
     pub fn open_tiered(
         options: EngineOptions,
-        lfu: Option<LfuSettings>,
         tier: TierOptions,
     ) -> Result<(Engine, RecoverySummary), RecoveryError> {
-        recovery::open(options, lfu, tier, &OldCopyEnds::new())
+        recovery::open(options, None, tier, &OldCopyEnds::new())
     }
 
     /// The same, but takes incomplete replicas back to their last complete state for good. `ends` must be those of the
-    /// engine that has just opened and closed the directory.
+    /// engine that has just opened and closed the directory. `lfu` is the initial setting of [`Engine::count_uses`].
     pub fn open_old_copies(
         options: EngineOptions,
         lfu: Option<LfuSettings>,

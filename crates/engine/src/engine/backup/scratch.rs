@@ -48,7 +48,7 @@ impl Scratch {
             direct_io: false,
             ..tier.settings
         };
-        let (engine, _) = Engine::open_tiered(options, None, tier).map_err(io::Error::other)?;
+        let (engine, _) = Engine::open_tiered(options, tier).map_err(io::Error::other)?;
         Ok(Scratch::Disk(Box::new(engine), directory))
     }
 

@@ -99,7 +99,7 @@ impl Machine {
             seed: Some(1),
             ..options(directory)
         };
-        let (engine, _) = Engine::open_tiered(options, None, TierOptions { settings, values })?;
+        let (engine, _) = Engine::open_tiered(options, TierOptions { settings, values })?;
         Ok(World {
             directory,
             engine: engine.into(),

@@ -51,7 +51,7 @@ impl World {
             ..TierSettings::default()
         };
         let values = Some(disk.clone() as _);
-        let opened = Engine::open_tiered(options, None, TierOptions { settings, values });
+        let opened = Engine::open_tiered(options, TierOptions { settings, values });
         World {
             engine: opened.unwrap().0,
             disk,
