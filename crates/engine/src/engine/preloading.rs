@@ -24,9 +24,9 @@ const ATTEMPTS_MAX: usize = 8;
 /// Cold values that are to be read together.
 #[derive(Default)]
 pub struct Missing {
-    addresses: BTreeSet<Address>,
+    pub(super) addresses: BTreeSet<Address>,
     /// Their size in memory.
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 /// Returns those of some effects that depend on the value of their key.
@@ -40,7 +40,7 @@ pub fn edits(
 }
 
 impl Missing {
-    fn add(&mut self, address: Address, bytes: usize) {
+    pub(super) fn add(&mut self, address: Address, bytes: usize) {
         if self.addresses.insert(address) {
             self.bytes += bytes;
         }

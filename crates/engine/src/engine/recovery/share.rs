@@ -1,6 +1,5 @@
 //! Divides recovery among threads, which pause for spilling so that it stays within the memory limit.
 
-use std::collections::BTreeSet;
 use std::iter::Peekable;
 
 use coterie_base::working_memory::Consumer;
@@ -10,6 +9,7 @@ use super::unsettled::Unsettled;
 use super::{Loader, Loading, RecoveryError, Untimed};
 use crate::engine::changes::Retention;
 use crate::engine::checkpoint::{has_shelves, restore_block};
+use crate::engine::preloading::Missing;
 use crate::engine::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY, OldCopyEnds};
@@ -204,14 +204,6 @@ impl Load<'_> {
     }
 }
 
-/// The cold values that a batch of records will change.
-#[derive(Default)]
-struct Needed {
-    addresses: BTreeSet<Address>,
-    /// Size of these values and of the records.
-    bytes: usize,
-}
-
 impl Loader<'_> {
     fn replay_indexed(
         &mut self,
@@ -229,20 +221,20 @@ impl Loader<'_> {
         &mut self,
         records: &mut impl Iterator<Item = Record<'r>>,
     ) -> (Vec<Record<'r>>, Vec<Address>) {
-        let (mut batch, mut needed) = (Vec::new(), Needed::default());
-        while needed.bytes < BATCH_BYTES.get()
+        let (mut batch, mut batch_bytes, mut needed) = (Vec::new(), 0, Missing::default());
+        while batch_bytes + needed.bytes < BATCH_BYTES.get()
             && let Some(record) = records.next()
         {
             for section in sections::of(&record).map_while(Result::ok) {
                 self.note_needed(&section, &mut needed);
             }
-            needed.bytes += size_of::<Record<'_>>() + record.payload.len();
+            batch_bytes += size_of::<Record<'_>>() + record.payload.len();
             batch.push(record);
         }
         (batch, Vec::from_iter(needed.addresses))
     }
 
-    fn note_needed(&mut self, record: &Section<'_>, needed: &mut Needed) {
+    fn note_needed(&mut self, record: &Section<'_>, needed: &mut Missing) {
         if record.partition != MANY && self.loading(record.partition).is_none() {
             return;
         }
@@ -266,9 +258,8 @@ impl Loader<'_> {
                 if let Some(address) = partition.missing_for(database, &effect)
                     && let Some(entry) = partition.find(database, key, 0)
                     && (half == Half::Merging || entry.version() < stamp.version)
-                    && needed.addresses.insert(address)
                 {
-                    needed.bytes += entry.value_bytes();
+                    needed.add(address, entry.value_bytes());
                 }
                 partition.show(Half::Ordered);
             }
