@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_base::aside::aside;
-use coterie_cluster::topology::{self, Change, ProposeError, TopologyHandle};
+use coterie_cluster::topology::{self, Change, Marker, ProposeError};
 use coterie_protocol::NodeId;
 
 use super::upkeep::Upkeep;
@@ -39,7 +39,7 @@ pub(super) async fn reclaim_name(upkeep: Upkeep) {
         return;
     }
     let directory = topology::directory(&cluster.node().config.load().dir);
-    if let Err(error) = aside(move || TopologyHandle::note_successor(&directory)).await {
+    if let Err(error) = aside(move || Marker::SUCCESSOR.create(&directory)).await {
         tracing::warn!(%error, "can't record that this node replaces another");
     }
     cluster.is_successor.store(true, Relaxed);
@@ -79,7 +79,7 @@ impl ClusterNode {
         }
         let directory = topology::directory(&self.node().config.load().dir);
         self.transport.runtime().spawn(async move {
-            if let Err(error) = aside(move || TopologyHandle::forget_successor(&directory)).await {
+            if let Err(error) = aside(move || Marker::SUCCESSOR.remove(&directory)).await {
                 tracing::warn!(%error, "can't record that this node replaces no other");
             }
         });

@@ -15,7 +15,7 @@ use std::time::Duration;
 use coterie_base::aside::{aside, try_aside};
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{
-    self, Description, Joined, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
+    self, Description, Joined, Marker, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
 };
 use coterie_cluster::transport::{self, Secrets, Transport};
 use coterie_commands::commands;
@@ -325,19 +325,20 @@ impl Begin {
     async fn run(self) -> Result<Arc<ClusterNode>, ClusterError> {
         let is_back = TopologyHandle::exists(&self.directory);
         if !is_back {
-            TopologyHandle::begin_with_leaders(&self.directory)
+            Marker::LEADERS
+                .create(&self.directory)
                 .map_err(topology::StartError::from)?;
         }
         let topology = self.topology().await?;
         let current = topology.current();
         // A full disk must not keep a single server from starting.
         if current.members.len() == 1
-            && let Err(error) = TopologyHandle::begin_with_leaders(&self.directory)
+            && let Err(error) = Marker::LEADERS.create(&self.directory)
         {
             tracing::warn!(%error, "can't record that this node is the only member");
         }
         if self.config.cluster_size == 1
-            && let Err(error) = TopologyHandle::note_founder(&self.directory)
+            && let Err(error) = Marker::FOUNDER.create(&self.directory)
         {
             tracing::warn!(%error, "can't record that other nodes may join this one");
         }
@@ -368,7 +369,7 @@ impl Begin {
             replication: replication.clone(),
             membership: membership.clone(),
             is_new: Arc::new(is_new.into()),
-            is_successor: Arc::new(TopologyHandle::is_successor(&self.directory).into()),
+            is_successor: Arc::new(Marker::SUCCESSOR.exists(&self.directory).into()),
             in_sync_credit: members.placements.iter().map(|_| 0.into()).collect(),
             healing_blocked: Arc::default(),
             metadata_leases: Arc::default(),
@@ -419,7 +420,7 @@ impl Begin {
         let resumes = is_back
             && topology.members.len() > 1
             && topology.members.contains_key(&own)
-            && TopologyHandle::began_with_leaders(&self.directory);
+            && Marker::LEADERS.exists(&self.directory);
         let made = try_aside(move || {
             if resumes {
                 engine.resume_ordered();
@@ -496,7 +497,9 @@ impl Begin {
         };
         options.timing = stretch::timing(&self.config, Some(&joined.topology));
         if joined.topology.namesakes(self.own).next().is_some() {
-            TopologyHandle::note_successor(&self.directory).map_err(topology::StartError::from)?;
+            Marker::SUCCESSOR
+                .create(&self.directory)
+                .map_err(topology::StartError::from)?;
         }
         let id = joined.topology.cluster;
         self.transport.set_cluster(id);
@@ -516,13 +519,15 @@ impl Begin {
             return self.join().await.map(Some);
         }
         // An earlier start has won the votes, and was interrupted.
-        if TopologyHandle::is_founder(&self.directory) {
+        if Marker::FOUNDER.exists(&self.directory) {
             return Ok(None);
         }
         let joined = self.bootstrap().await?;
         if joined.is_none() {
             tracing::info!("all nodes are new, so this one creates the cluster");
-            TopologyHandle::note_founder(&self.directory).map_err(topology::StartError::from)?;
+            Marker::FOUNDER
+                .create(&self.directory)
+                .map_err(topology::StartError::from)?;
             upgrade::begin_cluster(&self.dispatch.node).map_err(topology::StartError::from)?;
         }
         Ok(joined)

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::TopologyHandle;
+use super::Marker;
 use crate::config::Config;
 
 /// Returns the directory of the topology's files within a data directory.
@@ -12,6 +12,6 @@ pub fn directory(data: &Path) -> PathBuf {
 
 /// Returns whether a node is told to join a cluster that it has not created. A founder has the same `join` as the others.
 pub fn joins_others(config: &Config) -> bool {
-    let is_founder = config.cluster_size > 0 && TopologyHandle::is_founder(&directory(&config.dir));
+    let is_founder = config.cluster_size > 0 && Marker::FOUNDER.exists(&directory(&config.dir));
     config.joins() && !is_founder
 }

@@ -27,8 +27,9 @@ pub mod version;
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
 pub use common::{Amendment, Common, Entries, Topic};
 pub use consensus::{
-    Channel, LIFE_NOTED_EVERY, Life, Liveness, MAX_VOTERS, Options, ProposeError, RaftTransport,
-    Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
+    Channel, LIFE_NOTED_EVERY, Life, Liveness, MAX_VOTERS, Marker, Options, ProposeError,
+    RaftTransport, Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError,
+    choose_voters,
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
 pub use directory::{directory, joins_others};

@@ -135,41 +135,6 @@ impl TopologyHandle {
         standing::is_known(directory)
     }
 
-    /// Notes in the directory of a node that is new or alone that it will have leaders as soon as it has peers.
-    pub fn begin_with_leaders(directory: &Path) -> io::Result<()> {
-        standing::begin_with_leaders(directory)
-    }
-
-    /// Returns whether that was noted.
-    pub fn began_with_leaders(directory: &Path) -> bool {
-        standing::began_with_leaders(directory)
-    }
-
-    /// Notes in the directory that the node creates its cluster because of `cluster-size`.
-    pub fn note_founder(directory: &Path) -> io::Result<()> {
-        standing::note_founder(directory)
-    }
-
-    /// Returns whether that was noted.
-    pub fn is_founder(directory: &Path) -> bool {
-        standing::is_founder(directory)
-    }
-
-    /// Notes in the directory that the node joins under the name of a member, whose place it may take.
-    pub fn note_successor(directory: &Path) -> io::Result<()> {
-        standing::note_successor(directory)
-    }
-
-    /// Returns whether that was noted.
-    pub fn is_successor(directory: &Path) -> bool {
-        standing::is_successor(directory)
-    }
-
-    /// Removes that note.
-    pub fn forget_successor(directory: &Path) -> io::Result<()> {
-        standing::forget_successor(directory)
-    }
-
     /// Returns the cluster that a directory belongs to, if there is one.
     pub fn cluster_of(directory: &Path) -> io::Result<Option<ClusterId>> {
         Ok(Salvage::known(directory)?.map(|known| known.cluster))

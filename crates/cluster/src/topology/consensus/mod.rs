@@ -26,7 +26,7 @@ pub use handle::{Liveness, Options, StartError, Timing, TopologyHandle};
 pub use log::Soundness;
 pub use proposals::{ProposeError, Status};
 pub use salvage::Salvage;
-pub use standing::{LIFE_NOTED_EVERY, Life};
+pub use standing::{LIFE_NOTED_EVERY, Life, Marker};
 pub use types::{Channel, RaftTransport, TransportError};
 pub use voters::{MAX_VOTERS, choose_voters};
 

@@ -25,51 +25,35 @@ pub const LIFE_NOTED_EVERY: Duration = Duration::from_secs(10);
 const LIFE: &str = "life";
 const LIFE_HEAD: &[u8; 8] = b"COTTOPI\x01";
 
-/// Empty file. If it exists, the node has no data that a version before leaders has replicated.
-const LEADERS: &str = "leaders";
+/// A fact about a node, which holds while its directory has an empty file of that name.
+#[derive(Clone, Copy)]
+pub struct Marker(&'static str);
 
-pub(super) fn began_with_leaders(directory: &Path) -> bool {
-    directory.join(LEADERS).exists()
-}
+impl Marker {
+    /// The node has no data that a version before leaders has replicated, so it has leaders as soon as it has peers.
+    pub const LEADERS: Marker = Marker("leaders");
+    /// The node has created its cluster because of `cluster-size`, and others may be waiting to join.
+    pub const FOUNDER: Marker = Marker("founder");
+    /// The node has joined under the name of a member, whose place it may take, and has never met a node of that name.
+    pub const SUCCESSOR: Marker = Marker("successor");
 
-pub(super) fn begin_with_leaders(directory: &Path) -> io::Result<()> {
-    touch(directory, LEADERS)
-}
-
-/// Empty file. If it exists, the node has created its cluster because of `cluster-size`, and others may be waiting to join.
-const FOUNDER: &str = "founder";
-
-pub(super) fn is_founder(directory: &Path) -> bool {
-    directory.join(FOUNDER).exists()
-}
-
-pub(super) fn note_founder(directory: &Path) -> io::Result<()> {
-    touch(directory, FOUNDER)
-}
-
-/// Empty file. If it exists, the node has joined under the name of a member, and has never met a node of that name.
-const SUCCESSOR: &str = "successor";
-
-pub(super) fn is_successor(directory: &Path) -> bool {
-    directory.join(SUCCESSOR).exists()
-}
-
-pub(super) fn note_successor(directory: &Path) -> io::Result<()> {
-    touch(directory, SUCCESSOR)
-}
-
-pub(super) fn forget_successor(directory: &Path) -> io::Result<()> {
-    let path = directory.join(SUCCESSOR);
-    std::fs::remove_file(&path)?;
-    files::sync_directory(&path)
-}
-
-fn touch(directory: &Path, name: &str) -> io::Result<()> {
-    if !directory.join(name).exists() {
-        std::fs::create_dir_all(directory)?;
-        files::replace(&directory.join(name), &[])?;
+    pub fn exists(self, directory: &Path) -> bool {
+        directory.join(self.0).exists()
     }
-    Ok(())
+
+    pub fn create(self, directory: &Path) -> io::Result<()> {
+        if !self.exists(directory) {
+            std::fs::create_dir_all(directory)?;
+            files::replace(&directory.join(self.0), &[])?;
+        }
+        Ok(())
+    }
+
+    pub fn remove(self, directory: &Path) -> io::Result<()> {
+        let path = directory.join(self.0);
+        std::fs::remove_file(&path)?;
+        files::sync_directory(&path)
+    }
 }
 
 pub(super) fn is_known(directory: &Path) -> bool {
