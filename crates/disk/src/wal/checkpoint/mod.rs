@@ -27,7 +27,7 @@ use coterie_protocol::PartitionId;
 pub use reader::{Blocks, Checkpoint};
 pub use writer::CheckpointWriter;
 
-use super::files::Files;
+use super::files::{Files, SystemFiles};
 
 const MAGIC: &[u8; 8] = b"COTERCKP";
 const END_MAGIC: &[u8; 8] = b"COTERCKE";
@@ -155,8 +155,8 @@ fn block_checksum(id: u64, position: u64, payload: &[u8]) -> u32 {
 }
 
 /// Returns the ids of the complete checkpoints in a directory, ascending.
-fn ids(files: &dyn Files, directory: &Path) -> Result<Vec<u64>, CheckpointError> {
-    let names = match files.list(directory) {
+fn ids(directory: &Path) -> Result<Vec<u64>, CheckpointError> {
+    let names = match SystemFiles.list(directory) {
         Ok(names) => names,
         Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(e) => return Err(CheckpointError::io("listing", directory)(e)),

@@ -40,24 +40,12 @@ impl Checkpoint {
     ///
     /// If the newest one is damaged: an older one is never taken in its place silently.
     pub fn open_latest(directory: &Path) -> Result<Option<Self>, CheckpointError> {
-        Self::open_latest_with(&SystemFiles, directory)
-    }
-
-    /// Like [`Checkpoint::open_latest`], on the given file system.
-    ///
-    /// # Errors
-    ///
-    /// Same as [`Checkpoint::open_latest`].
-    pub(crate) fn open_latest_with(
-        files: &dyn Files,
-        directory: &Path,
-    ) -> Result<Option<Self>, CheckpointError> {
-        let Some(&id) = ids(files, directory)?.last() else {
-            remove_temporary(files, directory)?;
+        let Some(&id) = ids(directory)?.last() else {
+            remove_temporary(directory)?;
             return Ok(None);
         };
-        let checkpoint = Self::open_with(files, &directory.join(file_name(id)))?;
-        remove_temporary(files, directory)?;
+        let checkpoint = Self::open(&directory.join(file_name(id)))?;
+        remove_temporary(directory)?;
         Ok(Some(checkpoint))
     }
 
@@ -67,7 +55,7 @@ impl Checkpoint {
     ///
     /// An error from the file system.
     pub fn list(directory: &Path) -> Result<Vec<PathBuf>, CheckpointError> {
-        let ids = ids(&SystemFiles, directory)?;
+        let ids = ids(directory)?;
         Ok(ids
             .into_iter()
             .map(|id| directory.join(file_name(id)))
@@ -80,12 +68,8 @@ impl Checkpoint {
     ///
     /// If it can't be read, is of a newer format, or its header or index is damaged.
     pub fn open(path: &Path) -> Result<Self, CheckpointError> {
-        Self::open_with(&SystemFiles, path)
-    }
-
-    fn open_with(files: &dyn Files, path: &Path) -> Result<Self, CheckpointError> {
         let io = |action| CheckpointError::io(action, path);
-        let file = files.open_for_reading(path).map_err(io("opening"))?;
+        let file = SystemFiles.open_for_reading(path).map_err(io("opening"))?;
         let size = file.size().map_err(io("reading the size of"))?;
         let corrupt = |reason: &str| CheckpointError::Corrupt {
             path: path.to_owned(),
@@ -207,29 +191,16 @@ impl Checkpoint {
     ///
     /// An error from the file system; some checkpoints may have been removed by then.
     pub fn remove_older_than(directory: &Path, id: u64) -> Result<usize, CheckpointError> {
-        Self::remove_older_than_with(&SystemFiles, directory, id)
-    }
-
-    /// Like [`Checkpoint::remove_older_than`], on the given file system.
-    ///
-    /// # Errors
-    ///
-    /// Same as [`Checkpoint::remove_older_than`].
-    pub(crate) fn remove_older_than_with(
-        files: &dyn Files,
-        directory: &Path,
-        id: u64,
-    ) -> Result<usize, CheckpointError> {
-        let mut old = ids(files, directory)?;
+        let mut old = ids(directory)?;
         old.retain(|old| *old < id);
         for id in &old {
             let path = directory.join(file_name(*id));
-            files
+            SystemFiles
                 .remove(&path)
                 .map_err(CheckpointError::io("removing", &path))?;
         }
         if !old.is_empty() {
-            let synced = files.sync_directory(directory);
+            let synced = SystemFiles.sync_directory(directory);
             synced.map_err(CheckpointError::io("syncing", directory))?;
         }
         Ok(old.len())
@@ -364,13 +335,13 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     (u64::from(u32_at(bytes, at + 4)) << 32) | u64::from(u32_at(bytes, at))
 }
 
-fn remove_temporary(files: &dyn Files, directory: &Path) -> Result<(), CheckpointError> {
-    let Ok(names) = files.list(directory) else {
+fn remove_temporary(directory: &Path) -> Result<(), CheckpointError> {
+    let Ok(names) = SystemFiles.list(directory) else {
         return Ok(());
     };
     for name in names.iter().filter(|name| is_temporary(name)) {
         let path = directory.join(name);
-        files
+        SystemFiles
             .remove(&path)
             .map_err(CheckpointError::io("removing", &path))?;
     }
