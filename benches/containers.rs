@@ -227,7 +227,7 @@ fn sequence_push_last_pop_first(bencher: Bencher<'_, '_>) {
         for _ in 0..BATCH {
             sequence.insert(Placed(next));
             next += 1 << 20;
-            black_box(sequence.pop_first());
+            black_box(sequence.remove(0));
         }
     });
 }

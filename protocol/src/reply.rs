@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::panic::RefUnwindSafe;
 
 use crate::error::ProtocolError;
-use crate::text::{DoubleFormat, format_double};
+use crate::text::DoubleFormat;
 
 /// Room for the digits of a double.
 const DOUBLE_BYTES: usize = 32;
@@ -263,16 +263,6 @@ impl<'a> ReplyWriter<'a> {
     pub fn bulk_display(&mut self, value: impl Display) {
         let mark = self.mark();
         self.display(value);
-        self.end_bulk(mark);
-    }
-
-    /// A bulk string of a double's digits, in either version.
-    pub fn bulk_double(&mut self, value: f64) {
-        if !self.fits(DOUBLE_BYTES) {
-            return;
-        }
-        let mark = self.mark();
-        format_double(value, self.out);
         self.end_bulk(mark);
     }
 

@@ -49,11 +49,6 @@ fn scalars() {
         "$15\r\n1526919030474-0\r\n",
         "$15\r\n1526919030474-0\r\n",
     );
-    check(
-        |reply| reply.bulk_double(2.141),
-        "$5\r\n2.141\r\n",
-        "$5\r\n2.141\r\n",
-    );
     check(|reply| reply.double(2.141), "$5\r\n2.141\r\n", ",2.141\r\n");
     check(
         |reply| reply.double(0.1),

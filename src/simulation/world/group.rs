@@ -44,7 +44,11 @@ impl World {
     pub fn run_stalled_election(mut self) -> Result<Vec<Call>, String> {
         let [first, second, partial] = self.leave_partial(Partial::Forgets)?;
         let stalled = |world: &World| {
-            [first, partial].map(|it| world.running(it).replication.stalled_partitions())
+            [first, partial].map(|it| {
+                let replication = &world.running(it).replication;
+                let ids = replication.engine.store().ids();
+                ids.filter(|id| replication.is_stalled(*id)).count()
+            })
         };
         self.bring_up(first)?;
         self.pass(4000)?;

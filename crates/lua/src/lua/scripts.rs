@@ -176,13 +176,8 @@ impl Scripts {
 }
 
 impl Watched {
-    /// Returns an error with its text if the script has to stop.
-    pub fn may_go_on(&self) -> Result<(), &'static str> {
-        self.may_go_on_without(Duration::ZERO)
-    }
-
-    /// The same if part of its time does not count.
-    pub fn may_go_on_without(&self, excused: Duration) -> Result<(), &'static str> {
+    /// Returns an error with its text if the script has to stop. The `excused` part of its time does not count.
+    pub fn may_go_on(&self, excused: Duration) -> Result<(), &'static str> {
         let elapsed = self.began.elapsed().saturating_sub(excused);
         if elapsed < self.limit {
             return Ok(());

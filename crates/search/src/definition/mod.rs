@@ -370,18 +370,8 @@ impl Definition {
         self.max_idle
     }
 
-    /// Returns whether indexing reads this field of a hash.
-    pub fn reads_field(&self, name: &[u8]) -> bool {
-        let indexed = self.fields.iter().map(|field| &field.selector);
-        let mut all = indexed
-            .chain(&self.language_field)
-            .chain(&self.score_field)
-            .chain(self.filtered());
-        all.any(|selector| selector.name == name)
-    }
-
     /// Returns the fields or paths that its filter reads.
-    fn filtered(&self) -> impl Iterator<Item = &Selector> {
+    pub(crate) fn filtered(&self) -> impl Iterator<Item = &Selector> {
         let inputs = self.filter.iter().flat_map(|filter| &filter.inputs);
         inputs.filter_map(|input| match input {
             FilterInput::Key => None,

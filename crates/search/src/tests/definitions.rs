@@ -175,7 +175,8 @@ fn a_filter_selects_documents() {
             .unwrap(),
         [b"x"]
     );
-    assert!(store.index.definition().reads_field(b"age"));
+    let definition = store.index.definition();
+    assert!(definition.filtered().any(|it| it.name == b"age"));
     store.set("a age 17 t x");
     assert_eq!(store.keys("*"), "");
 }

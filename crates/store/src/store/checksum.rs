@@ -34,12 +34,7 @@ impl Checksum {
         Ok(Checksum::of(&hash))
     }
 
-    /// Like [`Checksum::of_value`], with the key and its database.
-    pub fn of_entry(database: DatabaseId, entry: &Entry, now_ms: u64) -> Self {
-        Self::try_of_entry(database, entry, now_ms).expect("the shelves are readable")
-    }
-
-    /// The same for an entry that may have cold shelves. Blocks for those.
+    /// Like [`Checksum::try_of_value`], with the key and its database.
     pub fn try_of_entry(
         database: DatabaseId,
         entry: &Entry,

@@ -186,7 +186,7 @@ pub fn run_in(
             IS_MOVING.set(true);
             Err(RESTARTED)
         } else {
-            watched.may_go_on_without(excused.as_ref().map_or(Duration::ZERO, |it| it.get()))
+            watched.may_go_on(excused.as_ref().map_or(Duration::ZERO, |it| it.get()))
         }
     });
     let mut interpreter = interpreter()?;

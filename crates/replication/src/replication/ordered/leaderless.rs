@@ -56,13 +56,4 @@ impl Replication {
         let times = known.since.get(&partition).zip(known.looked);
         times.is_some_and(|(since, looked)| looked - *since >= limit)
     }
-
-    /// Returns the number of this node's partitions whose election has stalled.
-    pub fn stalled_partitions(&self) -> usize {
-        self.engine
-            .store()
-            .ids()
-            .filter(|id| self.is_stalled(*id))
-            .count()
-    }
 }

@@ -95,31 +95,9 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
         self.remove(index)
     }
 
-    /// Removes and returns the first element.
-    pub fn pop_first(&mut self) -> Option<T> {
-        self.remove(0)
-    }
-
-    /// Removes and returns the last element.
-    pub fn pop_last(&mut self) -> Option<T> {
-        self.remove(self.len().checked_sub(1)?)
-    }
-
     /// Mutable access to the element at an index. Its key must not change.
     pub fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         self.tree.get_mut(index)
-    }
-
-    /// Mutable access to the element with a key, which must not change.
-    #[cfg(test)]
-    fn find_mut(&mut self, key: T::Key) -> Option<&mut T> {
-        let index = self.search(key).ok()?;
-        self.get_mut(index)
-    }
-
-    /// Removes the first `count` elements lazily: one for each call of `next`.
-    pub fn drain_first(&mut self, count: usize) -> impl Iterator<Item = T> {
-        (0..count).map_while(|_| self.pop_first())
     }
 
     /// The elements at these indices, double-ended; indices beyond the end are ignored.
@@ -187,8 +165,9 @@ mod tests {
         let mut put = |key: i32, value| {
             if model.insert(key, value).is_none() {
                 sequence.insert(Placed(key, value));
-            } else if let Some(placed) = sequence.find_mut(key) {
-                placed.1 = value;
+            } else {
+                let index = sequence.search(key).unwrap();
+                sequence.get_mut(index).unwrap().1 = value;
             }
         };
         match edit {
@@ -208,7 +187,7 @@ mod tests {
             }
             Edit::Drain(count) => {
                 let count = usize::from(count);
-                let drained: Vec<_> = sequence.drain_first(count).collect();
+                let drained: Vec<_> = (0..count).map_while(|_| sequence.remove(0)).collect();
                 assert_eq!(drained.len(), count.min(model.len()));
                 for placed in drained {
                     assert_eq!(model.pop_first(), Some((placed.0, placed.1)));
@@ -217,7 +196,7 @@ mod tests {
             Edit::Pop(count) => {
                 for _ in 0..count {
                     let expected = model.pop_last().map(|(key, value)| Placed(key, value));
-                    assert_eq!(sequence.pop_last(), expected);
+                    assert_eq!(sequence.remove(sequence.len().saturating_sub(1)), expected);
                 }
             }
         }
