@@ -87,7 +87,6 @@ pub fn elements(array: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// A reply without its elements.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Token<'r> {
     /// The type byte.
     pub kind: u8,

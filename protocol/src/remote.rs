@@ -14,7 +14,6 @@ const DEPTH_MAX: usize = 32;
 /// Error for a reply that is not RESP, or exceeds a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the reply is not RESP, is nested too deeply, or has too many elements")]
-#[non_exhaustive]
 pub struct InvalidReply;
 
 /// Appends a command to `out`.

@@ -14,7 +14,6 @@ macro_rules! names {
     ($about:literal $enum:ident { $($variant:ident = $name:literal,)+ }) => {
         #[doc = $about]
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        #[non_exhaustive]
         pub enum $enum {
             $(#[doc = concat!("`", $name, "`")] $variant,)+
         }
@@ -108,7 +107,6 @@ names!("A part of an event." Field {
 
 /// The content of a field.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Value {
     /// Any bytes. Scores are text too, since JSON has no infinity.
     Bytes(Vec<u8>),
@@ -292,7 +290,6 @@ impl Serialize for Event {
 
 /// The events of whole transactions, and the cursor after them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Page {
     /// Resumes the watch after these events.
     pub cursor: String,

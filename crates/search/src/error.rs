@@ -6,7 +6,6 @@ use coterie_base::working_memory::PoolExhausted;
 
 /// The reason why a command failed. Its `Display` is the whole text of the error reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The caller has stopped the query.
     #[error("Timeout limit was reached")]

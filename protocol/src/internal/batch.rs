@@ -25,7 +25,6 @@ const IDENTIFIED: u8 = 2;
 
 /// What the requests of a batch have in common.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Head {
     /// The client's settings. Items are numbered consecutively, from the number of the operation on.
     pub execute: ExecuteHead,

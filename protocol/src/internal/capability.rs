@@ -6,7 +6,6 @@ macro_rules! capabilities {
     ($($(#[$doc:meta])+ $name:ident = $version:literal,)+) => {
         /// Something that not all versions of Coterie understand.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[non_exhaustive]
         pub enum Capability {
             $($(#[$doc])+ $name,)+
         }

@@ -17,7 +17,6 @@ const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Progress on the receiving half of a connection.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Event {
     /// This many bytes have arrived.
     Received(usize),
@@ -29,7 +28,6 @@ pub enum Event {
 
 /// Reason why a connection can't be read any further.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum DecodeError {
     /// The socket failed.
     #[error(transparent)]

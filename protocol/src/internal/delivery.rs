@@ -18,7 +18,6 @@ use crate::{DatabaseId, PartitionId};
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Fence {
     /// Nothing more.
     Received,
@@ -36,7 +35,6 @@ pub type PartitionWatermark = (PartitionId, bool, u64);
 
 /// Body of a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum DeliveryFrame<'a> {
     /// Subscribers at the sender.
     Subscribers {

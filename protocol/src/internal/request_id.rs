@@ -26,7 +26,6 @@ pub const NO_ID: &str = "NOID This request can't be deduplicated, and was not ex
 
 /// Identity of a native client's write, unique in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RequestId {
     /// The issuing node's actor, with [`CLIENT_ORIGIN`].
     pub origin: Actor,

@@ -133,7 +133,6 @@ fn round(mantissa: u64, inexact: bool, exponent: i64) -> f64 {
 
 /// How a floating-point number is written. Either text reads back as the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DoubleFormat {
     /// With the fewest digits, as Redis does from 7.2 on: `0.1`, `1e-7`.
     Shortest,

@@ -71,14 +71,15 @@ impl Report for Facts {
         let default = node.acl.default_account();
         let user = default.user();
         let settings = settings.map(|(name, value)| (name.into_owned(), value));
-        let mut facts = Facts::default();
-        facts.server = fields.collect();
-        facts.cluster = Info::read(&cluster_info(node));
-        facts.settings = Some(settings.collect());
-        facts.sources = Some(sources::all(node));
-        facts.lets_anyone_in = Some(user.is_on && user.no_password);
-        facts.is_restoring = has_restore_marker(node);
-        facts
+        Facts {
+            server: fields.collect(),
+            cluster: Info::read(&cluster_info(node)),
+            settings: Some(settings.collect()),
+            sources: Some(sources::all(node)),
+            lets_anyone_in: Some(user.is_on && user.no_password),
+            is_restoring: has_restore_marker(node),
+            clock_ahead_ms: None,
+        }
     }
 }
 

@@ -44,7 +44,6 @@ pub fn settings() -> Vec<&'static str> {
 /// A node's report of itself.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Facts {
     /// `INFO`.
     pub server: Info,

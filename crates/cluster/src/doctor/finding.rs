@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 /// How bad a finding is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Severity {
     /// Worth knowing, and may be intended.
     Note,
@@ -41,7 +40,6 @@ impl Severity {
 }
 
 /// Something that is wrong, and what to do about it.
-#[non_exhaustive]
 pub struct Finding {
     /// Name by which programs know this kind of finding.
     pub check: &'static str,

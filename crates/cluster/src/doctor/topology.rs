@@ -8,7 +8,6 @@ use super::Connection;
 
 /// Topology of a cluster, as seen by one node.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Topology {
     pub cluster: String,
     pub epoch: i64,
@@ -29,7 +28,6 @@ pub struct Topology {
 
 /// Member of the cluster.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Member {
     pub id: String,
     pub address: String,
@@ -43,7 +41,6 @@ pub struct Member {
 
 /// Move of a partition to other replicas.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Move {
     pub partition: i64,
     pub to: Vec<i64>,

@@ -35,7 +35,6 @@ pub enum Remains {
 
 /// The plan by which the survivors of a cluster continue without its lost members.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RecoveryPlan {
     /// First topology of the successor. Its cluster id is derived from the whole plan, and so identifies the plan.
     pub topology: Topology,

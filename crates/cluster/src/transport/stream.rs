@@ -89,7 +89,6 @@ impl FrameReader {
                     }
                     return Ok((frame, body));
                 }
-                _ => {}
             }
         }
         Err(Ended::ByPeer)

@@ -10,7 +10,6 @@ use crate::wal::Record;
 
 /// The decoded payload of a record.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Contents<'a> {
     /// What the record says besides its effects; may be empty.
     pub summary: String,

@@ -13,7 +13,6 @@ use crate::wal::checkpoint::Checkpoint;
 
 /// A value file that a checkpoint needs.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ValueFile {
     /// The file.
     pub path: PathBuf,

@@ -43,7 +43,6 @@ struct SavedRecord<'a> {
 
 /// The reason why a saved index can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LoadError {
     /// Another version has written it.
     #[error("it has the format of another version")]

@@ -54,7 +54,6 @@ pub(super) fn unshared(value: &mut Arc<dyn Value>) -> Option<&mut dyn Value> {
 
 /// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ValueType {
     Core(Kind),
     Module(Tag),

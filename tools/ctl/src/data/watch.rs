@@ -189,7 +189,6 @@ fn write_text(output: &mut dyn Write, event: &Event) -> io::Result<()> {
             Value::Bytes(bytes) => quoted(bytes),
             Value::Number(number) => number.to_string(),
             Value::Pairs(pairs) => Vec::from_iter(pairs.iter().map(quoted)).join(","),
-            _ => continue,
         };
         write!(output, " {}={text}", field.name())?;
     }

@@ -21,12 +21,13 @@ fn findings(topology: &Topology, last: &str) -> Vec<String> {
 }
 
 fn facts(fields: &str) -> Facts {
-    let mut facts = Facts::default();
     let fields = format!("coterie_version:1 merging_partitions:0 led_partitions:1 {fields}");
-    facts.server = Info::read(&fields.replace(' ', "\n"));
-    facts.settings = Some(Info::read("max-drift-ms:500"));
-    facts.lets_anyone_in = Some(false);
-    facts
+    Facts {
+        server: Info::read(&fields.replace(' ', "\n")),
+        settings: Some(Info::read("max-drift-ms:500")),
+        lets_anyone_in: Some(false),
+        ..Facts::default()
+    }
 }
 
 fn judged(topology: &Topology, facts: [Facts; 3]) -> Vec<String> {

@@ -13,7 +13,6 @@ use crate::wal::checkpoint::CheckpointError;
 
 /// The beginning of a partition's history.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Base {
     /// The history goes on with the records of the log after this offset.
     pub from: LogOffset,

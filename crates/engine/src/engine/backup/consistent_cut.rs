@@ -19,7 +19,6 @@ use crate::store::intents::phase::{Evidence, Phase, committed};
 /// What a change says of the distributed transaction with this id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum TransactionRecord {
     /// A participant has voted for it.
     Prepared(u64),

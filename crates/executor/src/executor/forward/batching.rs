@@ -179,13 +179,15 @@ fn open(session: &mut Session, routes: &Routes, peer: Arc<Peer>) -> Result<usize
     if peer.link().is_some_and(|link| !link.has_room()) {
         return Err(Delay::Leader);
     }
-    let mut head = Head::default();
-    head.execute = head_of(&session.origin, routes.epoch);
-    head.is_sequential = is_sequential(routes, session.origin.database);
-    if session.origin.client.tracking.lock().is_some() {
-        head.client = session.origin.client.id;
-    }
-    head.queue = session.origin.client.id as u8;
+    let origin = &session.origin;
+    let is_tracking = origin.client.tracking.lock().is_some();
+    let head = Head {
+        execute: head_of(origin, routes.epoch),
+        is_sequential: is_sequential(routes, origin.database),
+        client: if is_tracking { origin.client.id } else { 0 },
+        fences: Vec::new(),
+        queue: origin.client.id as u8,
+    };
     batches.push(ForwardBatch {
         peer,
         head,

@@ -45,7 +45,6 @@ fn write_event(out: &mut Object<'_>, event: Event) {
                 field.name(),
                 &Vec::from_iter(pairs.into_iter().map(Bytes::from)),
             ),
-            other => unreachable!("this node has made the event, and knows {other:?}"),
         }
     }
 }
