@@ -94,11 +94,6 @@ impl<'a> Call<'a, '_> {
     pub fn get<T: Value>(&self, key: &[u8]) -> Outcome<Option<&'a T>> {
         typed(self.host.get(key)?)
     }
-
-    /// See [`Host::get_linked`].
-    pub fn get_linked<T: Value>(&self, key: &[u8], extent: Extent) -> Outcome<Option<&'a T>> {
-        typed(self.host.get_linked(key, extent)?)
-    }
 }
 
 #[inline]

@@ -163,11 +163,6 @@ impl ClientTopology {
         })
     }
 
-    /// Returns the division of the slots into partitions.
-    pub fn partitions(&self) -> Partitions {
-        self.partitions
-    }
-
     /// The replicas of a slot, the preferred coordinator first.
     pub fn replicas(&self, slot: Slot) -> impl Iterator<Item = &ClientMember> {
         self.replicas_of(self.partitions.partition_of(slot))

@@ -9,11 +9,6 @@ use std::collections::BTreeSet;
 use coterie_protocol::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::transport::endpoint::encode;
-
-/// Start of both messages. Earlier versions read it as a request to join in a version that they refuse.
-const PREFIX: &[u8] = crate::transport::endpoint::released::BOOTSTRAP.prefix;
-
 /// Number of its own rounds after which a node takes back its vote for another. A candidate's vote for itself is what keeps
 /// a second one back; those of others matter only if there are more nodes than `size`.
 const VOTE_ROUNDS: u32 = 20;
@@ -90,28 +85,6 @@ enum State {
     Candidate(BTreeSet<NodeId>),
     /// It has met a member, so it will neither create a cluster nor vote.
     Joining,
-}
-
-impl Question {
-    pub fn encode(&self) -> Vec<u8> {
-        [PREFIX, &encode(self)].concat()
-    }
-
-    pub fn decode(bytes: &[u8]) -> Option<Question> {
-        postcard::from_bytes(bytes.strip_prefix(PREFIX)?).ok()
-    }
-}
-
-impl Answer {
-    pub fn encode(&self) -> Vec<u8> {
-        [PREFIX, &encode(self)].concat()
-    }
-
-    /// Takes anything else for the answer of an earlier version, which only members give.
-    pub fn decode(bytes: &[u8]) -> Answer {
-        let answer = (bytes.strip_prefix(PREFIX)).and_then(|it| postcard::from_bytes(it).ok());
-        answer.unwrap_or(Answer::Member(None))
-    }
 }
 
 impl Bootstrap {

@@ -38,12 +38,6 @@ impl Placement {
         }
     }
 
-    /// Whether a node is in a write set, and so receives every write.
-    pub fn is_replica(&self, node: NodeId, replicas: usize) -> bool {
-        let (old, new) = self.write_sets(replicas);
-        old.contains(&node) || new.is_some_and(|new| new.contains(&node))
-    }
-
     /// Whether a node is a replica for some database, or is becoming one in a move that has begun. Data of the
     /// partition on any other node is void, even if a move to that node is planned.
     pub fn involves(&self, node: NodeId) -> bool {

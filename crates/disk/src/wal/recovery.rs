@@ -76,11 +76,6 @@ pub struct SegmentReader {
 }
 
 impl SegmentReader {
-    /// The number of the segment.
-    pub fn number(&self) -> u32 {
-        self.number
-    }
-
     /// The file.
     pub fn path(&self) -> &Path {
         &self.path
@@ -157,11 +152,6 @@ impl Recovery {
     /// The number of all records.
     pub fn record_count(&self) -> u64 {
         self.segments.iter().map(SegmentReader::record_count).sum()
-    }
-
-    /// The total size of all payloads in bytes.
-    pub fn payload_bytes(&self) -> u64 {
-        self.segments.iter().map(SegmentReader::payload_bytes).sum()
     }
 
     /// Returns the end of the log, where appending continues.

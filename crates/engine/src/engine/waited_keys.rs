@@ -239,18 +239,7 @@ impl WaitedKeys {
         tables.keys.values().any(|keys| keys.contains_key(key))
     }
 
-    /// Returns the next place after `after` in the queue of a key and a kind of value.
-    pub fn next(
-        &self,
-        database: DatabaseId,
-        key: &[u8],
-        kind: Kind,
-        after: PlaceId,
-    ) -> Option<PlaceId> {
-        self.next_places((database, key), kind, after, 1).pop()
-    }
-
-    /// The same for up to `count` places.
+    /// Returns up to `count` places after `after` in the queue of a key and a kind of value.
     pub fn next_places(
         &self,
         (database, key): (DatabaseId, &[u8]),

@@ -2,10 +2,8 @@
 
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 
-use super::session::Session;
 use super::spec::{Categories, CommandSpec, Flags};
 use super::table::{self, Command};
-use crate::node::Node;
 use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// The command of a request and the partition of its only key, as far as they are known before it is executed.
@@ -66,11 +64,4 @@ fn element_of<'a>(spec: &CommandSpec, request: Request<'a>, key_at: usize) -> Op
         () if is(Categories::SORTED_SET) => request.skip(key_at + 1).iter().next_back(),
         () => None,
     }
-}
-
-/// Prefetches the data of one request, while requests before it are executed.
-pub fn prefetch(node: &Node, session: &Session, request: Request<'_>) {
-    let mut keys = Prefetch::new(node.engine.store());
-    prepare(&mut keys, session.origin.database, request);
-    keys.finish();
 }

@@ -217,17 +217,7 @@ impl BlockedClients {
         }
     }
 
-    /// Returns the next client after `after`, by arrival, that waits for a key and a kind of value.
-    pub fn next(
-        &self,
-        key: (DatabaseId, &[u8]),
-        kind: Kind,
-        after: PlaceId,
-    ) -> Option<Arc<Waiter>> {
-        self.find(key, kind, after, |_| true)
-    }
-
-    /// The same for a client that meets a condition.
+    /// Returns the next client after `after`, by arrival, that waits for a key and a kind of value, and meets a condition.
     pub(crate) fn find(
         &self,
         key: (DatabaseId, &[u8]),

@@ -316,11 +316,6 @@ impl Outstanding {
     /// Returns whether earlier commands must complete first, so that commands on one key keep their order. A read may
     /// have to be executed again. A change made here must reach the node that executes the next command. A forwarded
     /// request is executed elsewhere, and possibly again: then a later one must not have been executed in between.
-    pub fn conflicts(&self, subject: &Subject, step: Step) -> bool {
-        self.must_wait(subject, step, Order::default())
-    }
-
-    /// The same for any kind of order.
     pub(crate) fn must_wait(&self, subject: &Subject, step: Step, order: Order) -> bool {
         let overlaps = |earlier: &Subject| order.is_sequential || earlier.overlaps(subject);
         let joins = |batch: &ForwardBatch| order.is_batched && batch.is_open_for(step.node);

@@ -39,13 +39,6 @@ pub struct Server {
 }
 
 impl Server {
-    /// Opens the configured sockets and starts the threads.
-    pub fn start(node: &Arc<Node>) -> Result<Server, StartError> {
-        let mut server = Server::without_ports(node)?;
-        server.open_resp_ports(node)?;
-        Ok(server)
-    }
-
     /// Starts the threads.
     pub fn without_ports(node: &Node) -> Result<Server, StartError> {
         let accepting = Worker::start("accept".to_owned())?;

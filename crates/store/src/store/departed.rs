@@ -7,9 +7,6 @@ use super::events::{EventClasses, Subkeys};
 use crate::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 
-/// A key that expired, or whose fields did.
-pub type DepartedKey = (PartitionId, DatabaseId, Box<[u8]>, Departure);
-
 /// A key that expired, or whose fields did, with the details.
 pub type Expiry = (DatabaseId, Box<[u8]>, Departure, ExpiryDetail);
 
@@ -134,16 +131,7 @@ impl Departed {
         self.any.store(true, Ordering::Release);
     }
 
-    /// Removes and returns all recorded keys.
-    pub fn take(&self) -> Vec<DepartedKey> {
-        let keys = self.take_expiries().into_iter().flat_map(|(id, .., keys)| {
-            keys.into_iter()
-                .map(move |(database, key, what, _)| (id, database, key, what))
-        });
-        keys.collect()
-    }
-
-    /// The same with their deadlines, by partition.
+    /// Removes and returns all recorded keys with their deadlines, by partition.
     #[inline]
     pub fn take_expiries(&self) -> Vec<Expiries> {
         if !self.any.load(Ordering::Acquire) {

@@ -382,14 +382,6 @@ impl Store {
         self.due[usize::from(id.0)].load(Ordering::Relaxed)
     }
 
-    /// Prefetches what a command on this key will touch into the processor's caches, unless the partition is locked.
-    #[inline]
-    pub fn prefetch(&self, database: DatabaseId, key: &[u8]) {
-        if let Some(halves) = self.partitions[self.partition_of(key).index()].0.try_lock() {
-            halves.get(halves.half_of(database)).prefetch(database, key);
-        }
-    }
-
     /// Returns the actor that stamps the changes coordinated by this node; `None` if the node is not part of a cluster.
     pub fn actor(&self) -> Option<Actor> {
         let number = self.actor.load(Ordering::Acquire).checked_sub(1)?;

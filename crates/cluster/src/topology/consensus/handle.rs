@@ -30,7 +30,7 @@ use crate::lasting::lasting;
 use crate::topology::join::Joined;
 use crate::topology::moves::mover::Mover;
 use crate::topology::moves::participant::Participant;
-use crate::topology::{Change, DataPlane, Description, Policy, Progress, Topology};
+use crate::topology::{Change, DataPlane, Description, Policy, Topology};
 
 /// Number of log entries after which a snapshot is made.
 const SNAPSHOT_EVERY: u64 = 500;
@@ -316,11 +316,6 @@ impl TopologyHandle {
     /// Returns a receiver of the topology that is notified of new epochs.
     pub fn watch(&self) -> watch::Receiver<Arc<Topology>> {
         self.core.published.watch()
-    }
-
-    /// Returns the progress of moves.
-    pub fn progress(&self) -> Progress {
-        self.current().progress()
     }
 
     /// Returns the epoch that a node has reported to this one as drained.

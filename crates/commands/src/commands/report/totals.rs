@@ -122,13 +122,6 @@ impl Totals {
         });
         stale / volatile.max(1) as f64 * 100.0
     }
-
-    /// Returns the size of all tables in bytes.
-    pub fn table_bytes(&self) -> usize {
-        let bytes =
-            |database: &DatabaseTotals| database.table_bytes + database.volatile_table_bytes;
-        self.databases.values().map(bytes).sum()
-    }
 }
 
 /// Returns the number of keys on this node. If clients ask every node for its share, only the partitions that this node

@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Transaction;
-use crate::engine::watch::{Notice, Wanted};
+use crate::engine::watch::Notice;
 use crate::engine::{Basis, Report};
 use crate::store::events::{EventClasses, Subkeys};
 use crate::store::{Entry, ValueType};
@@ -13,12 +13,6 @@ impl Transaction<'_> {
     #[inline]
     pub fn tells_events(&self) -> bool {
         !self.wanted.is_nothing()
-    }
-
-    /// Returns the filter of the notices to record.
-    #[inline]
-    pub fn wanted(&self) -> Wanted {
-        self.wanted
     }
 
     /// Returns the notices so far.

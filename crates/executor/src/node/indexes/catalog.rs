@@ -70,8 +70,4 @@ impl Catalog {
         // Only a sequence of unknown length could fail.
         postcard::to_vec(self).unwrap_or_default()
     }
-
-    pub fn decode(bytes: &[u8]) -> Option<Catalog> {
-        postcard::from_bytes(bytes).ok()
-    }
 }

@@ -343,22 +343,14 @@ impl<F: Fn(&mut ReplyWriter<'_>)> Push<F> {
         }
     }
 
-    /// Returns the message encoded for a protocol version.
-    pub fn encoded(&mut self, version: RespVersion) -> &Bytes {
-        self.encode(version, Bytes::from)
-    }
-
-    /// The same for an outbox, in whose pool a large message counts.
+    /// Returns the message encoded for an outbox, in whose pool a large message counts.
     pub(crate) fn encoded_for(&mut self, outbox: &Outbox) -> &Bytes {
-        self.encode(outbox.version(), |bytes| outbox.share(bytes))
-    }
-
-    fn encode(&mut self, version: RespVersion, share: impl FnOnce(Vec<u8>) -> Bytes) -> &Bytes {
+        let version = outbox.version();
         let slot = &mut self.encoded[usize::from(version == RespVersion::Resp3)];
         slot.get_or_insert_with(|| {
             let mut bytes = Vec::new();
             (self.write)(&mut ReplyWriter::new(&mut bytes, version));
-            share(bytes)
+            outbox.share(bytes)
         })
     }
 }

@@ -333,12 +333,6 @@ impl Blocks {
         });
     }
 
-    /// Drops the first shelf if it has at most this many elements. Returns the number of dropped elements.
-    pub fn release(&mut self, most: usize) -> usize {
-        let is_within = self.shelves.first().is_some_and(|shelf| shelf.len <= most);
-        self.take_shelves(0..usize::from(is_within)).len
-    }
-
     fn take_shelves(&mut self, numbers: Range<usize>) -> Blocks {
         let taken = Blocks::of(self.kind, self.shelves.drain(numbers).collect());
         give_back(&mut self.shelves);

@@ -82,12 +82,6 @@ impl Shelves {
         Shelves::of(first.filter(|it| it.cold().is_some()).cloned())
     }
 
-    /// Number of elements.
-    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
-    pub fn len(&self) -> usize {
-        self.unread.iter().map(|shelf| shelf.len).sum()
-    }
-
     /// The next shelf, if it is cold.
     pub(crate) fn next_cold(&self) -> Option<&ColdShelf> {
         self.unread.front()?.cold()

@@ -46,11 +46,6 @@ impl<'a> Stamped<'a> {
     pub fn of(self, half: Half) -> Self {
         Stamped(self.0.of(half))
     }
-
-    /// Number of bytes read so far.
-    pub fn consumed(&self) -> usize {
-        self.0.at
-    }
 }
 
 impl<'a> Iterator for Stamped<'a> {
