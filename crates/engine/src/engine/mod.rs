@@ -387,11 +387,6 @@ impl Engine {
         self.reclaimer.counts()
     }
 
-    /// Returns the memory that will be freed soon, in bytes: records queued for the log, and garbage.
-    pub fn leaving_bytes(&self) -> usize {
-        self.log.status().pending_bytes + self.reclaimer.waiting_bytes()
-    }
-
     /// The log.
     pub fn log(&self) -> &Arc<Log> {
         &self.log

@@ -1,7 +1,7 @@
 //! Frees large values and whole databases on a thread of its own, so that no command waits for it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 
 use crate::lasting::vital_thread;
@@ -16,25 +16,19 @@ pub struct Reclaimer {
     counts: Arc<Counts>,
 }
 
-/// Number of values and databases since the start, and the memory of those that wait to be freed.
+/// Number of values and databases since the start.
 #[derive(Default)]
 struct Counts {
     brought: AtomicU64,
     freed: AtomicU64,
-    waiting_bytes: AtomicUsize,
 }
 
 impl Counts {
     fn free(&self, bundle: Vec<Garbage>) {
-        let (count, bytes) = (bundle.len() as u64, bytes_of(&bundle));
+        let count = bundle.len() as u64;
         drop(bundle);
         self.freed.fetch_add(count, Relaxed);
-        self.waiting_bytes.fetch_sub(bytes, Relaxed);
     }
-}
-
-fn bytes_of(bundle: &[Garbage]) -> usize {
-    bundle.iter().map(Garbage::allocated_bytes).sum()
 }
 
 impl Reclaimer {
@@ -50,17 +44,10 @@ impl Reclaimer {
         Ok(Reclaimer { queue, counts })
     }
 
-    /// Returns the memory that is yet to be freed, in bytes.
-    pub fn waiting_bytes(&self) -> usize {
-        self.counts.waiting_bytes.load(Relaxed)
-    }
-
     /// Frees values that are no longer reachable, soon.
     pub fn free(&self, garbage: Vec<Garbage>) {
         // Counted before they can be freed, so that `freed` never exceeds `brought`.
         self.counts.brought.fetch_add(garbage.len() as u64, Relaxed);
-        let bytes = bytes_of(&garbage);
-        self.counts.waiting_bytes.fetch_add(bytes, Relaxed);
         if let Err(TrySendError::Full(refused) | TrySendError::Disconnected(refused)) =
             self.queue.try_send(garbage)
         {

@@ -240,12 +240,6 @@ impl Node {
         PROCESS_BYTES + partitions * PARTITION_BYTES + workers * WORKER_BYTES + cache
     }
 
-    /// Returns the allocated bytes that are neither data nor about to be freed.
-    pub fn overhead(&self, allocated_bytes: usize) -> u64 {
-        let data = self.engine.store().allocated_bytes();
-        allocated_bytes.saturating_sub(data + self.leaving_bytes()) as u64
-    }
-
     /// Returns how many bytes of `maxmemory` are not available for data.
     pub fn lasting_overhead(&self) -> u64 {
         self.limits.overhead_bytes.load(Relaxed)
@@ -273,15 +267,5 @@ impl Node {
     /// Sets how many bytes of `maxmemory` are not available for data.
     pub fn set_overhead(&self, bytes: u64) {
         self.limits.overhead_bytes.store(bytes, Relaxed);
-    }
-
-    /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage.
-    pub(crate) fn leaving_bytes(&self) -> usize {
-        let peers = self.replication().map(|it| it.peers.all());
-        let links = peers.iter().flat_map(|peers| peers.iter());
-        let links = links.filter_map(|peer| peer.link());
-        let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
-        let uncompacted = self.indexes.garbage_bytes.load(Relaxed);
-        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize + uncompacted
     }
 }

@@ -128,7 +128,6 @@ fn take_steps(node: &Node, busy: &mut Vec<&LiveIndex>) -> bool {
 
 fn publish_sizes(node: &Node, indexes: &[Arc<LiveIndex>]) {
     let agenda = &Search::of(node).agenda;
-    (node.indexes.garbage_bytes).store(agenda.garbage_bytes.load(Relaxed), Relaxed);
     node.indexes.live_bytes.store(agenda.live_bytes(), Relaxed);
     for index in indexes {
         (index.sizes).advance(SizeRequest::Applied, SizeRequest::Served);

@@ -367,12 +367,6 @@ impl Feeds {
         self.syncs.iter().for_each(|count| count.store(0, Relaxed));
     }
 
-    /// Returns the memory of the backlog, in bytes.
-    pub fn backlog_bytes(&self) -> u64 {
-        let (first, end) = self.current().map(|it| it.extent()).unwrap_or_default();
-        end - first
-    }
-
     /// Returns the replication id that the next feed will have. It begins like the id of the cluster, or of a node without one.
     pub fn next_id(&self, node: &Node) -> String {
         let view = ClusterView::of(node);

@@ -48,9 +48,7 @@ pub struct Indexes {
     is_any_lagging: AtomicBool,
     /// Whether all have been complete at some time since the node last caught up.
     are_rebuilt: AtomicBool,
-    /// The memory that compaction will free, in bytes.
-    pub garbage_bytes: AtomicUsize,
-    /// The rest of their memory, in bytes.
+    /// Their memory without what compaction will free, in bytes.
     pub live_bytes: AtomicUsize,
 }
 

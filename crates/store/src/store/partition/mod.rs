@@ -56,16 +56,6 @@ pub enum Garbage {
     Keyspace(Box<Keyspace>),
 }
 
-impl Garbage {
-    /// Memory that it occupies until it is freed, in bytes.
-    pub fn allocated_bytes(&self) -> usize {
-        match self {
-            Garbage::Entry(entry) => entry.allocated_bytes(),
-            Garbage::Keyspace(keyspace) => keyspace.allocated_bytes(),
-        }
-    }
-}
-
 /// A run of slots with its data. Its state changes only by [`Partition::apply`] or [`Partition::merge`], and by
 /// expiry.
 pub struct Partition {
