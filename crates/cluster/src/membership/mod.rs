@@ -18,7 +18,6 @@ use tokio::sync::watch;
 
 pub use detector::{Detector, LARGEST_DATAGRAM, TICK};
 
-use crate::clock::Clock;
 use crate::lasting::lasting;
 use crate::transport::{Service, Ticks, Transport};
 
@@ -53,16 +52,6 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Like [`resume`](Self::resume), for a node that keeps no state across restarts: the clock provides the
-    /// incarnation.
-    pub fn start(
-        transport: Arc<Transport>,
-        clock: &Clock,
-        members: impl IntoIterator<Item = NodeId>,
-    ) -> Arc<Membership> {
-        Membership::resume(transport, clock.now_ms(), members)
-    }
-
     /// Starts to monitor these members, which may include this node. `incarnation` should be higher than in all earlier
     /// runs of this node. Runs on the transport's thread until the result is dropped. The transport's handler must
     /// forward its events: see [`datagram`](Self::datagram), [`received`](Self::received) and

@@ -48,7 +48,7 @@ async fn start(number: u8, port: u16) -> Arc<Membership> {
     options.secret = Some(Secret::new("a secret"));
     let wiring = Arc::new(Wiring::default());
     let transport = Transport::start(options, wiring.clone()).await.unwrap();
-    let membership = Membership::start(transport, &Clock::System, (1..=3).map(node));
+    let membership = Membership::resume(transport, Clock::System.now_ms(), (1..=3).map(node));
     assert!(wiring.0.set(membership.clone()).is_ok());
     membership
 }

@@ -24,12 +24,6 @@ pub struct Account {
 }
 
 impl Account {
-    /// Creates an account for a user, with no commands disabled.
-    pub fn new(name: &[u8], user: User) -> Self {
-        let withheld = CommandSet::nothing(user.known());
-        Account::without(Arc::new(withheld), name, user)
-    }
-
     /// Creates an account for a user, with some commands disabled.
     pub(super) fn without(withheld: Arc<CommandSet>, name: &[u8], user: User) -> Self {
         let account = Account {

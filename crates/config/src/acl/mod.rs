@@ -63,12 +63,8 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// Creates a list with only the default user and its password, which is empty for none.
-    pub fn new(known: &'static KnownCommands, password: &[u8]) -> Self {
-        Acl::without(known, &[], password)
-    }
-
-    /// Like [`Acl::new`], with some commands disabled for everyone (`rename-command`).
+    /// Creates a list with only the default user and its password, which is empty for none. The `commands` are disabled for
+    /// everyone (`rename-command`).
     pub fn without(known: &'static KnownCommands, commands: &[String], password: &[u8]) -> Self {
         let withheld = Arc::new(CommandSet::of(known, commands));
         let mut user = User::everyone(known);

@@ -340,7 +340,8 @@ pub(super) fn make(
             let old = entry.map_or(Some(0), |entry| number(entry.value()));
             if let Some(old) = old {
                 let delta = i64::from(*delta);
-                transaction.count(database, key, delta, old + delta);
+                let expire_at = entry.and_then(|entry| entry.expire_at());
+                transaction.count_until(database, key, (delta, old + delta), expire_at);
                 let new = transaction.get(database, key).expect("a number");
                 assert_eq!(new.value(), (old + delta).to_string().as_bytes());
             }

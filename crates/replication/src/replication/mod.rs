@@ -183,7 +183,7 @@ impl Replication {
         let epochs = Arc::default();
         let ordered = Ordered::new(partitions, engine.log().directory());
         let replication = Replication {
-            waiters: Waiters::with_activity(
+            waiters: Waiters::new(
                 engine.log().clone(),
                 peers.clone(),
                 transport.activity().clone(),

@@ -95,13 +95,8 @@ impl Line {
 }
 
 impl Waiters {
-    /// Nobody waits yet.
-    pub fn new(log: Arc<Log>, peers: Arc<Peers>) -> Self {
-        Waiters::with_activity(log, peers, Arc::default())
-    }
-
-    /// Like [`Waiters::new`]. Waiting keeps the node awake, so that [`Waiters::expire`] is called in time.
-    pub(super) fn with_activity(log: Arc<Log>, peers: Arc<Peers>, activity: Arc<Activity>) -> Self {
+    /// Waiting keeps the node awake, so that [`Waiters::expire`] is called in time.
+    pub(super) fn new(log: Arc<Log>, peers: Arc<Peers>, activity: Arc<Activity>) -> Self {
         Waiters {
             log,
             peers,
@@ -348,7 +343,7 @@ mod waiting_tests {
         let (log, _) = Log::open(options, LogOffset::ZERO).unwrap();
         let peers = Arc::new(Peers::new(NodeId([0; 20])));
         peers.get_or_add(NodeId([1; 20])).unwrap();
-        Arc::new(Waiters::new(log.into(), peers))
+        Arc::new(Waiters::new(log.into(), peers, Arc::default()))
     }
 
     /// Waits for the other node to have everything up to there.
@@ -469,7 +464,7 @@ mod tests {
             progress.changed().await.unwrap();
         }
         Scene {
-            waiters: Waiters::new(log.clone(), peers),
+            waiters: Waiters::new(log.clone(), peers, Arc::default()),
             log,
             end,
             _directory: directory,

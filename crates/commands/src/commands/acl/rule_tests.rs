@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::known_commands;
 use crate::acl::file::{self, Users};
-use crate::acl::{Account, Acl, Denied, Dialect, User, merge_selectors};
+use crate::acl::{Acl, Denied, Dialect, User, merge_selectors};
 use crate::executor::admission::access::Checked;
 use crate::executor::spec::Databases;
 use crate::executor::{Flags, table};
@@ -112,8 +112,8 @@ fn patterns_are_listened_to_by_their_names() {
 
 #[test]
 fn whoever_is_removed_loses_all_rights_at_once() {
-    let acl = Acl::new(known_commands(), b"");
-    let account = Arc::new(Account::new(b"alice", user("on nopass +@all ~* &*")));
+    let acl = Acl::without(known_commands(), &[], b"");
+    let account = Arc::new(acl.account(b"alice", user("on nopass +@all ~* &*")));
     acl.accounts().insert(b"alice".to_vec(), account.clone());
     assert!(account.is_unrestricted() && acl.authenticate(b"alice", b"").is_some());
     acl.remove(b"alice");

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::Transaction;
 use super::record::Undo;
 use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::{Entry, element_effect, tap};
+use crate::store::{element_effect, tap};
 use crate::wal::NoRoom;
 
 /// Number of effects that [`Transaction::apply_each`] has in memory.
@@ -234,15 +234,7 @@ impl Transaction<'_> {
         self.guards[index].apply(database, operation, version, &self.moment.access);
     }
 
-    /// Adds `delta` to the number in a key, and keeps its expiry. `new` is the result.
-    pub fn count(&mut self, database: DatabaseId, key: &[u8], delta: i64, new: i64) {
-        let index = self.guard(key);
-        let found = self.guards[index].get(database, key, self.moment.now_ms, None);
-        let expire_at = found.and_then(Entry::expire_at);
-        self.count_until(database, key, (delta, new), expire_at);
-    }
-
-    /// The same for a caller that has looked the key up, and knows its expiry.
+    /// Adds `delta` to the number in a key that the caller has looked up, and keeps its expiry. `new` is the result.
     pub fn count_until(
         &mut self,
         database: DatabaseId,

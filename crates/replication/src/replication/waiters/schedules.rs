@@ -18,7 +18,7 @@ const PEER: u128 = 0b10;
 fn waiters(scene: &Scene) -> Arc<Waiters> {
     let peers = Arc::new(Peers::new(NodeId([0; 20])));
     peers.get_or_add(NodeId([1; 20])).unwrap();
-    Arc::new(Waiters::new(scene.log.clone(), peers))
+    Arc::new(Waiters::new(scene.log.clone(), peers, Arc::default()))
 }
 
 fn append(scene: &Scene) -> LogOffset {

@@ -47,16 +47,6 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
         self.tree.get(index)
     }
 
-    /// The first element.
-    pub fn first(&self) -> Option<&T> {
-        self.get(0)
-    }
-
-    /// The last element.
-    pub fn last(&self) -> Option<&T> {
-        self.get(self.len().checked_sub(1)?)
-    }
-
     /// Index of the element with a key, or as `Err` the index at which it would be inserted.
     pub fn search(&self, key: T::Key) -> Result<usize, usize> {
         let index = self.first_at(key);
@@ -87,12 +77,6 @@ impl<T: Keyed<Key: Ord>> Sequence<T> {
     /// Removes and returns the element at an index.
     pub fn remove(&mut self, index: usize) -> Option<T> {
         self.tree.remove(index)
-    }
-
-    /// Removes and returns the element with a key.
-    pub fn take(&mut self, key: T::Key) -> Option<T> {
-        let index = self.search(key).ok()?;
-        self.remove(index)
     }
 
     /// Mutable access to the element at an index. Its key must not change.
@@ -161,7 +145,8 @@ mod tests {
     type Model = BTreeMap<i32, u8>;
 
     fn apply(edit: Edit, sequence: &mut Sequence<Placed>, model: &mut Model) {
-        let (first, last) = (sequence.first().copied(), sequence.last().copied());
+        let [first, last] =
+            [0, sequence.len().saturating_sub(1)].map(|it| sequence.get(it).copied());
         let mut put = |key: i32, value| {
             if model.insert(key, value).is_none() {
                 sequence.insert(Placed(key, value));
@@ -183,7 +168,8 @@ mod tests {
             Edit::Change(key, value) => put(key, value),
             Edit::Take(key) => {
                 let expected = model.remove(&key).map(|value| Placed(key, value));
-                assert_eq!(sequence.take(key), expected);
+                let index = sequence.search(key).ok();
+                assert_eq!(index.and_then(|it| sequence.remove(it)), expected);
             }
             Edit::Drain(count) => {
                 let count = usize::from(count);
