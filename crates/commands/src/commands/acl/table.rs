@@ -26,7 +26,6 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Control(cat))
         .summary("Lists the categories of commands, or the commands of one.")
         .flags(&[Flags::NOSCRIPT])
-        .complexity("O(1) since the categories and commands are a fixed set.")
         .arguments(&[string("categoryname").optional()]),
     command("acl|deluser", -3, ADMIN)
         .handler(Handler::Agreed(deluser))
@@ -34,14 +33,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .audited(Audit::Users)
         .secrets(Secrets::None)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .complexity("O(1) amortized time considering the typical user.")
+        .complexity("O(1) for each user")
         .arguments(&[string("username").multiple()]),
     command("acl|dryrun", -4, ADMIN)
         .handler(Handler::Control(dryrun))
         .summary("Checks whether a user may execute a command, without executing it.")
         .secrets(Secrets::None)
         .since("7.0.0")
-        .complexity("O(1).")
         .arguments(&[
             string("username"),
             string("command"),
@@ -56,9 +54,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Control(getuser))
         .summary("Describes a user: flags, passwords, permissions.")
         .secrets(Secrets::None)
-        .complexity(
-            "O(N). Where N is the number of password, command and pattern rules that the user has.",
-        )
+        .complexity("O(N) for a user with N rules")
         .history(&[
             ("6.2.0", "Returns channel patterns."),
             ("7.0.0", "Returns selectors, and patterns as rules."),
@@ -70,31 +66,31 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     command("acl|list", 2, ADMIN)
         .handler(Handler::Control(list))
         .summary("Lists all users with their rules, in the format of the ACL file.")
-        .complexity("O(N). Where N is the number of configured users."),
+        .complexity("O(N) for N users"),
     command("acl|load", 2, ADMIN)
         .handler(Handler::Deferred(load_command))
         .summary("Replaces all users by those of the ACL file.")
         .audited(Audit::Users)
-        .complexity("O(N). Where N is the number of configured users."),
+        .complexity("O(N) for N users"),
     command("acl|log", -2, ADMIN)
         .handler(Handler::Control(log))
         .summary("Lists recent refusals, or clears the list.")
         .secrets(Secrets::None)
-        .complexity("O(N) with N being the number of entries shown.")
+        .complexity("O(N) for N entries")
         .arguments(&[one_of("operation", &[integer("count"), word("reset", "RESET")]).optional()]),
     command("acl|save", 2, ADMIN)
         .handler(Handler::Deferred(save_command))
         .summary("Writes all users to the ACL file.")
         .audited(Audit::Users)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .complexity("O(N). Where N is the number of configured users."),
+        .complexity("O(N) for N users"),
     command("acl|setuser", -3, ADMIN)
         .handler(Handler::Agreed(setuser))
         .summary("Adds a user, or changes its rules.")
         .audited(Audit::Users)
         .secrets(Secrets::UserRules)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .complexity("O(N). Where N is the number of rules provided.")
+        .complexity("O(N) for N rules")
         .history(&[
             ("6.2.0", "Rules for channels."),
             (
@@ -106,7 +102,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     command("acl|users", 2, ADMIN)
         .handler(Handler::Control(users))
         .summary("Lists the names of all users.")
-        .complexity("O(N). Where N is the number of configured users."),
+        .complexity("O(N) for N users"),
     command("acl|whoami", 2, ACL)
         .handler(Handler::Control(whoami))
         .summary("Returns the user that the connection is logged in as.")

@@ -24,7 +24,6 @@ pub static COMMANDS: &[CommandSpec] = &[container("client", CLIENT)
     .summary("Commands about connections.")
     .flags(&[Flags::ABOUT_CONNECTION])
     .since("2.4.0")
-    .complexity("Depends on the subcommand.")
     .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[

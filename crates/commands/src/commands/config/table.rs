@@ -24,7 +24,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Control(get))
         .summary("Returns the settings whose names match patterns.")
         .secrets(Secrets::None)
-        .complexity("O(N) when N is the number of configuration parameters provided")
+        .complexity("O(N) for N settings")
         .history(&[("7.0.0", "Several patterns in one call.")])
         .arguments(&[block("parameter", &[string("parameter")]).multiple()]),
     command("config|set", -4, ADMIN)
@@ -33,7 +33,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .audited(Audit::Settings)
         .secrets(Secrets::Settings(2))
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .complexity("O(N) when N is the number of configuration parameters provided")
+        .complexity("O(N) for N settings")
         .history(&[("7.0.0", "Several settings in one call.")])
         .arguments(&[block("parameter_value", &[string("parameter"), string("value")]).multiple()]),
     command("config|resetstat", 2, ADMIN)

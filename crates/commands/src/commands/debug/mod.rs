@@ -40,7 +40,7 @@ pub static COMMANDS: &[CommandSpec] = &[command("debug", -2, CommandSpec::NEW)
     .databases(Databases::All)
     .secrets(Secrets::None)
     .group("server")
-    .complexity("Depends on subcommand.")
+    .complexity("That of the subcommand")
     .for_system()];
 
 const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", \

@@ -20,11 +20,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::WHOLE_VALUES])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "O(1) to access the key and additional O(N*M) to serialize it, where N is the number \
-             of Redis objects composing the value and M their average size. For small string \
-             values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1).",
-        )
+        .complexity("O(N) for a value of N bytes")
         .arguments(&[KEY]),
     command("migrate", -6, GENERIC)
         .handler(Handler::Deferred(migrate::migrate))
@@ -62,13 +58,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS])
         .categories(&[Categories::DANGEROUS])
         .keys(&[KeySpec::first(KeyFlags::REPLACES)])
-        .complexity(
-            "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, \
-             where N is the number of Redis objects composing the value and M their average size. \
-             For small string values the time complexity is thus O(1)+O(1*M) where M is small, so \
-             simply O(1). However for sorted set values the complexity is O(N*M*log(N)) because \
-             inserting values into sorted sets is O(log(N)).",
-        )
+        .complexity("O(N) for a value of N bytes; O(N log N) for a sorted set")
         .history(&[
             ("3.0.0", "New option `REPLACE`."),
             ("5.0.0", "New option `ABSTTL`."),

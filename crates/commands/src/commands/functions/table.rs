@@ -35,7 +35,7 @@ const CALL: CommandSpec = FUNCTION
     ])
     .positions(Keys::Found(keys_of_script))
     .declares(of_function)
-    .complexity("Depends on the function that is executed.")
+    .complexity("That of the function")
     .arguments(ARGUMENTS);
 
 /// A subcommand that changes libraries.
@@ -69,11 +69,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Control(show::dump))
         .summary("Returns all libraries in one payload.")
         .flags(&[Flags::NOSCRIPT])
-        .complexity("O(N) where N is the number of functions"),
+        .complexity("O(N) for N functions"),
     command("function|flush", -2, CHANGE)
         .handler(Handler::Deferred(manage::flush))
         .summary("Removes all libraries.")
-        .complexity("O(N) where N is the number of functions deleted")
+        .complexity("O(N) for N functions")
         .arguments(&[one_of("async", &[word("async", "ASYNC"), word("sync", "SYNC")]).optional()]),
     command("function|help", 2, FUNCTION)
         .handler(Handler::Control(show::help))
@@ -89,7 +89,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Shows the libraries and their functions.")
         .flags(&[Flags::NOSCRIPT])
         .tips(&["nondeterministic_output_order"])
-        .complexity("O(N) where N is the number of functions")
+        .complexity("O(N) for N functions")
         .arguments(&[
             string("library-name-pattern")
                 .after("LIBRARYNAME")
@@ -100,7 +100,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Deferred(manage::load))
         .summary("Adds a library.")
         .flags(&[Flags::DENYOOM])
-        .complexity("O(1) (considering compilation time is redundant)")
+        .complexity("O(N) for N bytes of code")
         .arguments(&[
             word("replace", "REPLACE").optional(),
             string("function-code"),
@@ -109,7 +109,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Deferred(manage::restore))
         .summary("Adds the libraries of a payload.")
         .flags(&[Flags::DENYOOM])
-        .complexity("O(N) where N is the number of functions on the payload")
+        .complexity("O(N) for N functions")
         .arguments(&[
             string("serialized-value"),
             one_of(

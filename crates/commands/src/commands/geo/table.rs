@@ -81,8 +81,8 @@ const WITH_DISTANCES: Argument = word("withdist", "WITHDIST").optional();
 
 const WITH_HASHES: Argument = word("withhash", "WITHHASH").optional();
 
-const BY_RADIUS: &str = "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index.";
-const BY_SHAPE: &str = "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape";
+const BY_RADIUS: &str = "O(log N + M) for M of N places near the circle";
+const BY_SHAPE: &str = "O(log N + M) for M of N places near the shape";
 
 /// Common properties of the geospatial commands.
 const GEO: CommandSpec = CommandSpec::NEW
@@ -98,9 +98,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::If(has_no_options))
-        .complexity(
-            "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
-        )
+        .complexity("O(log N) for each place, among N")
         .history(&[("6.2.0", "Takes `CH`, `NX` and `XX`.")])
         .arguments(&[
             KEY,
@@ -126,17 +124,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the standard geohashes of places.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
-        .complexity(
-            "O(log(N)) for each member requested, where N is the number of elements in the sorted \
-             set.",
-        )
+        .complexity("O(1) for each place")
         .arguments(&[KEY, string("member").multiple()]),
     command("geopos", -2, GEO)
         .handler(Handler::Data(lookup::geopos))
         .summary("Returns the longitudes and latitudes of places.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
-        .complexity("O(N) where N is the number of members requested.")
+        .complexity("O(1) for each place")
         .arguments(&[KEY, string("member").multiple()]),
     command("georadius", -6, GEO)
         .handler(Handler::Data(search::georadius))

@@ -25,7 +25,7 @@ const CONDITION: Argument = one_of(
 )
 .optional();
 
-const NAMED: &str = "O(N) where N is the number of named fields.";
+const NAMED: &str = "O(1) for each field";
 
 const SECONDS: Argument = integer("seconds");
 const MILLISECONDS: Argument = integer("milliseconds");

@@ -11,7 +11,7 @@ const FIELDS: Argument = FIELD.multiple();
 const VALUE: Argument = string("value");
 const PAIRS: Argument = block("field_value", &[FIELD, VALUE]).multiple();
 
-const WHOLE: &str = "O(N) where N is the size of the hash.";
+const WHOLE: &str = "O(N) for a hash of N fields";
 
 /// Common properties of the hash commands.
 const HASH: CommandSpec = CommandSpec::NEW
@@ -28,7 +28,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .plain(Plain::Always)
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of fields to be removed.")
+        .complexity("O(1) for each field")
         .history(&[("2.4.0", "Takes more than one field.")])
         .arguments(&[KEY, FIELDS]),
     command("hexists", 3, HASH)
@@ -91,7 +91,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of fields being requested.")
+        .complexity("O(1) for each field")
         .arguments(&[KEY, FIELDS]),
     command("hmset", -4, HASH)
         .handler(Handler::Data(many::hmset))
@@ -100,7 +100,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::Always)
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of fields being set.")
+        .complexity("O(1) for each field")
         .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
         .arguments(&[KEY, PAIRS]),
     command("hrandfield", -2, HASH)
@@ -110,7 +110,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
         .since("6.2.0")
-        .complexity("O(N) where N is the number of fields returned")
+        .complexity("O(N) for N results")
         .arguments(&[
             KEY,
             block(
@@ -129,11 +129,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
         .since("2.8.0")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-             for the cursor to return back to 0. N is the number of elements inside the \
-             collection..",
-        )
+        .complexity("O(COUNT) for each call")
         .arguments(&[
             KEY,
             integer("cursor"),
@@ -148,10 +144,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .plain(Plain::Always)
         .portable(Portable::Always)
-        .complexity(
-            "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the \
-             command is called with multiple field/value pairs.",
-        )
+        .complexity("O(1) for each field")
         .history(&[("4.0.0", "Takes more than one field with its value.")])
         .arguments(&[KEY, PAIRS]),
     command("hsetnx", 4, HASH)

@@ -19,7 +19,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Adds elements to a HyperLogLog; creates it if it is missing.")
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
-        .complexity("O(1) to add every element.")
+        .complexity("O(1) for each element")
         .arguments(&[KEY, string("element").zero_or_more()]),
     command("pfcount", -2, SKETCH)
         .handler(Handler::Data(count::pfcount))
@@ -27,11 +27,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::MAY_REPLICATE])
         .keys(&[KeySpec::rest(KeyFlags::RW.union(KeyFlags::ACCESS), 1)
             .noted("Written, because the estimate is cached in the value.")])
-        .complexity(
-            "O(1) with a very small average constant time when called with a single key. O(N) with \
-             N being the number of keys, and much bigger constant times, when called with multiple \
-             keys.",
-        )
+        .complexity("O(1) for each key; a single key has a cached count")
         .arguments(&[KEYS]),
     command("pfdebug", 3, SKETCH)
         .handler(Handler::Data(debug::pfdebug))
@@ -50,7 +46,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             KeySpec::first(KeyFlags::INSERTS.union(KeyFlags::ACCESS)),
             KeySpec::rest(KeyFlags::READS, 2),
         ])
-        .complexity("O(N) to merge N HyperLogLogs, but with high constant times.")
+        .complexity("O(1) for each key")
         .arguments(&[key("destkey"), key("sourcekey").of_key_spec(1).multiple()]),
     command("pfselftest", 1, SKETCH)
         .handler(Handler::Control(debug::pfselftest))

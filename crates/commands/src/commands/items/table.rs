@@ -51,7 +51,7 @@ const ITEM: CommandSpec = CommandSpec::NEW.group("items").since("8.8.0");
 const CALL: CommandSpec = ITEM
     .flags(&[Flags::NOSCRIPT, Flags::SKIP_MONITOR, Flags::CALLS_FUNCTION])
     .categories(&[Categories::SCRIPTING])
-    .complexity("Depends on the function that is executed.")
+    .complexity("That of the function")
     .arguments(&[
         FUNCTION,
         KEY,

@@ -60,12 +60,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .plain(Plain::Always)
         .portable(Portable::Always)
         .tips(SUM_OF_SHARDS)
-        .complexity(
-            "O(N) where N is the number of keys that will be removed. When a key to remove holds a \
-             value other than a string, the individual complexity for this key is O(M) where M is \
-             the number of elements in the list, set, sorted set or hash. Removing a single key \
-             that holds a string value is O(1).",
-        )
+        .complexity("O(1) for each key, and O(N) to free a value of N elements")
         .arguments(KEYS_ARGUMENT),
     command("unlink", -2, GENERIC)
         .handler(Handler::Data(del))
@@ -81,11 +76,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .plain(Plain::Always)
         .tips(SUM_OF_SHARDS)
         .since("4.0.0")
-        .complexity(
-            "O(1) for each key removed regardless of its size. Then the command does O(N) work in \
-             a different thread in order to reclaim memory, where N is the number of allocations \
-             the deleted objects where composed of.",
-        )
+        .complexity("O(1) for each key, and O(N) to free a value of N elements")
         .arguments(KEYS_ARGUMENT),
     command("exists", -2, GENERIC)
         .handler(Handler::Data(exists))
@@ -95,7 +86,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .parts(Parts::Sum)
         .portable(Portable::Always)
         .tips(SUM_OF_SHARDS)
-        .complexity("O(N) where N is the number of keys to check.")
+        .complexity("O(1) for each key")
         .history(&[("3.0.3", "Takes more than one key.")])
         .arguments(KEYS_ARGUMENT),
     command("type", 2, GENERIC)
@@ -113,7 +104,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .parts(Parts::Sum)
         .tips(SUM_OF_SHARDS)
         .since("3.2.1")
-        .complexity("O(N) where N is the number of keys that will be touched.")
+        .complexity("O(1) for each key")
         .arguments(KEYS_ARGUMENT),
     command("rename", 3, GENERIC)
         .handler(Handler::Data(rename))
@@ -144,10 +135,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .databases(Databases::Copies)
         .since("6.2.0")
-        .complexity(
-            "O(N) worst case for collections, where N is the number of nested items. O(1) for \
-             string values.",
-        )
+        .complexity("O(N) for a value of N elements")
         .arguments(&[
             key("source"),
             key("destination").of_key_spec(1),
@@ -172,22 +160,19 @@ pub static COMMANDS: &[CommandSpec] = &[
         .audited(Audit::Flush)
         .group("server")
         .since("4.0.0")
-        .complexity(
-            "O(N) where N is the count of clients watching or blocking on keys from both \
-             databases.",
-        )
+        .complexity("O(N) for N clients that watch or await keys in these databases")
         .arguments(&[integer("index1"), integer("index2")]),
     command("flushdb", -1, FLUSH)
         .handler(Handler::Data(flushdb))
         .summary("Removes every key of the selected database.")
         .parts(Parts::Cleared { everything: false })
         .plain(Plain::Always)
-        .complexity("O(N) where N is the number of keys in the selected database"),
+        .complexity("O(N) for N keys"),
     command("flushall", -1, FLUSH)
         .handler(Handler::Data(flushall))
         .summary("Removes every key of every database.")
         .databases(Databases::All)
         .parts(Parts::Cleared { everything: true })
         .plain(Plain::Always)
-        .complexity("O(N) where N is the total number of keys in all databases"),
+        .complexity("O(N) for N keys"),
 ];

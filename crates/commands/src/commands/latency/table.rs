@@ -49,9 +49,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "response_policy:special",
         ])
         .since("7.0.0")
-        .complexity(
-            "O(N) where N is the number of commands with latency information being retrieved.",
-        )
+        .complexity("O(N) for N commands")
         .arguments(&[string("command").zero_or_more()]),
     command("latency|history", 3, ADMIN)
         .handler(Handler::Control(history))

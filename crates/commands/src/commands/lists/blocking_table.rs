@@ -1,7 +1,6 @@
 //! Command table of the list commands that can wait.
 
-use super::table::LIST;
-use super::table::{DESTINATION, SIDES};
+use super::table::{DESTINATION, LIST, SIDES};
 use super::{blocking, ends};
 use crate::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, command, double, integer,
@@ -37,10 +36,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::TAKES, 2)])
         .positions(Keys::Found(ends::keys_of_blmpop))
         .since("7.0.0")
-        .complexity(
-            "O(N+M) where N is the number of provided keys and M is the number of elements \
-             returned.",
-        )
+        .complexity("O(K + M) for K keys and M results")
         .arguments(&[
             TIMEOUT,
             integer("numkeys"),
@@ -57,7 +53,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::BLOCKING])
         .keys(&[KeySpec::range(KeyFlags::TAKES, 1, -2, 1)])
         .since("2.0.0")
-        .complexity("O(N) where N is the number of provided keys.")
+        .complexity("O(K) for K keys")
         .history(&[("6.0.0", "The timeout may have a fraction.")])
         .arguments(&[KEYS, TIMEOUT]),
     command("brpop", -3, LIST)
@@ -69,7 +65,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::BLOCKING])
         .keys(&[KeySpec::range(KeyFlags::TAKES, 1, -2, 1)])
         .since("2.0.0")
-        .complexity("O(N) where N is the number of provided keys.")
+        .complexity("O(K) for K keys")
         .history(&[("6.0.0", "The timeout may have a fraction.")])
         .arguments(&[KEYS, TIMEOUT]),
     command("brpoplpush", 4, LIST)

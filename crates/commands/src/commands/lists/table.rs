@@ -11,7 +11,7 @@ const ELEMENTS: Argument = ELEMENT.multiple();
 pub(super) const DESTINATION: Argument = key("destination").of_key_spec(1);
 pub(super) const SIDES: &[Argument] = &[word("left", "LEFT"), word("right", "RIGHT")];
 
-const BY_ADDED: &str = "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.";
+const BY_ADDED: &str = "O(1) for each element";
 
 /// Common properties of the list commands.
 pub(super) const LIST: CommandSpec = CommandSpec::NEW
@@ -26,10 +26,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .portable(Portable::Always)
-        .complexity(
-            "O(N) where N is the number of elements to traverse to get to the element at index. \
-             This makes asking for the first or the last element of the list O(1).",
-        )
+        .complexity("At most O(N) for a list of N elements; O(1) at its ends")
         .arguments(&[KEY, integer("index")]),
     command("linsert", 5, LIST)
         .handler(Handler::Data(change::linsert))
@@ -37,11 +34,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
         .since("2.2.0")
-        .complexity(
-            "O(N) where N is the number of elements to traverse before seeing the value pivot. \
-             This means that inserting somewhere on the left end on the list (head) can be \
-             considered O(1) and inserting somewhere on the right end (tail) is O(N).",
-        )
+        .complexity("O(N) for N elements before the pivot")
         .arguments(&[
             KEY,
             one_of("where", &[word("before", "BEFORE"), word("after", "AFTER")]),
@@ -78,10 +71,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::TAKES, 1)])
         .positions(Keys::Found(ends::keys_of_lmpop))
         .since("7.0.0")
-        .complexity(
-            "O(N+M) where N is the number of provided keys and M is the number of elements \
-             returned.",
-        )
+        .complexity("O(K + M) for K keys and M results")
         .arguments(&[
             integer("numkeys"),
             KEYS,
@@ -94,7 +84,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of elements returned")
+        .complexity("O(N) for N results")
         .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[KEY, integer("count").since("6.2.0").optional()]),
     command("lpos", -3, LIST)
@@ -103,11 +93,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .since("6.0.6")
-        .complexity(
-            "O(N) where N is the number of elements in the list, for the average case. When \
-             searching for elements near the head or the tail of the list, or when the MAXLEN \
-             option is provided, the command may run in constant time.",
-        )
+        .complexity("O(N) for N elements that are compared")
         .arguments(&[
             KEY,
             ELEMENT,
@@ -142,11 +128,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .portable(Portable::Always)
-        .complexity(
-            "O(S+N) where S is the distance of start offset from HEAD for small lists, from \
-             nearest end (HEAD or TAIL) for large lists; and N is the number of elements in the \
-             specified range.",
-        )
+        .complexity("O(M) for M results, after that of LINDEX")
         .arguments(&[KEY, integer("start"), integer("stop")]),
     command("lrem", 4, LIST)
         .handler(Handler::Data(change::lrem))
@@ -154,19 +136,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .portable(Portable::Always)
-        .complexity(
-            "O(N+M) where N is the length of the list and M is the number of elements removed.",
-        )
+        .complexity("O(N) for a list of N elements")
         .arguments(&[KEY, integer("count"), ELEMENT]),
     command("lset", 4, LIST)
         .handler(Handler::Data(change::lset))
         .summary("Replaces the element at an index.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
-        .complexity(
-            "O(N) where N is the length of the list. Setting either the first or the last element \
-             of the list is O(1).",
-        )
+        .complexity("At most O(N) for a list of N elements; O(1) at its ends")
         .arguments(&[KEY, integer("index"), ELEMENT]),
     command("ltrim", 4, LIST)
         .handler(Handler::Data(change::ltrim))
@@ -174,7 +151,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of elements to be removed by the operation.")
+        .complexity("O(N) for N removed elements")
         .arguments(&[KEY, integer("start"), integer("stop")]),
     command("rpop", -2, LIST)
         .handler(Handler::Data(ends::rpop))
@@ -182,7 +159,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of elements returned")
+        .complexity("O(N) for N results")
         .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[KEY, integer("count").since("6.2.0").optional()]),
     command("rpoplpush", 3, LIST)

@@ -36,13 +36,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "request_policy:all_shards",
             "response_policy:special",
         ])
-        .complexity("Depends on how much memory is allocated, could be slow"),
+        .complexity("Grows with the allocated memory"),
     command("memory|purge", 2, MEMORY)
         .handler(Handler::Deferred(purge))
         .summary("Returns free memory to the operating system.")
         .flags(&[Flags::ENDS_BY_ITSELF])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .complexity("Depends on how much memory is allocated, could be slow"),
+        .complexity("Grows with the allocated memory"),
     command("memory|stats", 2, MEMORY)
         .handler(Handler::Control(stats))
         .summary("Returns figures on the use of memory.")
@@ -57,6 +57,6 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns the memory that a key uses.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::at(KeyFlags::RO.union(KeyFlags::METADATA), 2)])
-        .complexity("O(N) where N is the number of samples.")
+        .complexity("O(N) for N samples")
         .arguments(&[KEY, integer("count").after("SAMPLES").optional()]),
 ];

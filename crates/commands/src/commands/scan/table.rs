@@ -34,10 +34,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the names of all keys that match a pattern.")
         .categories(&[Categories::DANGEROUS])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
-        .complexity(
-            "O(N) with N being the number of keys in the database, under the assumption that the \
-             key names in the database and the given pattern have limited length.",
-        )
+        .complexity("O(N) for a database of N keys")
         .arguments(&[pattern("pattern")]),
     command("scan", -2, KEYSPACE)
         .handler(Handler::Deferred(scan))
@@ -48,11 +45,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             "response_policy:special",
         ])
         .since("2.8.0")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-             for the cursor to return back to 0. N is the number of elements inside the \
-             collection.",
-        )
+        .complexity("O(COUNT) for each call")
         .history(&[("6.0.0", "`TYPE` filters by type.")])
         .arguments(&[
             integer("cursor"),

@@ -37,7 +37,7 @@ const EVAL: CommandSpec = SCRIPTING
         Flags::NO_MANDATORY_KEYS,
     ])
     .positions(Keys::Found(keys_of_script))
-    .complexity("Depends on the script that is executed.");
+    .complexity("That of the script");
 
 /// `EVAL` and related commands.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -98,10 +98,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             "response_policy:agg_logical_and",
         ])
         .since("2.6.0")
-        .complexity(
-            "O(N) with N being the number of scripts to check (so checking a single script is an \
-             O(1) operation).",
-        )
+        .complexity("O(1) for each script")
         .arguments(&[string("sha1").multiple()]),
     command("script|flush", -2, SCRIPTING)
         .handler(Handler::Deferred(manage::flush))
@@ -109,7 +106,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::NOSCRIPT])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .since("2.6.0")
-        .complexity("O(N) with N being the number of scripts in cache")
+        .complexity("O(N) for N scripts")
         .history(&[("6.2.0", "Takes ASYNC and SYNC.")])
         .arguments(&[
             one_of("async", &[word("async", "ASYNC"), word("sync", "SYNC")])
@@ -134,7 +131,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .precedes(Precedes::Repeatably)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .since("2.6.0")
-        .complexity("O(N) with N being the length in bytes of the script body.")
+        .complexity("O(N) for N bytes of code")
         .arguments(&[string("script")]),
     command("script|show", 3, SCRIPTING)
         .handler(Handler::Control(manage::show))

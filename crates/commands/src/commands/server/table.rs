@@ -32,7 +32,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             Flags::NO_ASYNC_LOADING,
             Flags::NO_MULTI,
         ])
-        .complexity("O(N) where N is the total number of keys in all databases"),
+        .complexity("O(N) for N keys"),
     command("bgsave", -1, SERVER)
         .handler(Handler::Control(background_save))
         .summary("Writes a checkpoint and the RDB file in the background.")
@@ -56,10 +56,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .audited(Audit::Cluster)
         .secrets(Secrets::None)
-        .complexity(
-            "O(N) when saving, where N is the total number of keys in all databases when saving \
-             data, otherwise O(1)",
-        )
+        .complexity("O(1), or O(N) to save N keys")
         .history(&[("7.0.0", "The options `NOW`, `FORCE` and `ABORT`.")])
         .arguments(&[
             one_of(

@@ -6,9 +6,8 @@ use crate::executor::spec::{
     integer, key, pattern, string,
 };
 
-const BY_SMALLEST: &str =
-    "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.";
-const BY_TOTAL: &str = "O(N) where N is the total number of elements in all given sets.";
+const BY_SMALLEST: &str = "O(K*N) for K sets, of which the smallest has N members";
+const BY_TOTAL: &str = "O(N) for N members in all sets";
 
 /// Common properties of the set commands.
 const SET: CommandSpec = CommandSpec::NEW.categories(&[Categories::SET]).group("set");
@@ -21,10 +20,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::INSERTS)])
         .portable(Portable::Always)
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called \
-             with multiple arguments.",
-        )
+        .complexity("O(1) for each element")
         .history(&[("2.4.0", "Takes more than one member.")])
         .arguments(&[KEY, string("member").multiple()]),
     command("scard", 2, SET)
@@ -96,7 +92,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::WHOLE_VALUES])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output_order"])
-        .complexity("O(N) where N is the set cardinality.")
+        .complexity("O(N) for N members")
         .arguments(&[KEY]),
     command("smismember", -3, SET)
         .handler(Handler::Data(members::smismember))
@@ -104,7 +100,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .since("6.2.0")
-        .complexity("O(N) where N is the number of elements being checked for membership")
+        .complexity("O(1) for each member")
         .arguments(&[KEY, string("member").multiple()]),
     command("smove", 4, SET)
         .handler(Handler::Data(members::smove))
@@ -125,10 +121,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::TAKES)])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "Without the count argument O(1), otherwise O(N) where N is the value of the passed \
-             count.",
-        )
+        .complexity("O(N) for N results")
         .history(&[("3.2.0", "Takes a count.")])
         .arguments(&[KEY, integer("count").since("3.2.0").optional()]),
     command("srandmember", -2, SET)
@@ -137,10 +130,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "Without the count argument O(1), otherwise O(N) where N is the absolute value of the \
-             passed count.",
-        )
+        .complexity("O(N) for N results")
         .history(&[("2.6.0", "Takes a count, which may be negative.")])
         .arguments(&[KEY, integer("count").since("2.6.0").optional()]),
     command("srem", -3, SET)
@@ -149,7 +139,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .portable(Portable::Always)
-        .complexity("O(N) where N is the number of members to be removed.")
+        .complexity("O(1) for each member")
         .history(&[("2.4.0", "Takes more than one member.")])
         .arguments(&[KEY, string("member").multiple()]),
     command("sscan", -3, SET)
@@ -159,11 +149,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
         .since("2.8.0")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-             for the cursor to return back to 0. N is the number of elements inside the \
-             collection..",
-        )
+        .complexity("O(COUNT) for each call")
         .arguments(&[
             KEY,
             integer("cursor"),

@@ -25,7 +25,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .databases(Databases::All)
         .secrets(Secrets::None)
         .tips(&["request_policy:all_nodes", "nondeterministic_output"])
-        .complexity("O(N) where N is the number of entries returned")
+        .complexity("O(N) for N entries")
         .history(&[("4.0.0", "Address and name of the client.")])
         .arguments(&[integer("count").optional()]),
     command("slowlog|len", 2, SLOWLOG)
@@ -42,7 +42,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Empties the slow log.")
         .flags(&[Flags::ADMIN])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .complexity("O(N) where N is the number of entries in the slowlog"),
+        .complexity("O(N) for N entries"),
     command("slowlog|help", 2, SLOWLOG)
         .handler(Handler::Control(help))
         .summary("Lists the subcommands.")

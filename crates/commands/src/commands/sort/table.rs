@@ -6,7 +6,7 @@ use crate::executor::spec::{
     command, integer, key, one_of, pattern, word,
 };
 
-const COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of returned elements. When the elements are not sorted, complexity is O(N).";
+const COMPLEXITY: &str = "O(N log N) for N elements";
 
 const NAMED: KeySpec = KeySpec::unknown(KeyFlags::READS)
     .noted("Keys that BY and GET name by element, which depend on the data.");

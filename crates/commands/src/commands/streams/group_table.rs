@@ -54,9 +54,7 @@ static GROUP_COMMANDS: &[CommandSpec] = &[
         .summary("Removes a group.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::at(KeyFlags::DELETES, 2)])
-        .complexity(
-            "O(N) where N is the number of entries in the group's pending entries list (PEL).",
-        )
+        .complexity("O(N) for N pending entries")
         .arguments(&[KEY, GROUP]),
     command("xgroup|help", 2, STREAM)
         .handler(Handler::Control(group::show_help))

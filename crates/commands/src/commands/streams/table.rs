@@ -81,7 +81,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         )
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
-        .complexity("O(1) for each message ID processed.")
+        .complexity("O(log N) for each id, among N pending entries")
         .arguments(&[KEY, GROUP, IDS]),
     command("xadd", -5, STREAM)
         .handler(Handler::Data(add::xadd))
@@ -89,10 +89,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::GROWS, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES).noted("Trimming also deletes.")])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "O(1) when adding a new entry, O(N) when trimming where N being the number of entries \
-             evicted.",
-        )
+        .complexity("O(1), and O(N) to trim N entries")
         .history(&[
             ("6.2.0", "Knows `NOMKSTREAM`, `MINID` and `LIMIT`."),
             (
@@ -116,7 +113,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::DELETES.union(KeyFlags::CLAIMS))])
         .tips(&["nondeterministic_output"])
         .since("6.2.0")
-        .complexity("O(1) if COUNT is small.")
+        .complexity("O(COUNT)")
         .history(&[(
             "7.0.0",
             "Returns the ids of deleted entries, and removes them from the pending ones.",
@@ -128,9 +125,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::UPDATES.union(KeyFlags::CLAIMS))])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "O(log N) with N being the number of messages in the PEL of the consumer group.",
-        )
+        .complexity("O(log N) for each id, among N pending entries")
         .arguments(&[
             KEY,
             GROUP,
@@ -149,9 +144,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Deletes entries and returns how many existed.")
         .flags(&[Flags::WRITE, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
-        .complexity(
-            "O(1) for each single item to delete in the stream, regardless of the stream size.",
-        )
+        .complexity("O(log N) for each id, among N entries")
         .arguments(&[KEY, IDS]),
     command("xlen", 2, STREAM)
         .handler(Handler::Data(entries::xlen))
@@ -167,13 +160,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "O(N) with N being the number of elements returned, so asking for a small fixed number \
-             of entries per call is O(1). O(M), where M is the total number of entries scanned \
-             when used with the IDLE filter. When the command returns just the summary and the \
-             list of consumers is small, it runs in O(1) time; otherwise, an additional O(N) time \
-             for iterating every consumer.",
-        )
+        .complexity("O(N) for N entries or consumers that it examines")
         .history(&[("6.2.0", "Takes `IDLE` and exclusive ranges.")])
         .arguments(&[
             KEY,
@@ -198,10 +185,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the entries between two ids.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
-        .complexity(
-            "O(N) with N being the number of elements being returned. If N is constant (e.g. \
-             always asking for the first 10 elements with COUNT), you can consider it O(1).",
-        )
+        .complexity("O(log N + M) for M of N entries")
         .history(&[("6.2.0", "Takes exclusive ranges.")])
         .arguments(&[KEY, START, END, COUNT]),
     command("xread", -4, STREAM)
@@ -210,12 +194,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::BLOCKING])
         .key_specs(&[behind_streams(1)])
         .positions(Keys::Found(read::keys))
-        .complexity(
-            "For each stream mentioned: O(N) with N being the number of elements being returned, \
-             it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK option \
-             is used, XADD will pay O(M) time in order to serve the M clients blocked on the \
-             stream getting new data.",
-        )
+        .complexity("O(log N + M) for M of N entries, in each stream")
         .arguments(&[COUNT, BLOCK, STREAMS]),
     command("xreadgroup", -7, STREAM)
         .handler(Handler::Data(deliver::xreadgroup))
@@ -226,12 +205,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE, Flags::BLOCKING])
         .key_specs(&[behind_streams(4)])
         .positions(Keys::Found(read::keys))
-        .complexity(
-            "For each stream mentioned: O(M) with M being the number of elements returned. If M is \
-             constant (e.g. always asking for the first 10 elements with COUNT), you can consider \
-             it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in \
-             order to serve the N clients blocked on the stream getting new data.",
-        )
+        .complexity("O(log N + M) for M of N entries, in each stream")
         .arguments(&[
             block("group_consumer", &[GROUP, CONSUMER]).after("GROUP"),
             COUNT,
@@ -248,10 +222,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Returns the entries between two ids, the last first.")
         .flags(&[Flags::READONLY])
         .keys(&[KeySpec::first(KeyFlags::READS)])
-        .complexity(
-            "O(N) with N being the number of elements returned. If N is constant (e.g. always \
-             asking for the first 10 elements with COUNT), you can consider it O(1).",
-        )
+        .complexity("O(log N + M) for M of N entries")
         .history(&[("6.2.0", "Takes exclusive ranges.")])
         .arguments(&[KEY, END, START, COUNT]),
     command("xsetid", -3, STREAM)
@@ -284,11 +255,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::DELETES)])
         .tips(&["nondeterministic_output"])
-        .complexity(
-            "O(N), with N being the number of evicted entries. Constant times are very small \
-             however, since entries are organized in macro nodes containing multiple entries that \
-             can be released with a single deallocation.",
-        )
+        .complexity("O(N) for N removed entries")
         .history(&[("6.2.0", "Knows `MINID` and `LIMIT`.")])
         .arguments(&[KEY, TRIM, REFERENCES.since("8.2.0")]),
 ];

@@ -1,7 +1,6 @@
 //! Command table of the stream commands that dispose of entries or keep receipts.
 
-use super::table::STREAM;
-use super::table::{GROUP, IDS, REFERENCES};
+use super::table::{GROUP, IDS, REFERENCES, STREAM};
 use super::{idempotence, references, release};
 use crate::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, integer, one_of,

@@ -1,7 +1,6 @@
 //! Command table of the string commands with comparisons, bounds or a shared expiry.
 
-use super::table::STRING;
-use super::table::{PAIRS, VALUE};
+use super::table::{PAIRS, STRING, VALUE};
 use super::{bounded, compare, many};
 use crate::executor::spec::{
     Argument, CommandSpec, Find, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, command, double,

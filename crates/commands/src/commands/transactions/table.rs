@@ -31,7 +31,7 @@ const TWO_PHASE: CommandSpec = TRANSACTION
         last: -1,
         step: 1,
     })
-    .complexity("Depends on commands in the transaction");
+    .complexity("That of the transaction's commands");
 
 /// `MULTI` and related commands.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -45,20 +45,20 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Executes the commands queued since MULTI, unless a watched key was changed.")
         .flags(&[Flags::SKIP_SLOWLOG, Flags::ENDS_MULTI])
         .since("1.2.0")
-        .complexity("Depends on commands in the transaction"),
+        .complexity("That of the transaction's commands"),
     command("discard", 1, FOR_CLIENT)
         .handler(Handler::Control(discard))
         .summary("Drops the commands queued since MULTI, and the watched keys.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::ENDS_MULTI])
         .since("2.0.0")
-        .complexity("O(N), when N is the number of queued commands"),
+        .complexity("O(N) for N queued commands"),
     command("watch", -2, FOR_CLIENT)
         .handler(Handler::Unit(watch))
         .summary("Watches keys: the next EXEC does nothing if one of them is changed before it.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
         .keys(&[KeySpec::rest(KeyFlags::RO.union(KeyFlags::METADATA), 1)])
         .since("2.2.0")
-        .complexity("O(1) for every key.")
+        .complexity("O(1) for each key")
         .arguments(&[KEYS]),
     command("unwatch", 1, FOR_CLIENT)
         .handler(Handler::Control(unwatch))
@@ -88,7 +88,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .locks(Locks::KeysWithUndo)
         .positions(Keys::FIRST)
-        .complexity("Depends on commands in the transaction"),
+        .complexity("That of the transaction's commands"),
     command(crate::executor::session::multi::UNIT, -2, TRANSACTION)
         .handler(Handler::Unit(cluster::unit))
         .summary("Internal: a transaction that another node sends.")
@@ -98,7 +98,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             last: -1,
             step: 1,
         })
-        .complexity("Depends on commands in the transaction"),
+        .complexity("That of the transaction's commands"),
     command(distributed::SEEN, -2, TRANSACTION)
         .handler(Handler::Data(cluster::seen))
         .summary("Internal: the states of keys that another node watches.")
@@ -110,5 +110,5 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .positions(Keys::ALL)
         .parts(Parts::Values)
-        .complexity("O(1) for every key."),
+        .complexity("O(1) for each key"),
 ];

@@ -34,7 +34,7 @@ pub const fn container(name: &'static str, base: CommandSpec) -> CommandSpec {
     command(name, -2, CommandSpec::NEW)
         .group(base.docs.group)
         .since(base.docs.since)
-        .complexity("Depends on subcommand.")
+        .complexity("That of the subcommand")
 }
 
 impl CommandSpec {

@@ -27,8 +27,9 @@ const WITH_SCORES: Argument = word("withscores", "WITHSCORES").optional();
 
 const NUMBER_OF_KEYS: Argument = integer("numkeys");
 
-const OF_DIFFERENCE: &str = "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the size of the first set, and K is the size of the result set.";
-const OF_INTERSECTION: &str = "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of input sorted sets and M being the number of elements in the resulting sorted set.";
+const OF_DIFFERENCE: &str = "O(N + M log M) for N members in all sets, and M results";
+const OF_INTERSECTION: &str =
+    "O(K*N + M log M) for K sets, N members in the smallest, and M results";
 
 /// Operations on several sorted sets.
 pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
@@ -69,10 +70,7 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::READS, 1)])
         .positions(Keys::Found(algebra::keys_to_read))
         .since("7.0.0")
-        .complexity(
-            "O(N*K) worst case with N being the smallest input sorted set, K being the number of \
-             input sorted sets.",
-        )
+        .complexity("O(K*N) for K sets, of which the smallest has N members")
         .arguments(&[
             NUMBER_OF_KEYS,
             KEYS,
@@ -103,10 +101,7 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::READS, 1)])
         .positions(Keys::Found(algebra::keys_to_read))
         .since("6.2.0")
-        .complexity(
-            "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M \
-             being the number of elements in the resulting sorted set.",
-        )
+        .complexity("O(N + M log M) for N members in all sets, and M results")
         .arguments(&[NUMBER_OF_KEYS, KEYS, WEIGHTS, AGGREGATE, WITH_SCORES]),
     command("zunionstore", -4, SORTED_SET)
         .handler(Handler::Data(algebra::zunionstore))
@@ -118,10 +113,7 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         ])
         .positions(Keys::Found(algebra::keys_to_store))
         .since("2.0.0")
-        .complexity(
-            "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M \
-             being the number of elements in the resulting sorted set.",
-        )
+        .complexity("O(N + M log M) for N members in all sets, and M results")
         .arguments(&[
             key("destination"),
             NUMBER_OF_KEYS,

@@ -14,7 +14,7 @@ const POP_ONE: CommandSpec = SORTED_SET
     .flags(&[Flags::WRITE, Flags::BLOCKING, Flags::FAST])
     .keys(&[KeySpec::range(KeyFlags::TAKES, 1, -2, 1)])
     .since("5.0.0")
-    .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+    .complexity("O(log N) for a sorted set of N members")
     .history(&[("6.0.0", "The timeout may have a fraction.")])
     .arguments(&[KEYS, TIMEOUT]);
 
@@ -30,10 +30,7 @@ pub static BLOCKING_COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::TAKES, 2)])
         .positions(Keys::Found(blocking::keys_of_bzmpop))
         .since("7.0.0")
-        .complexity(
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of \
-             elements in the sorted set, and M being the number of elements popped.",
-        )
+        .complexity("O(K + M log N) for K keys, and M of N members")
         .arguments(&[
             TIMEOUT,
             integer("numkeys"),

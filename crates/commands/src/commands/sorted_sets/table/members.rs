@@ -7,7 +7,7 @@ use crate::executor::spec::{
     block, command, double, integer, one_of, pattern, string, word,
 };
 
-const BY_POPPED: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of elements popped.";
+const BY_POPPED: &str = "O(log N) for each result, among N members";
 const OF_RANK: &[Argument] = &[
     KEY,
     string("member"),
@@ -24,9 +24,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .plain(Plain::If(add::has_no_options))
         .portable(Portable::Always)
         .since("1.2.0")
-        .complexity(
-            "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
-        )
+        .complexity("O(log N) for each place, among N")
         .history(&[
             ("2.4.0", "Takes more than one member."),
             ("3.0.2", "Takes `XX`, `NX`, `CH` and `INCR`."),
@@ -59,7 +57,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
         .portable(Portable::Always)
         .since("1.2.0")
-        .complexity("O(log(N)) where N is the number of elements in the sorted set.")
+        .complexity("O(log N) for a sorted set of N members")
         .arguments(&[KEY, integer("increment"), string("member")]),
     command("zmpop", -4, SORTED_SET)
         .handler(Handler::Data(pop::zmpop))
@@ -71,10 +69,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .key_specs(&[KeySpec::counted(KeyFlags::TAKES, 1)])
         .positions(Keys::Found(pop::keys_of_zmpop))
         .since("7.0.0")
-        .complexity(
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of \
-             elements in the sorted set, and M being the number of elements popped.",
-        )
+        .complexity("O(K + M log N) for K keys, and M of N members")
         .arguments(&[
             integer("numkeys"),
             KEYS,
@@ -87,7 +82,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .since("6.2.0")
-        .complexity("O(N) where N is the number of members being requested.")
+        .complexity("O(1) for each member")
         .arguments(&[KEY, string("member").multiple()]),
     command("zpopmax", -2, SORTED_SET)
         .handler(Handler::Data(pop::zpopmax))
@@ -119,7 +114,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
         .since("6.2.0")
-        .complexity("O(N) where N is the number of elements returned")
+        .complexity("O(N) for N results")
         .arguments(&[
             KEY,
             block(
@@ -148,10 +143,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .plain(Plain::Always)
         .portable(Portable::Always)
         .since("1.2.0")
-        .complexity(
-            "O(M*log(N)) with N being the number of elements in the sorted set and M the number of \
-             elements to be removed.",
-        )
+        .complexity("O(log N) for each member, among N")
         .history(&[("2.4.0", "Takes more than one member.")])
         .arguments(&[KEY, string("member").multiple()]),
     command("zrevrank", -3, SORTED_SET)
@@ -170,11 +162,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .tips(&["nondeterministic_output"])
         .since("2.8.0")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-             for the cursor to return back to 0. N is the number of elements inside the \
-             collection..",
-        )
+        .complexity("O(COUNT) for each call")
         .arguments(&[
             KEY,
             integer("cursor"),

@@ -13,9 +13,9 @@ const LIMIT: Argument = block("offset_count", &[integer("offset"), integer("coun
 
 const WITH_SCORES: Argument = word("withscores", "WITHSCORES").optional();
 
-const BY_RETURNED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements returned.";
-const BY_RETURNED_OR_LIMIT: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you can consider it O(log(N)).";
-const BY_REMOVED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.";
+const BY_RETURNED: &str = "O(log N + M) for M of N members";
+const BY_RETURNED_OR_LIMIT: &str = "O(log N + M) for M of N members";
+const BY_REMOVED: &str = "O(M log N) for M of N members";
 
 /// Commands on ranges of members.
 pub static RANGE_COMMANDS: &[CommandSpec] = &[
@@ -26,7 +26,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .portable(Portable::Always)
         .since("2.0.0")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .complexity("O(log N) for a sorted set of N members")
         .arguments(&[KEY, double("min"), double("max")]),
     command("zlexcount", 4, SORTED_SET)
         .handler(Handler::Data(span::zlexcount))
@@ -34,7 +34,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .since("2.8.9")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .complexity("O(log N) for a sorted set of N members")
         .arguments(&[KEY, string("min"), string("max")]),
     command("zrange", -4, SORTED_SET)
         .handler(Handler::Data(range::zrange))
@@ -97,10 +97,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
             KeySpec::at(KeyFlags::READS, 2),
         ])
         .since("6.2.0")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of \
-             elements stored into the destination key.",
-        )
+        .complexity("O(log N + M log M) for M of N members")
         .arguments(&[
             key("dst"),
             key("src").of_key_spec(1),

@@ -1,8 +1,7 @@
 //! Command table of the commands on siblings.
 
 use crate::commands::strings::conditional_table::EXPIRATION;
-use crate::commands::strings::table::STRING;
-use crate::commands::strings::table::VALUE;
+use crate::commands::strings::table::{STRING, VALUE};
 use crate::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Plain, command, string,
 };
