@@ -173,7 +173,8 @@ fn stall_election(cluster: &mut Cluster, [leader, follower, other]: [usize; 3]) 
     wait_until("requests give up sooner", || {
         client.run("CONFIG SET failure-timeout-ms 2000").is_ok()
     });
-    assert!(client.run("GET k").is_error("CLUSTERDOWN"));
+    let reply = client.run("GET k");
+    assert!(reply.is_error("CLUSTERDOWN"), "{reply}");
 }
 
 /// A blocking command on the key `@`, and the write that serves it.
@@ -262,7 +263,9 @@ fn a_pipeline_waits_for_a_leader_only_once() {
     let (replies, done) = std::sync::mpsc::channel();
     std::thread::spawn(move || replies.send(client.pipeline(&requests)));
     let replies = done.recv_timeout(DEADLINE).expect("the pipeline ends");
-    assert!(replies.iter().all(|it| it.is_error("CLUSTERDOWN")));
+    for (index, reply) in replies.iter().enumerate() {
+        assert!(reply.is_error("CLUSTERDOWN"), "{index}: {reply}");
+    }
 }
 
 #[test]

@@ -43,6 +43,10 @@ pub(crate) async fn complete(
         node.replication()
             .map(|it| it.ordered.leaders.term(partition))
     };
+    // The last retry may begin just before the deadline. Cut off, it would put a write in doubt that is merely refused.
+    if origin.tries > 0 {
+        *deadline = (*deadline).max(forward.sent_at + REPLACED_WITHIN);
+    }
     let (sent, sent_in) = ((&*forward.peer, forward.sent_at), forward.sent_in);
     let answer = await_answer(&mut forward.answer, sent, || term() != sent_in, deadline).await;
     let reply = Reply::to(
