@@ -63,6 +63,20 @@ fn jitter_causes_no_election() {
 }
 
 #[test]
+fn commands_without_keys_outlast_a_long_election() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, move || {
+            let world = in_either_layout(World::of(3, 4, 9, SHORTEST_TIMEOUT), seed);
+            let command = ["DBSIZE", "SCAN 0 COUNT 1000"][seed as usize / 2 % 2];
+            world
+                .stretched(200, 400)
+                .run_command_in_election(command, 5000)
+        })
+    };
+    sweep(run, percent_of_seeds(4));
+}
+
+#[test]
 fn a_failover_takes_at_most_ten_round_trips() {
     let run: Run = |seed, flaw| {
         let fault = [Fault::Stop, Fault::Kill, Fault::Freeze][seed as usize % 3];

@@ -234,7 +234,12 @@ impl World {
         Ok(answer.get().cloned().unwrap_or_default())
     }
 
-    fn send_pipeline(&mut self, machine: usize, level: Option<Quorum>, commands: &str) -> Answer {
+    pub(super) fn send_pipeline(
+        &mut self,
+        machine: usize,
+        level: Option<Quorum>,
+        commands: &str,
+    ) -> Answer {
         let request = |line: &str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
         let requests = Vec::from_iter(commands.split(';').map(request));
         let answer = Arc::new(OnceLock::new());

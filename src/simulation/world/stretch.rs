@@ -1,6 +1,6 @@
 //! Runs of a cluster whose nodes are far apart.
 
-use super::{Call, Fault, KEYS, Ms, World, one_in, one_of, random_range};
+use super::{CLIENTS_MAX, Call, Fault, KEYS, Ms, World, one_in, one_of, random_range};
 
 type Verdict = Result<Vec<Call>, String>;
 
@@ -118,6 +118,32 @@ impl World {
             ));
         }
         self.finish()
+    }
+
+    /// Kills the leader, and sends a command to the others again and again. It must never fail.
+    pub fn run_command_in_election(mut self, command: &str, length: Ms) -> Verdict {
+        let leader = self.settle()?;
+        let time = self.now..self.now + 2 * length;
+        (self.faults).begin(
+            Fault::Kill,
+            leader,
+            time,
+            &mut self.machines,
+            &mut self.network,
+        );
+        let mut answers = Vec::new();
+        for _ in 0..CLIENTS_MAX {
+            let others = (0..self.machines.len()).filter(|it| *it != leader);
+            answers.extend(others.map(|it| self.send_pipeline(it, None, command)));
+            self.rest(length / 2 / CLIENTS_MAX as Ms)?;
+        }
+        self.rest(length)?;
+        // Of an error, only its code is kept.
+        let is_error = |it: &Vec<String>| it[0].bytes().all(|byte| byte.is_ascii_uppercase());
+        match answers.iter().find(|it| it.get().is_none_or(is_error)) {
+            Some(answer) => Err(format!("disturbed: {command} gets {:?}", answer.get())),
+            None => self.finish(),
+        }
     }
 
     /// Cuts off a leader that has a long lease and is still read from. Its followers lower their setting at that moment.

@@ -14,10 +14,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::flush::{self, Pass};
-use super::time_limit::{answer_within, request_bytes, time_limit};
+use super::linearizable::ELECTED_WITHIN;
+use super::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use super::whole_partitions::{WholePartitions, needs_leader};
 use crate::executor::reply::{Refusal, Reply, Status, WRITE_UNKNOWN, encoded, error};
 use crate::executor::reply_limit::{self, Budget};
+use crate::executor::routing::leader::have_majorities;
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::{CommandSpec, Flags, Parts};
 use crate::executor::{CommandError, Deferred, execute_one};
@@ -27,13 +29,38 @@ use crate::node::cluster_view::masters::{own_share, scanned_share};
 use crate::replication::{Operation, Peer, Replication};
 use crate::store::Databases;
 
-/// Maximum number of attempts to execute a part whose node has failed: its partitions may have no leader for a while.
+/// Number of attempts to execute a part whose node has failed, unless a majority is electing another leader.
 const TRIES: usize = 30;
 /// Pause before such a part is tried on another node.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Reply to a part that no node has answered.
 const NOT_ANSWERED: &[u8] =
     b"CLUSTERDOWN Not enough replicas can be reached to answer for all keys.";
+
+/// The attempts to find the nodes that answer for some partitions.
+#[derive(Default)]
+struct Retries {
+    failed: usize,
+    first_failure: Option<Instant>,
+}
+
+impl Retries {
+    /// Waits for the next attempt; `false` if there is none. An election is outlasted, as by a command with keys.
+    async fn next(&mut self, node: &Node, partitions: &[PartitionId]) -> bool {
+        self.failed += 1;
+        let waited = self
+            .first_failure
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        let may_succeed = self.failed < TRIES
+            || waited < ELECTED_WITHIN + tolerance(node)
+                && have_majorities(node, partitions.iter().copied());
+        if may_succeed {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        may_succeed
+    }
+}
 
 /// Returns the partitions that commands without keys cover in this session, in order; `None` for all.
 pub fn asked_for(node: &Node, session: &Session) -> Option<Arc<[PartitionId]>> {
@@ -279,14 +306,12 @@ pub async fn gather(
     };
     let all = || node.engine.store().ids().collect();
     let mut left: Vec<PartitionId> = asked.map_or_else(all, |asked| asked.to_vec());
-    let mut replies = Vec::new();
-    for _ in 0..TRIES {
-        let Some(shares) = share_out(node, replication, origin, pass.clone(), &left) else {
-            tokio::time::sleep(RETRY_AFTER).await;
-            continue;
-        };
+    let (mut replies, mut retries) = (Vec::new(), Retries::default());
+    loop {
+        let shares = share_out(node, replication, origin, pass.clone(), &left);
+        left.retain(|_| shares.is_none());
         let mut tasks = JoinSet::new();
-        for (peer, partitions) in shares {
+        for (peer, partitions) in shares.into_iter().flatten() {
             tasks.spawn(execute_share(
                 node.clone(),
                 origin.clone(),
@@ -296,7 +321,6 @@ pub async fn gather(
                 partitions,
             ));
         }
-        left.clear();
         for (partitions, reply) in tasks.join_all().await {
             match reply {
                 Some(reply) if reply.status != Status::Refused(Refusal::WrongNode) => {
@@ -312,10 +336,11 @@ pub async fn gather(
             return replies;
         }
         left.sort_unstable();
-        tokio::time::sleep(RETRY_AFTER).await;
+        if !retries.next(node, &left).await {
+            replies.push((left, error(origin.resp, NOT_ANSWERED)));
+            return replies;
+        }
     }
-    replies.push((left, error(origin.resp, NOT_ANSWERED)));
-    replies
 }
 
 /// Executes a request that concerns one whole partition on a node that can answer for it. The request may concern
@@ -327,7 +352,8 @@ pub async fn where_it_is(
     asked: Option<Arc<[PartitionId]>>,
     request: OwnedRequest,
 ) -> Vec<u8> {
-    for _ in 0..TRIES {
+    let mut retries = Retries::default();
+    loop {
         let peer = WholePartitions::new(&node, &origin).and_then(|whole| whole.peer(partition));
         if let Some(peer) = peer
             && let Some(reply) = execute_on(
@@ -343,9 +369,10 @@ pub async fn where_it_is(
         {
             return reply.bytes;
         }
-        tokio::time::sleep(RETRY_AFTER).await;
+        if !retries.next(&node, &[partition]).await {
+            return error(origin.resp, NOT_ANSWERED);
+        }
     }
-    error(origin.resp, NOT_ANSWERED)
 }
 
 /// Distributes partitions over the nodes that answer for them. `None` if a partition has no live replica.

@@ -119,18 +119,25 @@ pub(crate) fn may_succeed(node: &Node, origin: &Origin, request: &OwnedRequest) 
 
 /// Returns whether this node reaches a majority of the replicas of each key of a request, so that leaders can be expected.
 pub(crate) fn reaches_majorities(node: &Node, request: Request<'_>) -> bool {
-    let (Some(replication), Ok(command)) = (node.replication(), table::find(request)) else {
+    table::find(request).is_ok_and(|command| {
+        let keys = command.spec.keys.of(request);
+        have_majorities(node, keys.map(|key| node.engine.store().partition_of(key)))
+    })
+}
+
+/// The same for some partitions.
+pub(crate) fn have_majorities(
+    node: &Node,
+    mut partitions: impl Iterator<Item = PartitionId>,
+) -> bool {
+    let Some(replication) = node.replication() else {
         return false;
     };
     let (routes, in_reach) = (
         replication.routes(),
         replication.peers.in_reach(NodeSet::MAX),
     );
-    let has_majority = |key| {
-        let route = routes.route(node.engine.store().partition_of(key));
-        route.sets().have_majority(in_reach)
-    };
-    !node.is_removed() && command.spec.keys.of(request).all(has_majority)
+    !node.is_removed() && partitions.all(|it| routes.route(it).sets().have_majority(in_reach))
 }
 
 /// Returns the partition of the first key of a request.
