@@ -6,6 +6,7 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 
 const FORMAT_BYTES_MAX: usize = 1024;
+const ZONE_BYTES_MAX: usize = 64;
 
 /// Returns `None` beyond the year 9999.
 pub(super) fn at(seconds: f64) -> Option<ZonedDateTime> {
@@ -23,7 +24,8 @@ pub(super) fn format(seconds: f64, format: &[u8]) -> Option<String> {
 
 /// Returns the seconds since 1970. Parts that the format lacks are as in a zeroed `struct tm`.
 pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<i64> {
-    let (parsed, _) = BrokenDownTime::parse_prefix(in_c_locale(format), text).ok()?;
+    let format = with_zone_names(&in_c_locale(format), text)?;
+    let (parsed, _) = BrokenDownTime::parse_prefix(format, text).ok()?;
     if let Some(time) = parsed.timestamp() {
         return Some(time.as_second());
     }
@@ -59,6 +61,25 @@ fn in_c_locale(format: &[u8]) -> Vec<u8> {
     plain
 }
 
+/// Replaces each `%Z` by the word that a text has in its place, which `strptime` skips.
+fn with_zone_names(format: &[u8], text: &[u8]) -> Option<Vec<u8>> {
+    let (mut literal, mut bytes) = (Vec::with_capacity(format.len()), format.iter());
+    while let Some(&byte) = bytes.next() {
+        match (byte == b'%').then(|| bytes.next()).flatten() {
+            Some(b'Z') if format.len() <= FORMAT_BYTES_MAX => {
+                let (_, read) = BrokenDownTime::parse_prefix(&literal, text).ok()?;
+                let name = text[read..].iter();
+                literal.extend(
+                    name.take_while(|it| it.is_ascii_graphic() && **it != b'%')
+                        .take(ZONE_BYTES_MAX),
+                );
+            }
+            other => literal.extend([&byte].into_iter().chain(other)),
+        }
+    }
+    Some(literal)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +94,8 @@ mod tests {
             ("%F %r %%c", "2024-02-29 01:05:05 PM %c"),
             ("%Y %j %T %z", "2024 060 13:05:05 +0000"),
             ("%s", "1709211905"),
+            ("%a, %d %b %Y %T %Z", "Thu, 29 Feb 2024 13:05:05 UTC"),
+            ("%Z %F %%Z %Z %T", "UTC 2024-02-29 %Z UTC 13:05:05"),
         ] {
             let shown = format(LEAP_DAY as f64, form.as_bytes());
             assert_eq!(shown.as_deref(), Some(text));
