@@ -95,8 +95,7 @@ impl Topology {
         let members = list(field(frame, "members")?)?;
         let partitions = list(field(frame, "partitions")?)?;
         let moves = list(field(frame, "moves")?)?;
-        // Earlier versions do not send this field.
-        let failing = field(frame, "unserved").and_then(list).unwrap_or_default();
+        let failing = list(field(frame, "unserved")?)?;
         Some(Topology {
             cluster: text(field(frame, "cluster")?)?,
             epoch: integer(field(frame, "epoch")?)?,

@@ -68,7 +68,7 @@ pub(super) fn parse<'a>(
     Ok(Query {
         timeout: options.timeout,
         cursor: clauses.cursor,
-        has_pushdown: settings.has_pushdown,
+        has_pushdown: true,
         ..Query::new(definition, branch, columns, steps, Shape::Aggregate)
     })
 }

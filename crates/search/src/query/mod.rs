@@ -45,8 +45,6 @@ pub struct Settings {
     pub max_results: usize,
     /// The fewest bytes in a prefix, suffix or infix that matches anything.
     pub min_prefix: usize,
-    /// Whether each node runs as many steps of an aggregation as it can. All nodes of a query must agree on this.
-    pub has_pushdown: bool,
     /// The synonyms of the index, if it has any.
     pub synonyms: Option<Arc<Synonyms>>,
 }
@@ -57,7 +55,6 @@ impl Default for Settings {
             dialect: 1,
             max_results: 1_000_000,
             min_prefix: 2,
-            has_pushdown: true,
             synonyms: None,
         }
     }
@@ -179,7 +176,7 @@ pub struct Query {
     pub(crate) loads_hash: bool,
     /// Whether a step or the reply reads the keys.
     pub(crate) reads_keys: bool,
-    /// See [`Settings::has_pushdown`].
+    /// Whether each node runs as many of the steps as it can, as for an aggregation.
     pub(crate) has_pushdown: bool,
     pub(crate) steps: Vec<Step>,
     pub(crate) output: Arc<Output>,

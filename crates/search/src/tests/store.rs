@@ -145,11 +145,12 @@ impl Store {
     pub fn parse(&self, command: Command, args: &[Vec<u8>]) -> Result<Query, Error> {
         let settings = Settings {
             dialect: 2,
-            has_pushdown: self.has_pushdown,
             synonyms: self.synonyms.clone(),
             ..Settings::default()
         };
-        Query::parse(command, &slices(args), self.index.definition(), &settings)
+        let mut query = Query::parse(command, &slices(args), self.index.definition(), &settings)?;
+        query.has_pushdown &= self.has_pushdown;
+        Ok(query)
     }
 
     pub fn partial(&self, query: &Query, scope: &Scope<'_>) -> Result<Partial, Error> {
