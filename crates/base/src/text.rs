@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 pub use coterie_protocol::text::{is_space, split_quoted};
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 
 /// Error for a text whose encoding can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,15 +16,19 @@ pub enum Unreadable {
     Unmarked,
 }
 
-/// Converts a text that has a byte-order mark to UTF-8. Any other stays as it is, since Redis takes bytes.
+/// Removes a byte-order mark, and converts the UTF-16 that it may announce. Other bytes stay, since Redis takes any.
 ///
 /// # Errors
 /// Its encoding can't be read.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Unreadable> {
-    let text: Cow<'_, [u8]> = match Encoding::for_bom(bytes).map(|(it, _)| it.decode(bytes)) {
+    let text: Cow<'_, [u8]> = match Encoding::for_bom(bytes) {
         None => bytes.into(),
-        Some((text, _, false)) => text.into_owned().into_bytes().into(),
-        Some((_, encoding, true)) => return Err(Unreadable::Malformed(encoding.name())),
+        Some((encoding, mark)) if encoding == UTF_8 => bytes[mark..].into(),
+        Some((encoding, mark)) => {
+            let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+            let text = text.ok_or(Unreadable::Malformed(encoding.name()))?;
+            text.into_owned().into_bytes().into()
+        }
     };
     match text.iter().take(2).any(|byte| *byte == 0) {
         true => Err(Unreadable::Unmarked),
@@ -111,6 +115,7 @@ mod tests {
     #[test]
     fn a_word_without_a_mark_may_be_any_bytes() {
         assert_eq!(*word(b"\xef\xbb\xbfsecret\r\n"), *b"secret");
+        assert_eq!(*word(b"\xef\xbb\xbfcaf\xe9"), *b"caf\xe9");
         assert_eq!(
             *word(&utf16("\u{feff}secret\n", u16::to_le_bytes)),
             *b"secret"

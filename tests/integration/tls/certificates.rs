@@ -19,11 +19,16 @@ fn unfit(authority: &Authority, good: &Identity) -> Vec<(&'static str, String, &
     let expired = authority.issue_for("old", 2020, 2021).certificate;
     let early = authority.issue_for("early", 2119, 2120).certificate;
     let one_line = authority.write("one-line", &key.replace(['\r', '\n'], ""));
+    let utf16 = authority.write(
+        "utf16",
+        &String::from_iter(key.chars().flat_map(|it| [it, '\0'])),
+    );
     vec![
         (certificate, String::new(), "TLS needs 'tls-cert-file'"),
         (certificate, authority.path("missing"), "can't be read"),
         (certificate, authority.path(""), "not a regular file"),
         (certificate, good.key.clone(), "no complete certificate"),
+        (certificate, utf16, "without a byte-order mark"),
         (certificate, damaged.clone(), "damaged"),
         (certificate, expired, "has expired"),
         (certificate, early, "not valid yet"),

@@ -93,6 +93,9 @@ pub enum Flaw {
     /// It is a directory, a device, or very large.
     #[error("is not a regular file, or is larger than a few megabytes")]
     Shape,
+    /// It is no text in an encoding that can be read.
+    #[error("can't be read: {0}")]
+    Encoding(crate::text::Unreadable),
     /// It is in another format, or cut short.
     #[error(
         "holds no complete certificate in PEM format: `openssl x509 -in FILE -out NEW` converts other formats"

@@ -195,16 +195,20 @@ impl Named {
 }
 
 impl Content {
+    fn text(&self) -> Result<String, CertificateError> {
+        pem::normalize(&self.bytes).map_err(|error| self.file.has(Flaw::Encoding(error)))
+    }
+
     /// Returns at least one certificate. The parser's errors are dropped, because they quote the file.
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-        let text = pem::normalize(&self.bytes);
+        let text = self.text()?;
         let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let all = all.ok().filter(|all| !all.is_empty());
         all.ok_or_else(|| self.file.has(Flaw::NoCertificate))
     }
 
     fn authorities(&self) -> Result<RootCertStore, CertificateError> {
-        if pem::normalize(&self.bytes).contains("-----BEGIN TRUSTED CERTIFICATE") {
+        if self.text()?.contains("-----BEGIN TRUSTED CERTIFICATE") {
             // Its trust settings may say to reject it, and the library does not read them.
             tracing::warn!(
                 "'{}' holds a TRUSTED CERTIFICATE, which is skipped: `openssl x509 -in FILE -out NEW` converts one",
@@ -246,7 +250,7 @@ impl Identity<Content> {
         // Only the parser for CAs reads X.509 version 1, which peers that use OpenSSL accept. Nothing is trusted here.
         let parsed = webpki::anchor_from_trusted_cert(&chain[0]);
         let parsed = parsed.map_err(|_| self.certificate.file.has(Flaw::Malformed))?;
-        let key = PrivateKeyDer::from_pem_slice(pem::normalize(&self.key.bytes).as_bytes());
+        let key = PrivateKeyDer::from_pem_slice(self.key.text()?.as_bytes());
         let key = key.map_err(|_| self.key.file.has(Flaw::NoKey))?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|_| self.key.file.has(Flaw::KeyKind))?;
