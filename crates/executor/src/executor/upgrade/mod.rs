@@ -38,6 +38,8 @@ const STANDBY_WITHIN: Duration = Duration::from_secs(10);
 struct Sides {
     own: Mutex<Option<Progress>>,
     other: Mutex<Option<Progress>>,
+    /// The last answer of the linked cluster, which stays while that does not answer.
+    last_told: Mutex<Option<Progress>>,
 }
 
 /// Returns what this cluster tells the linked one.
@@ -53,7 +55,18 @@ pub fn own_side(node: &Node) -> Progress {
 
 /// Notes what the linked cluster has told; `None` if it has not answered.
 pub fn note_other_side(node: &Node, progress: Option<Progress>) {
-    *node.extensions.get::<Sides>().other.lock() = progress;
+    let sides = node.extensions.get::<Sides>();
+    *sides.other.lock() = progress;
+    if progress.is_some() {
+        *sides.last_told.lock() = progress;
+    }
+}
+
+/// Forgets the cluster that was linked.
+pub fn forget_other_side(node: &Node) {
+    let sides = node.extensions.get::<Sides>();
+    *sides.other.lock() = None;
+    *sides.last_told.lock() = None;
 }
 
 /// Checks that a cluster which has told this can be the standby of this one.
@@ -72,7 +85,7 @@ pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
 
 /// Returns whether the linked cluster is known to run a version that could not read what this build writes, or may go back to one.
 pub fn is_other_side_outdated(node: &Node) -> bool {
-    let other = *node.extensions.get::<Sides>().other.lock();
+    let other = *node.extensions.get::<Sides>().last_told.lock();
     other.is_some_and(|it| it.prepared < OLDEST.format())
 }
 

@@ -75,7 +75,7 @@ pub async fn poll(node: Arc<Node>) {
                 .update_contact(|it| it.error = error.unwrap_or_default());
             sleep(POLL_EVERY).await;
         }
-        upgrade::note_other_side(&node, None);
+        upgrade::forget_other_side(&node);
     }
 }
 
