@@ -19,6 +19,8 @@ use super::segment::Segment;
 
 /// Age from which a witness is removed if its log is gone. Until then, the directory may only be being replaced.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
+/// An empty file, whose time is that of the last search for such witnesses.
+const CLEANED_NAME: &str = "cleaned";
 
 /// The place of a log's witness, which may not exist.
 pub(crate) struct Witness {
@@ -77,10 +79,19 @@ impl Witness {
         write_all_at(&*SystemFiles.open(&self.path)?, &note.encode(), 0)
     }
 
+    /// Removes the witnesses of logs that are gone, unless a start has done so lately: there may be thousands.
     fn remove_orphans(&self) {
+        let age = |path: &Path| path.metadata().ok()?.modified().ok()?.elapsed().ok();
+        let stamp = self.folder.join(CLEANED_NAME);
+        if age(&stamp).is_some_and(|it| it < KEPT_FOR) {
+            return;
+        }
+        // A failure only makes the next start slower.
+        let _ = fs::write(stamp, "");
         let is_orphan = |entry: &fs::DirEntry| {
-            let age = entry.metadata().ok()?.modified().ok()?.elapsed().ok()?;
-            let bytes = (age > KEPT_FOR).then(|| fs::read(entry.path()))?.ok()?;
+            let bytes = (age(&entry.path())? > KEPT_FOR)
+                .then(|| fs::read(entry.path()))?
+                .ok()?;
             let log = OsStr::from_bytes(bytes.get(NOTE_BYTES..).unwrap_or_default());
             Some(!Path::new(log).try_exists().ok()?)
         };
@@ -94,4 +105,31 @@ impl Witness {
 
 fn account() -> u32 {
     rustix::process::geteuid().as_raw()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn old_witnesses_of_logs_that_are_gone_are_removed_once_an_hour() {
+        let memory = tempfile::tempdir().unwrap();
+        let logs = [memory.path(), &memory.path().join("gone")]
+            .map(|it| Witness::of(memory.path(), it, 1));
+        let make_old = |path: &Path| {
+            let file = fs::File::open(path).unwrap();
+            file.set_modified(SystemTime::now() - 2 * KEPT_FOR).unwrap();
+        };
+        for witness in &logs {
+            witness.create(Note::default()).unwrap();
+            make_old(&witness.path);
+        }
+        logs[0].remove_orphans();
+        assert!(logs[1].path.exists());
+        make_old(&logs[0].folder.join(CLEANED_NAME));
+        logs[0].remove_orphans();
+        assert_eq!(logs.map(|it| it.path.exists()), [true, false]);
+    }
 }
