@@ -17,7 +17,9 @@ fn run_all(client: &mut Connection, lines: impl Iterator<Item = String>) {
 fn check_totals(client: &mut Connection) {
     for tenant in 0..TENANTS {
         let covered = if (1..10).contains(&tenant) { 11 } else { 1 };
-        let total = client.run(&format!("FT.SEARCH i{tenant} @kind:{{a}} LIMIT 0 0"));
+        let total = client.run(&format!(
+            "FT.SEARCH i{tenant} @kind:{{a}} LIMIT 0 0 TIMEOUT 0"
+        ));
         assert_eq!(flat(&total), (covered * KEYS / TENANTS).to_string());
     }
 }
