@@ -27,17 +27,6 @@ pub const ORDER: Endpoint<Order, Outcome> = Endpoint {
     ..with_json_reply(released::NODE_COMMAND)
 };
 
-/// None of these locks a partition, so any thread may run them.
-const COMMANDS: [&str; 7] = [
-    "client|kill",
-    "client|list",
-    "commandlog|get",
-    "coterie.node|restart",
-    "hotkeys|get",
-    "hotkeys|start",
-    "slowlog|get",
-];
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeCommand {
@@ -92,8 +81,8 @@ pub async fn node_command(
 
 fn request_of(words: &[String]) -> Option<OwnedRequest> {
     let request = (!words.is_empty()).then(|| OwnedRequest::new(words))?;
-    let name = table::lookup(request.request()).ok()?.spec.name;
-    COMMANDS.contains(&name).then_some(request)
+    let spec = table::lookup(request.request()).ok()?.spec;
+    spec.allowed.from_other_consoles.then_some(request)
 }
 
 /// Executes an order of this or another node.

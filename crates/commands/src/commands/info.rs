@@ -13,6 +13,9 @@ const TIER: &str = "Tier";
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[command("info", -1, CommandSpec::NEW)
+    .with_stale_users()
+    .at_sentinel_port()
+    .describing_server()
     .handler(Handler::Control(info))
     .summary("Returns the server's state and statistics.")
     .flags(&[Flags::ANYTIME])

@@ -28,11 +28,13 @@ pub static COMMANDS: &[CommandSpec] = &[container("module", MODULE)
 
 const SUBCOMMANDS: &[CommandSpec] = &[
     command("module|help", 2, MODULE)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME])
         .since("5.0.0"),
     command("module|list", 2, MODULE)
+        .describing_server()
         .handler(Handler::Control(list))
         .summary("Lists the built-in features that are modules in Redis.")
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT])

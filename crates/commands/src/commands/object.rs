@@ -46,6 +46,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("object", OBJECT)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("object|help", 2, OBJECT)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Explains the subcommands.")
         .flags(&[Flags::ANYTIME])

@@ -91,6 +91,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY])
         .arguments(QUERY),
     command("ft._list", 1, SEARCH)
+        .describing_server()
         .handler(Handler::Control(info::list))
         .summary("Returns the names of the indexes in the selected database.")
         .flags(&[Flags::READONLY])
@@ -163,11 +164,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Removes an alias if it exists.")
         .arguments(&[ALIAS]),
     container("ft.cursor", SEARCH)
+        .with_side_effects()
         .summary("Commands about the cursors of aggregations.")
         .categories(&[Categories::SEARCH])
         .complexity("O(1)")
         .subcommands(CURSOR_PARTS),
     container("ft.config", SEARCH)
+        .with_side_effects()
         .summary("Commands about the settings of search.")
         .categories(&[Categories::SEARCH])
         .complexity("O(1)")
@@ -288,28 +291,34 @@ pub static COMMANDS: &[CommandSpec] = &[
 
 const CURSOR_PARTS: &[CommandSpec] = &[
     command("ft.cursor|read", -4, SEARCH)
+        .with_side_effects()
         .handler(Handler::Agreed(cursors::read))
         .summary("Returns the next rows of an aggregation.")
         .flags(&[Flags::READONLY])
         .arguments(&[INDEX, CURSOR, integer("count").after("COUNT").optional()]),
     command("ft.cursor|del", 4, SEARCH)
+        .with_side_effects()
         .handler(Handler::Control(cursors::delete))
         .summary("Closes a cursor.")
         .flags(&[Flags::READONLY])
         .arguments(&[INDEX, CURSOR]),
     command("ft.cursor|help", 2, SEARCH)
+        .with_side_effects()
+        .describing_server()
         .handler(Handler::Control(cursor_help))
         .summary("Lists the subcommands."),
 ];
 
 const CONFIG_PARTS: &[CommandSpec] = &[
     command("ft.config|get", 3, SEARCH)
+        .with_side_effects()
         .handler(Handler::Control(settings::get))
         .summary("Returns settings of search.")
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
         .secrets(Secrets::None)
         .arguments(&[pattern("name")]),
     command("ft.config|set", 4, SEARCH)
+        .with_side_effects()
         .handler(Handler::Agreed(settings::set))
         .summary("Changes a setting of search.")
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
@@ -317,6 +326,8 @@ const CONFIG_PARTS: &[CommandSpec] = &[
         .secrets(Secrets::None)
         .arguments(&[string("name"), string("value")]),
     command("ft.config|help", 2, SEARCH)
+        .with_side_effects()
+        .describing_server()
         .handler(Handler::Control(config_help))
         .summary("Lists the subcommands."),
 ];

@@ -184,3 +184,22 @@ fn our_administrative_commands_need_all_databases() {
         ["coterie.policy|set"]
     );
 }
+
+#[test]
+fn stale_users_can_repair_but_get_no_data_and_no_code() {
+    let is_served = |name| {
+        all()
+            .find(|it| it.name == name)
+            .expect(name)
+            .allowed
+            .with_stale_users
+    };
+    for name in "auth info cluster|slots coterie.backup|state coterie.node|recover".split(' ') {
+        assert!(is_served(name), "{name}");
+    }
+    let refused = "get exec subscribe monitor function|list function|dump sync psync coterie.backup|snapshot \
+        coterie.watch slowlog|get config|set acl|setuser";
+    for name in refused.split(' ') {
+        assert!(!is_served(name), "{name}");
+    }
+}

@@ -17,17 +17,6 @@ use crate::node::clients::Client;
 use crate::node::ports::PortKind;
 use crate::server::admission::{Arrival, Registered};
 
-/// Commands, or containers of commands, that only describe the server.
-#[rustfmt::skip]
-const DESCRIBING: &[&str] = &[
-    "acl|cat", "acl|whoami", "client|list", "cluster|info", "cluster|keyslot", "cluster|myid", "cluster|nodes",
-    "cluster|shards", "cluster|slots", "command", "commandlog|get", "commandlog|len", "coterie.layout|get",
-    "coterie.node|list", "coterie.policy|get", "coterie.topology", "echo", "ft._list", "hotkeys|get", "info",
-    "item.function|list", "latency|doctor", "latency|histogram", "latency|history", "latency|latest", "memory|doctor",
-    "memory|stats", "module|list", "ping", "slowlog|get", "slowlog|len", "time",
-];
-/// Commands that count as reads, but change what other clients see or run a user's code.
-const WITH_SIDE_EFFECTS: &[&str] = &["ft.config", "ft.cursor", "item.call_ro", "touch"];
 /// The console's own search for hot keys, which ends by itself.
 const BRIEF_PROFILE: &str = "HOTKEYS START METRICS 2 CPU NET COUNT 20 DURATION 5";
 
@@ -141,12 +130,10 @@ pub(super) fn check(node: &Node, request: Request<'_>) -> Result<(), ApiError> {
 }
 
 fn only_reads(spec: &CommandSpec) -> bool {
-    let container = spec.name.split_once('|').map_or(spec.name, |it| it.0);
-    let is_in = |names: &[&str]| names.contains(&spec.name) || names.contains(&container);
     let risky = Categories::ADMIN | Categories::DANGEROUS | Categories::SCRIPTING;
     let reads_data = spec.flags.contains(Flags::READONLY)
         && !spec.flags.may_write()
         && !spec.flags.intersects(Flags::ADMIN | Flags::INTERNAL)
         && !spec.categories.intersects(risky);
-    is_in(DESCRIBING) || spec.name.ends_with("|help") || reads_data && !is_in(WITH_SIDE_EFFECTS)
+    spec.describes_server || reads_data && !spec.has_side_effects
 }

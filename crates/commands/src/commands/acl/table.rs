@@ -4,11 +4,13 @@ use super::files::{load_command, save_command};
 use super::users::{deluser, getuser, list, setuser, users};
 use super::{cat, dryrun, genpass, help, log, whoami};
 use crate::executor::spec::{
-    Audit, CommandSpec, Flags, Handler, Secrets, command, container, integer, one_of, string, word,
+    Audit, CommandSpec, Flags, Handler, Metadata, Secrets, command, container, integer, one_of,
+    string, word,
 };
 
 /// Common properties of the subcommands of `ACL`.
 const ACL: CommandSpec = CommandSpec::NEW
+    .about(Metadata::Settings)
     .flags(&[Flags::ANYTIME])
     .group("server")
     .since("6.0.0");
@@ -23,6 +25,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("acl", ACL)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("acl|cat", -2, ACL)
+        .describing_server()
         .handler(Handler::Control(cat))
         .summary("Lists the categories of commands, or the commands of one.")
         .flags(&[Flags::NOSCRIPT])
@@ -51,6 +54,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::NOSCRIPT])
         .arguments(&[integer("bits").optional()]),
     command("acl|getuser", 3, ADMIN)
+        .with_stale_users()
         .handler(Handler::Control(getuser))
         .summary("Describes a user: flags, passwords, permissions.")
         .secrets(Secrets::None)
@@ -61,6 +65,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         ])
         .arguments(&[string("username")]),
     command("acl|help", 2, ACL)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands."),
     command("acl|list", 2, ADMIN)
@@ -104,6 +109,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Lists the names of all users.")
         .complexity("O(N) for N users"),
     command("acl|whoami", 2, ACL)
+        .describing_server()
         .handler(Handler::Control(whoami))
         .summary("Returns the user that the connection is logged in as.")
         .flags(&[Flags::NOSCRIPT]),

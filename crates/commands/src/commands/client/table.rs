@@ -8,6 +8,7 @@ use crate::executor::spec::{
 
 /// Common properties of the subcommands of `CLIENT`.
 const CLIENT: CommandSpec = CommandSpec::NEW
+    .at_sentinel_port()
     .flags(&[Flags::ANYTIME, Flags::ABOUT_CONNECTION])
     .categories(&[Categories::CONNECTION])
     .secrets(Secrets::None)
@@ -21,6 +22,7 @@ const ADMIN: CommandSpec = CLIENT.flags(&[Flags::ADMIN, Flags::NOSCRIPT]);
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[container("client", CLIENT)
+    .at_sentinel_port()
     .summary("Commands about connections.")
     .flags(&[Flags::ABOUT_CONNECTION])
     .since("2.4.0")
@@ -28,6 +30,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("client", CLIENT)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("client|caching", 3, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::tracking::caching))
         .summary("Chooses whether the keys of the next command are tracked.")
         .precedes(Precedes::Repeatably)
@@ -48,10 +51,12 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns the client that receives this connection's invalidation messages.")
         .since("6.0.0"),
     command("client|help", 2, CLIENT)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Lists the subcommands.")
         .since("5.0.0"),
     command("client|id", 2, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::id))
         .summary("Returns the id of this connection.")
         .since("5.0.0"),
@@ -61,6 +66,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .since("6.2.0"),
     command("client|kill", -3, ADMIN)
+        .for_other_consoles()
         .handler(Handler::Deferred(super::kill::kill))
         .summary("Closes connections.")
         .since("2.4.0")
@@ -77,6 +83,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         ])
         .arguments(KILL_ARGUMENTS),
     command("client|list", -2, ADMIN)
+        .describing_server()
+        .for_other_consoles()
         .handler(Handler::Deferred(super::list::list))
         .summary("Describes all connections, a line for each.")
         .tips(&["nondeterministic_output"])
@@ -108,6 +116,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .since("7.0.0")
         .arguments(&[ON_OR_OFF]),
     command("client|no-touch", 3, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::no_touch))
         .summary("Chooses whether commands of this connection count as use of their keys.")
         .precedes(Precedes::Repeatably)
@@ -120,6 +129,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .history(&[("6.2.0", "Option `mode`, with `WRITE`.")])
         .arguments(PAUSE_ARGUMENTS),
     command("client|reply", 3, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::reply))
         .summary("Chooses whether commands of this connection are answered.")
         .precedes(Precedes::Repeatably)
@@ -129,18 +139,21 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             &[word("on", "ON"), word("off", "OFF"), word("skip", "SKIP")],
         )]),
     command("client|setinfo", 4, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::setinfo))
         .summary("Sets the name or version of this connection's client library.")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .since("7.2.0")
         .arguments(SETINFO_ARGUMENTS),
     command("client|setname", 3, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::setname))
         .summary("Sets the name of this connection.")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .since("2.6.9")
         .arguments(&[string("connection-name")]),
     command("client|tracking", -3, OWN)
+        .with_stale_users()
         .handler(Handler::Control(super::tracking::tracking))
         .summary("Turns invalidation messages on or off, for a client-side cache.")
         .precedes(Precedes::Irrevocably)

@@ -50,10 +50,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Commands about the cluster.")
         .subcommands(SUBCOMMANDS),
     command("readonly", 1, OF_CONNECTION)
+        .with_stale_users()
         .handler(Handler::Control(super::read_only))
         .summary("Lets this connection read this node's own data, even if it is stale.")
         .flags(&[Flags::ANYTIME]),
     command("readwrite", 1, OF_CONNECTION)
+        .with_stale_users()
         .handler(Handler::Control(super::read_write))
         .summary("Ends the effect of READONLY.")
         .flags(&[Flags::ANYTIME]),
@@ -84,10 +86,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity(BY_KEYS)
         .arguments(&[SLOT, integer("count")]),
     command("cluster|help", 2, TELLS)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Lists the subcommands.")
         .since("5.0.0"),
     command("cluster|info", 2, CLUSTER)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::info))
         .summary("Returns the state of the cluster.")
         // The handler refuses it outside a cluster.
@@ -95,6 +100,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .complexity(BY_NODES),
     command("cluster|keyslot", 3, TELLS)
+        .describing_server()
         .handler(Handler::Control(super::key_slot))
         .summary("Returns the slot of a key.")
         .complexity("O(N), N being the length of the key")
@@ -106,6 +112,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .since("7.0.0")
         .complexity(BY_NODES),
     command("cluster|myid", 2, TELLS)
+        .describing_server()
         .handler(Handler::Control(super::my_id))
         .summary("Returns the id of this node."),
     command("cluster|myshardid", 2, TELLS)
@@ -123,6 +130,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N), N being the number of keys in the partitions of the slots")
         .arguments(SLOT_STATS_ARGUMENTS),
     command("cluster|nodes", 2, TELLS)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::nodes))
         .summary("Lists the members of the cluster, one per line.")
         .tips(&["nondeterministic_output"])
@@ -136,12 +145,16 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Lists the other replicas of the slots that a node serves as the master.")
         .deprecated("5.0.0", "`CLUSTER REPLICAS`"),
     command("cluster|shards", 2, TELLS)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::shards))
         .summary("Lists the groups of slots with the same replicas.")
         .tips(&["nondeterministic_output"])
         .since("7.0.0")
         .complexity(BY_NODES),
     command("cluster|slots", 2, TELLS)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::slots))
         .summary("Lists the ranges of slots and their nodes.")
         .tips(&["nondeterministic_output"])

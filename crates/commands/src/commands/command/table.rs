@@ -8,6 +8,9 @@ const NAMES: &[Argument] = &[string("command-name").zero_or_more()];
 
 /// Common properties of `COMMAND` and its subcommands.
 const COMMAND: CommandSpec = CommandSpec::NEW
+    .describing_server()
+    .at_sentinel_port()
+    .with_stale_users()
     .flags(&[Flags::ANYTIME])
     .categories(&[Categories::CONNECTION])
     .group("server");

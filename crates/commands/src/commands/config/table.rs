@@ -2,11 +2,12 @@
 
 use super::{get, help, reset_statistics, rewrite, set};
 use crate::executor::spec::{
-    Audit, CommandSpec, Flags, Handler, Locks, Secrets, block, command, container, string,
+    Audit, CommandSpec, Flags, Handler, Locks, Metadata, Secrets, block, command, container, string,
 };
 
 /// Common properties of the subcommands of `CONFIG`.
 const CONFIG: CommandSpec = CommandSpec::NEW
+    .about(Metadata::Settings)
     .flags(&[Flags::ANYTIME])
     .group("server")
     .since("2.0.0");
@@ -21,6 +22,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("config", CONFIG)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("config|get", -3, ADMIN)
+        .with_stale_users()
         .handler(Handler::Control(get))
         .summary("Returns the settings whose names match patterns.")
         .secrets(Secrets::None)
@@ -48,6 +50,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .since("2.8.0"),
     command("config|help", 2, CONFIG)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands.")
         .since("5.0.0"),

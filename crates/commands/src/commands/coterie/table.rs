@@ -43,6 +43,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Shows and resets the sources of settings and users.")
         .subcommands(CONFIG),
     command("coterie.consistency", -1, COTERIE)
+        .with_stale_users()
         .handler(Handler::Control(super::consistency::consistency))
         .summary("Sets the read and write quorums of this connection.")
         .flags(&[
@@ -57,6 +58,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Shows and changes whether all partitions share one leader.")
         .subcommands(LAYOUT),
     command("coterie.native", 1, COTERIE)
+        .with_stale_users()
         .handler(Handler::Control(super::native::native))
         .summary("Switches this connection to the protocol of the native client.")
         .flags(&[
@@ -69,12 +71,15 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .categories(&[Categories::CONNECTION]),
     container("coterie.node", COTERIE)
+        .with_stale_users()
         .summary("Shows and changes the members of the cluster.")
         .subcommands(NODE),
     container("coterie.policy", COTERIE)
         .summary("Shows and changes how databases are replicated.")
         .subcommands(POLICY),
     command("coterie.topology", 1, COTERIE)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::topology::topology))
         .summary("Returns the replicas of every partition and the state of rebalancing.")
         .flags(&[Flags::ANYTIME])
@@ -85,6 +90,7 @@ pub static COMMANDS: &[CommandSpec] = &[
 ];
 
 static SUBCOMMANDS: &[CommandSpec] = &[command("coterie|help", 2, COTERIE)
+    .describing_server()
     .handler(Handler::Control(super::help))
     .summary("Lists these commands.")
     .flags(&[Flags::ANYTIME])];
@@ -97,10 +103,12 @@ const PIECES: Argument = string("serialized-value").multiple();
 
 const BACKUP: &[CommandSpec] = &[
     command("coterie.backup|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::backup::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.backup|state", 2, BACKS_UP)
+        .with_stale_users()
         .handler(Handler::Deferred(super::backup::state))
         .summary("Returns the extent of the WAL and the partitions that this node leads."),
     command("coterie.backup|topology", 2, BACKS_UP)
@@ -180,41 +188,52 @@ const BACKUP: &[CommandSpec] = &[
 
 const NODE: &[CommandSpec] = &[
     command("coterie.node|help", 2, COTERIE)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::node::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.node|list", 2, COTERIE)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::node::list))
         .summary("Lists the members.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.node|drain", 3, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::node::drain))
         .summary("Moves the partitions of a node to other nodes.")
         .audited(Audit::Cluster)
         .arguments(&[NODE_ID]),
     command("coterie.node|recover", -2, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::recover::recover))
         .summary("Plans or carries out the recovery from a lost majority.")
         .flags(&[Flags::NO_MULTI])
         .audited(Audit::Cluster)
         .arguments(&[string("plan-id").optional()]),
     command("coterie.node|remove", 3, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::node::remove))
         .summary("Removes a node from the cluster.")
         .audited(Audit::Cluster)
         .arguments(&[NODE_ID]),
     command("coterie.node|replace", 4, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::node::replace))
         .summary("Replaces a node by another one, which gets its partitions.")
         .audited(Audit::Cluster)
         .arguments(&[string("old-node-id"), string("new-node-id")]),
     command("coterie.node|restart", -2, CHANGES)
+        .for_other_consoles()
+        .with_stale_users()
         .handler(Handler::Deferred(super::node::restart))
         .summary("Shuts this node down gracefully and starts it again.")
         .flags(&[Flags::NO_MULTI])
         .audited(Audit::Cluster)
         .arguments(&[word("force", "FORCE").optional()]),
     command("coterie.node|resume", 3, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::node::resume))
         .summary("Cancels the draining or the replacement of a node.")
         .audited(Audit::Cluster)
@@ -223,6 +242,7 @@ const NODE: &[CommandSpec] = &[
 
 const CONFIG: &[CommandSpec] = &[
     command("coterie.config|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::config::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
@@ -236,6 +256,7 @@ const CONFIG: &[CommandSpec] = &[
             string("name"),
         ]),
     command("coterie.config|sources", 2, CHANGES)
+        .with_stale_users()
         .handler(Handler::Control(super::config::sources))
         .summary("Returns the settings and users with their sources.")
         .flags(&[Flags::LOADING]),
@@ -243,10 +264,13 @@ const CONFIG: &[CommandSpec] = &[
 
 const LAYOUT: &[CommandSpec] = &[
     command("coterie.layout|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::layout::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.layout|get", 2, COTERIE)
+        .describing_server()
+        .with_stale_users()
         .handler(Handler::Control(super::layout::get))
         .summary("Returns the layout of the cluster.")
         .flags(&[Flags::ANYTIME]),
@@ -266,10 +290,12 @@ const LAYOUT: &[CommandSpec] = &[
 
 const UPGRADE: &[CommandSpec] = &[
     command("coterie.upgrade|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::upgrade::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.upgrade|status", 2, CHANGES)
+        .with_stale_users()
         .handler(Handler::Deferred(super::upgrade::status))
         .summary("Returns whether the last upgrade can be rolled back."),
     command("coterie.upgrade|finalize", 2, CHANGES)
@@ -280,10 +306,12 @@ const UPGRADE: &[CommandSpec] = &[
 
 const POLICY: &[CommandSpec] = &[
     command("coterie.policy|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::policy::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
     command("coterie.policy|get", 3, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::policy::get))
         .summary("Returns how a database is replicated.")
         .flags(&[Flags::ANYTIME])

@@ -3,8 +3,8 @@
 use super::{call, manage, show};
 use crate::commands::scripts::{keys_of_script, kill, of_function};
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, command,
-    container, integer, one_of, string, word,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Metadata,
+    command, container, integer, one_of, string, word,
 };
 
 /// Note for the keys of `FCALL`.
@@ -38,8 +38,11 @@ const CALL: CommandSpec = FUNCTION
     .complexity("That of the function")
     .arguments(ARGUMENTS);
 
+/// A subcommand of `FUNCTION`.
+const SUBCOMMAND: CommandSpec = FUNCTION.about(Metadata::Functions);
+
 /// A subcommand that changes libraries.
-const CHANGE: CommandSpec = FUNCTION
+const CHANGE: CommandSpec = SUBCOMMAND
     .flags(&[Flags::WRITE, Flags::NOSCRIPT])
     .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]);
 
@@ -65,7 +68,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .handler(Handler::Deferred(manage::delete))
         .summary("Removes a library and its functions.")
         .arguments(&[string("library-name")]),
-    command("function|dump", 2, FUNCTION)
+    command("function|dump", 2, SUBCOMMAND)
         .handler(Handler::Control(show::dump))
         .summary("Returns all libraries in one payload.")
         .flags(&[Flags::NOSCRIPT])
@@ -75,16 +78,18 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Removes all libraries.")
         .complexity("O(N) for N functions")
         .arguments(&[one_of("async", &[word("async", "ASYNC"), word("sync", "SYNC")]).optional()]),
-    command("function|help", 2, FUNCTION)
+    command("function|help", 2, SUBCOMMAND)
+        .describing_server()
         .handler(Handler::Control(show::help))
         .summary("Describes the subcommands.")
         .flags(&[Flags::ANYTIME]),
-    command("function|kill", 2, FUNCTION)
+    command("function|kill", 2, SUBCOMMAND)
+        .with_stale_users()
         .handler(Handler::Deferred(kill))
         .summary("Stops a function that runs for too long.")
         .flags(&[Flags::NOSCRIPT, Flags::ALLOW_BUSY])
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"]),
-    command("function|list", -2, FUNCTION)
+    command("function|list", -2, SUBCOMMAND)
         .handler(Handler::Control(show::list))
         .summary("Shows the libraries and their functions.")
         .flags(&[Flags::NOSCRIPT])
@@ -122,7 +127,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             )
             .optional(),
         ]),
-    command("function|stats", 2, FUNCTION)
+    command("function|stats", 2, SUBCOMMAND)
         .handler(Handler::Control(show::stats))
         .summary("Returns the running function, and the number of functions.")
         .flags(&[Flags::NOSCRIPT, Flags::ALLOW_BUSY])

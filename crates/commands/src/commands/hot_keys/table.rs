@@ -21,6 +21,8 @@ pub static COMMANDS: &[CommandSpec] = &[container("hotkeys", HOTKEYS)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("hotkeys|get", 2, TRACKING)
+        .describing_server()
+        .for_other_consoles()
         .handler(Handler::Control(super::get))
         .summary("Lists the keys with the highest load.")
         // It shows the keys in other clients' requests.
@@ -31,6 +33,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "response_policy:special",
         ]),
     command("hotkeys|help", 2, HOTKEYS)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME])
@@ -40,6 +43,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Forgets the load of keys.")
         .tips(&["request_policy:special"]),
     command("hotkeys|start", -2, TRACKING)
+        .for_other_consoles()
         .handler(Handler::Control(super::start))
         .summary("Begins to count the load of keys.")
         .tips(&["request_policy:special"])

@@ -4,7 +4,7 @@ use super::{batch, compute, functions, read, write};
 use crate::commands::hashes::EXPIRATION;
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Locks,
-    block, command, container, integer, one_of, string, word,
+    Metadata, block, command, container, integer, one_of, string, word,
 };
 
 const RANGE_KEY: Argument = string("range-key");
@@ -64,6 +64,7 @@ const ON_ITEMS: CommandSpec = ITEM.categories(&[Categories::HASH]);
 
 /// A subcommand of `ITEM.FUNCTION`.
 const FUNCTION_PART: CommandSpec = ITEM
+    .about(Metadata::Functions)
     .flags(&[Flags::NOSCRIPT])
     .categories(&[Categories::SCRIPTING]);
 
@@ -78,11 +79,13 @@ static FUNCTION_SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns the script of a compute function.")
         .arguments(&[FUNCTION]),
     command("item.function|help", 2, ITEM)
+        .describing_server()
         .handler(Handler::Control(functions::help))
         .summary("Describes the subcommands.")
         .flags(&[Flags::ANYTIME])
         .categories(&[Categories::SCRIPTING]),
     command("item.function|list", 2, FUNCTION_PART)
+        .describing_server()
         .handler(Handler::Control(functions::list))
         .summary("Returns the names of all compute functions.")
         .complexity("O(N) where N is the number of libraries."),
@@ -111,6 +114,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::MAY_REPLICATE])
         .keys(&[KeySpec::at(KeyFlags::EXCHANGES, 2)]),
     command("item.call_ro", -3, CALL)
+        .with_side_effects()
         .handler(Handler::Script(compute::call_ro))
         .summary("Calls a compute function that only reads.")
         .flags(&[Flags::READONLY])

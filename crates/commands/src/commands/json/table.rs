@@ -50,6 +50,7 @@ const FROM_VALKEY: CommandSpec = CommandSpec::NEW
 
 const DEBUG: &[CommandSpec] = &[
     command("json.debug|help", 2, JSON)
+        .describing_server()
         .handler(Handler::Control(debug_help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),

@@ -97,6 +97,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .portable(Portable::Always)
         .arguments(KEY_ARGUMENT),
     command("touch", -2, GENERIC)
+        .with_side_effects()
         .handler(Handler::Data(touch))
         .summary("Updates the last access time of keys and returns how many exist.")
         .flags(&[Flags::READONLY, Flags::FAST])

@@ -19,6 +19,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("latency", LATENCY)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("latency|doctor", 2, ADMIN)
+        .describing_server()
         .handler(Handler::Control(doctor))
         .summary("Explains the recorded latency spikes in words.")
         .tips(&[
@@ -37,9 +38,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         ])
         .arguments(&[string("event")]),
     command("latency|help", 2, LATENCY)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands."),
     command("latency|histogram", -2, ADMIN)
+        .describing_server()
         .handler(Handler::Control(histogram))
         .summary("Returns cumulative latency histograms of commands.")
         .secrets(Secrets::None)
@@ -52,6 +55,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N) for N commands")
         .arguments(&[string("command").zero_or_more()]),
     command("latency|history", 3, ADMIN)
+        .describing_server()
         .handler(Handler::Control(history))
         .summary("Lists times and latencies of an event.")
         .secrets(Secrets::None)
@@ -62,6 +66,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         ])
         .arguments(&[string("event")]),
     command("latency|latest", 2, ADMIN)
+        .describing_server()
         .handler(Handler::Control(latest))
         .summary("Lists the latest latency spike of every event.")
         .tips(&[

@@ -15,6 +15,7 @@ pub static COMMANDS: &[CommandSpec] = &[container("memory", MEMORY)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("memory|doctor", 2, MEMORY)
+        .describing_server()
         .handler(Handler::Control(doctor))
         .summary("Judges the use of memory, in words.")
         .locks(Locks::All)
@@ -24,6 +25,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "response_policy:special",
         ]),
     command("memory|help", 2, MEMORY)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
@@ -44,6 +46,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .complexity("Grows with the allocated memory"),
     command("memory|stats", 2, MEMORY)
+        .describing_server()
         .handler(Handler::Control(stats))
         .summary("Returns figures on the use of memory.")
         .locks(Locks::All)

@@ -33,6 +33,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .handler(Handler::Control(sync))
         .summary("Starts replication to a Redis replica with a full synchronization."),
     command("replconf", -1, REPLICATION)
+        .with_stale_users()
         .handler(Handler::Control(replconf))
         .summary("Reports a replica's capabilities and offset.")
         .flags(&[Flags::ANYTIME, Flags::ALLOW_BUSY, Flags::ABOUT_CONNECTION])

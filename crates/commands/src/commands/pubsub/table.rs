@@ -25,22 +25,28 @@ const LISTENING: CommandSpec = PUBSUB
 /// The publish/subscribe commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("subscribe", -2, LISTENING)
+        .at_sentinel_port()
         .handler(Handler::Control(super::subscribe))
         .summary("Subscribes to channels.")
         .channels(Channels::All)
         .arguments(&[string("channel").multiple()]),
     command("unsubscribe", -1, LISTENING)
+        .at_sentinel_port()
+        .with_stale_users()
         .handler(Handler::Control(super::unsubscribe))
         .summary("Unsubscribes from channels, or from all if none is given.")
         .channels(Channels::None)
         .arguments(&[string("channel").zero_or_more()]),
     command("psubscribe", -2, LISTENING)
+        .at_sentinel_port()
         .handler(Handler::Control(super::psubscribe))
         .summary("Subscribes to all channels whose names match patterns.")
         .channels(Channels::Patterns)
         .complexity("O(N), N being the number of patterns")
         .arguments(&[block("pattern", &[pattern("pattern")]).multiple()]),
     command("punsubscribe", -1, LISTENING)
+        .at_sentinel_port()
+        .with_stale_users()
         .handler(Handler::Control(super::punsubscribe))
         .summary("Unsubscribes from patterns, or from all if none is given.")
         .channels(Channels::None)
@@ -56,6 +62,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .since("7.0.0")
         .arguments(&[string("shardchannel").multiple()]),
     command("sunsubscribe", -1, LISTENING)
+        .with_stale_users()
         .handler(Handler::Control(super::sunsubscribe))
         .summary("Unsubscribes from shard channels, or from all if none is given.")
         .keys(&[KeySpec::rest(KeyFlags::NOT_KEY, 1)])
@@ -99,6 +106,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .complexity(CHANNELS_MATCHING)
         .arguments(&[pattern("pattern").optional()]),
     command("pubsub|help", 2, PUBSUB)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Describes the subcommands.")
         .since("6.2.0"),

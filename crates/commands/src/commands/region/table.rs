@@ -12,6 +12,7 @@ const MESSAGE: Argument = string("message");
 
 const SUBCOMMANDS: &[CommandSpec] = &[
     command("coterie.region|help", 2, COTERIE)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME]),
@@ -27,6 +28,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             block("credentials", CREDENTIALS).after("AUTH").optional(),
         ]),
     command("coterie.region|status", 2, COTERIE)
+        .with_stale_users()
         .handler(Handler::Control(super::status::status))
         .summary("Returns the role of this cluster and the lag of the standby.")
         .flags(&[Flags::ANYTIME]),

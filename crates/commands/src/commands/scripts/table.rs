@@ -114,11 +114,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
                 .optional(),
         ]),
     command("script|help", 2, SCRIPTING)
+        .describing_server()
         .handler(Handler::Control(manage::help))
         .summary("Lists the subcommands.")
         .flags(&[Flags::ANYTIME])
         .since("5.0.0"),
     command("script|kill", 2, SCRIPTING)
+        .with_stale_users()
         .handler(Handler::Deferred(manage::kill))
         .summary("Stops a script that runs for too long.")
         .flags(&[Flags::NOSCRIPT, Flags::ALLOW_BUSY])

@@ -8,6 +8,8 @@ const MASTER_NAME: &[Argument] = &[string("master-name")];
 
 /// A server of Redis 7.0 that holds data lacks these commands, which a later version says to ACL rules.
 const SENTINEL: CommandSpec = CommandSpec::NEW
+    .at_sentinel_port()
+    .with_stale_users()
     .flags(&[Flags::ANYTIME])
     .group("sentinel")
     .since("7.2.0")
@@ -28,6 +30,8 @@ const REFUSED: CommandSpec = QUESTION
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[container("sentinel", SENTINEL)
+    .at_sentinel_port()
+    .with_stale_users()
     .summary("Answers what clients ask a sentinel.")
     .subcommands(SUBCOMMANDS)];
 
@@ -63,6 +67,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Describes the members besides the master.")
         .arguments(MASTER_NAME),
     command("sentinel|help", 2, SENTINEL)
+        .describing_server()
         .handler(Handler::Control(super::help))
         .summary("Lists the subcommands.")
         .secrets(Secrets::None),

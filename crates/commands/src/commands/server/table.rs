@@ -12,6 +12,7 @@ const SERVER: CommandSpec = CommandSpec::NEW.group("server");
 /// The server commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("time", 1, SERVER)
+        .describing_server()
         .handler(Handler::Control(time))
         .summary("Returns the server's time.")
         .flags(&[Flags::ANYTIME, Flags::FAST])
@@ -45,6 +46,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Makes a checkpoint in the background, so that the log before it can be deleted.")
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]),
     command("shutdown", -1, SERVER)
+        .with_stale_users()
         .handler(Handler::Deferred(shutdown))
         .summary("Stops the server.")
         .flags(&[
@@ -76,6 +78,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .complexity("")
         .arguments(&[integer("version").after("VERSION").optional()]),
     command("role", 1, SERVER)
+        .at_sentinel_port()
+        .with_stale_users()
         .handler(Handler::Control(role))
         .summary("Returns whether the server is a master, a replica or a sentinel.")
         .flags(&[Flags::NOSCRIPT, Flags::ANYTIME, Flags::FAST])

@@ -36,6 +36,8 @@ pub static COMMANDS: &[CommandSpec] = &[container("commandlog", COMMANDLOG)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("commandlog|get", 4, PART)
+        .describing_server()
+        .for_other_consoles()
         .handler(Handler::Control(get))
         .summary("Lists the latest commands of a log.")
         // It shows the keys in other clients' requests.
@@ -44,9 +46,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N), N being the number of entries returned")
         .arguments(&[integer("count"), TYPE]),
     command("commandlog|help", 2, COMMANDLOG)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands."),
     command("commandlog|len", 3, PART)
+        .describing_server()
         .handler(Handler::Control(len))
         .summary("Counts the commands in a log.")
         .tips(&[

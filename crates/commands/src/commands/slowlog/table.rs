@@ -18,6 +18,8 @@ pub static COMMANDS: &[CommandSpec] = &[container("slowlog", SLOWLOG)
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     command("slowlog|get", -2, SLOWLOG)
+        .describing_server()
+        .for_other_consoles()
         .handler(Handler::Control(get))
         .summary("Lists the latest slow commands.")
         .flags(&[Flags::ADMIN])
@@ -29,6 +31,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .history(&[("4.0.0", "Address and name of the client.")])
         .arguments(&[integer("count").optional()]),
     command("slowlog|len", 2, SLOWLOG)
+        .describing_server()
         .handler(Handler::Control(len))
         .summary("Counts the commands in the slow log.")
         .flags(&[Flags::ADMIN])
@@ -44,6 +47,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .complexity("O(N) for N entries"),
     command("slowlog|help", 2, SLOWLOG)
+        .describing_server()
         .handler(Handler::Control(help))
         .summary("Lists the subcommands.")
         .since("6.2.0"),

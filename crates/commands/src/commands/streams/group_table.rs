@@ -57,6 +57,7 @@ static GROUP_COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) for N pending entries")
         .arguments(&[KEY, GROUP]),
     command("xgroup|help", 2, STREAM)
+        .describing_server()
         .handler(Handler::Control(group::show_help))
         .summary("Explains the subcommands.")
         .flags(&[Flags::ANYTIME]),
@@ -88,6 +89,7 @@ static INFO_COMMANDS: &[CommandSpec] = &[
         )])
         .arguments(&[KEY]),
     command("xinfo|help", 2, STREAM)
+        .describing_server()
         .handler(Handler::Control(info::show_help))
         .summary("Explains the subcommands.")
         .flags(&[Flags::ANYTIME]),

@@ -19,7 +19,7 @@ use crate::executor::reply_limit::Budget;
 use crate::executor::routing::router::is_about_data;
 use crate::executor::session::multi::{Queue, Queued};
 use crate::executor::session::{Message, Origin, Session};
-use crate::executor::spec::{CommandSpec, Flags, Handler, Precedes};
+use crate::executor::spec::{CommandSpec, Flags, Handler, Metadata, Precedes};
 use crate::executor::statistics::{Pending, finish};
 use crate::executor::{CommandError, Deferred, execute_one};
 use crate::node::Node;
@@ -28,19 +28,12 @@ const PARTIAL: CommandError = CommandError::line(
     "EXECABORT A watched key has changed, so no command with keys was executed. Commands without keys, such as changes of functions, tracking, users and settings, had to precede those and may have taken effect",
 );
 
-fn family(spec: &CommandSpec) -> &'static str {
-    spec.name.split('|').next().unwrap_or_default()
-}
-
-/// Returns whether a command reads or changes users, libraries or settings.
 fn is_about_agreed(spec: &CommandSpec) -> bool {
-    matches!(
-        family(spec),
-        "acl" | "config" | "function" | "item.function"
-    )
+    spec.metadata.is_some()
 }
 
-/// Returns whether a command may have to see an earlier one's change of those. A unit can't wait for the agreement.
+/// Returns whether a command may have to see an earlier one's change of users, libraries or settings. A unit
+/// can't wait for the agreement.
 pub fn may_need_change(queue: &Queue) -> bool {
     let mut specs = queue.commands.iter().map(Queued::spec);
     specs.any(is_about_agreed) && specs.any(|it| is_about_agreed(it) || indexes::may_use(it))
@@ -60,8 +53,7 @@ fn needs_its_order(queue: &Queue) -> bool {
         specs.any(first) && specs.any(later)
     };
     let changes_functions = |it: &CommandSpec| {
-        matches!(family(it), "function" | "item.function")
-            && matches!(it.handler, Handler::Deferred(_))
+        it.metadata == Some(Metadata::Functions) && matches!(it.handler, Handler::Deferred(_))
     };
     let calls_function = |it: &CommandSpec| it.flags.contains(Flags::CALLS_FUNCTION);
     has(changes_functions, calls_function)

@@ -36,6 +36,7 @@ const TWO_PHASE: CommandSpec = TRANSACTION
 /// `MULTI` and related commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("multi", 1, FOR_CLIENT)
+        .with_stale_users()
         .handler(Handler::Control(multi))
         .summary("Begins a transaction: commands are queued until EXEC executes them.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
@@ -47,12 +48,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .since("1.2.0")
         .complexity("That of the transaction's commands"),
     command("discard", 1, FOR_CLIENT)
+        .with_stale_users()
         .handler(Handler::Control(discard))
         .summary("Drops the commands queued since MULTI, and the watched keys.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::ENDS_MULTI])
         .since("2.0.0")
         .complexity("O(N) for N queued commands"),
     command("watch", -2, FOR_CLIENT)
+        .with_stale_users()
         .handler(Handler::Unit(watch))
         .summary("Watches keys: the next EXEC does nothing if one of them is changed before it.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
@@ -61,6 +64,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .complexity("O(1) for each key")
         .arguments(&[KEYS]),
     command("unwatch", 1, FOR_CLIENT)
+        .with_stale_users()
         .handler(Handler::Control(unwatch))
         .summary("Stops watching all keys.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY])

@@ -41,7 +41,7 @@ pub(super) fn check(
     let waits = match batch.metadata {
         MetadataState::Current => false,
         MetadataState::CatchingUp => true,
-        MetadataState::Stale if !is_served_when_stale(spec.name) => return Err(STALE),
+        MetadataState::Stale if !spec.allowed.with_stale_users => return Err(STALE),
         MetadataState::Stale => false,
         _ if !uses_data => false,
         _ if stays_available(node, (!copies_all).then(|| database_of(session, source))) => false,
@@ -49,48 +49,6 @@ pub(super) fn check(
         MetadataState::Unconfirmed(Contact::Minority) => return Err(UNCONFIRMED),
     };
     Ok(waits.then_some(Delay::Append))
-}
-
-/// Returns whether a command is open to users that may have been deleted.
-fn is_served_when_stale(name: &str) -> bool {
-    let container = name.split_once('|').map_or(name, |it| it.0);
-    match name {
-        "auth" | "hello" | "ping" | "quit" | "reset" | "client|setname" | "client|setinfo"
-        | "coterie.native" => true,
-        // After a refusal of these, the rest of a pipeline could run with another meaning.
-        "select"
-        | "multi"
-        | "discard"
-        | "watch"
-        | "unwatch"
-        | "readonly"
-        | "readwrite"
-        | "client|id"
-        | "client|tracking"
-        | "client|caching"
-        | "client|no-touch"
-        | "client|reply"
-        | "coterie.consistency" => true,
-        // Open subscriptions and replicas go on.
-        "unsubscribe" | "punsubscribe" | "sunsubscribe" | "replconf" => true,
-        // Clients find the other nodes with these.
-        "role" | "cluster|slots" | "cluster|shards" | "cluster|nodes" => true,
-        _ if matches!(container, "command" | "sentinel") => true,
-        // For `doctor` and `cluster status`.
-        "info"
-        | "cluster|info"
-        | "coterie.topology"
-        | "config|get"
-        | "acl|getuser"
-        | "coterie.backup|state"
-        | "coterie.config|sources"
-        | "coterie.layout|get"
-        | "coterie.upgrade|status"
-        | "coterie.region|status" => true,
-        // For repairs.
-        "shutdown" | "script|kill" | "function|kill" => true,
-        _ => container == "coterie.node",
-    }
 }
 
 impl Node {
@@ -123,22 +81,5 @@ fn stays_available(node: &Node, database: Option<DatabaseId>) -> bool {
     match database {
         Some(database) => merges(database),
         None => topology.default_policy.merges() && topology.policies.keys().copied().all(merges),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stale_users_can_repair_but_get_no_data_and_no_code() {
-        for name in "auth info cluster|slots coterie.backup|state coterie.node|recover".split(' ') {
-            assert!(is_served_when_stale(name), "{name}");
-        }
-        let refused = "get exec subscribe monitor function|list function|dump sync psync coterie.backup|snapshot \
-            coterie.watch slowlog|get config|set acl|setuser";
-        for name in refused.split(' ') {
-            assert!(!is_served_when_stale(name), "{name}");
-        }
     }
 }

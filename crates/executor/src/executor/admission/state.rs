@@ -8,23 +8,6 @@ use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
 use crate::node::cluster_view::REMOVED;
 
-/// Sentinel's `SHUTDOWN` and `ACL` are left out: who means a sentinel must not stop a node or change its users.
-const SENTINEL_COMMANDS: &[&str] = &[
-    "auth",
-    "client",
-    "command",
-    "hello",
-    "info",
-    "ping",
-    "psubscribe",
-    "punsubscribe",
-    "quit",
-    "role",
-    "sentinel",
-    "subscribe",
-    "unsubscribe",
-];
-
 /// Makes the checks that come before the user's permissions.
 #[inline(always)]
 pub(super) fn check_client(node: &Node, session: &Session, spec: &CommandSpec) -> CommandResult {
@@ -85,10 +68,10 @@ fn not_while_subscribed(spec: &CommandSpec) -> CommandError {
 /// Checks that a sentinel has a command.
 #[cold]
 fn check_sentinel(spec: &CommandSpec) -> CommandResult {
-    let name = spec.name.split('|').next().unwrap_or_default();
-    if SENTINEL_COMMANDS.contains(&name) {
+    if spec.allowed.at_sentinel_port {
         return Ok(());
     }
+    let name = spec.name.split('|').next().unwrap_or_default();
     Err(CommandError::err(format_args!(
         "unknown command '{name}' at the sentinel-port. SENTINEL GET-MASTER-ADDR-BY-NAME returns the address to send it to"
     )))

@@ -17,7 +17,7 @@
 
 use super::{
     Argument, Audit, Categories, Channels, CommandSpec, Databases, Declares, Flags, Handler,
-    KeySpec, Keys, Locks, Parts, Plain, Portable, Precedes, Secrets,
+    KeySpec, Keys, Locks, Metadata, Parts, Plain, Portable, Precedes, Secrets,
 };
 
 /// Begins the description of a command, with the properties of `base`.
@@ -98,6 +98,42 @@ impl CommandSpec {
     /// Declares that it returns the values of all databases.
     pub const fn returning_all_values(mut self) -> Self {
         self.returns_all_values = true;
+        self
+    }
+
+    /// Declares that it only describes the server.
+    pub const fn describing_server(mut self) -> Self {
+        self.describes_server = true;
+        self
+    }
+
+    /// Declares that this read changes what other clients see, or runs a user's code.
+    pub const fn with_side_effects(mut self) -> Self {
+        self.has_side_effects = true;
+        self
+    }
+
+    /// Sets the metadata that it reads or changes.
+    pub const fn about(mut self, metadata: Metadata) -> Self {
+        self.metadata = Some(metadata);
+        self
+    }
+
+    /// Allows it on a node whose users may have been deleted.
+    pub const fn with_stale_users(mut self) -> Self {
+        self.allowed.with_stale_users = true;
+        self
+    }
+
+    /// Allows it at the `sentinel-port`.
+    pub const fn at_sentinel_port(mut self) -> Self {
+        self.allowed.at_sentinel_port = true;
+        self
+    }
+
+    /// Allows it for the console of another node.
+    pub const fn for_other_consoles(mut self) -> Self {
+        self.allowed.from_other_consoles = true;
         self
     }
 

@@ -101,6 +101,27 @@ pub enum Precedes {
     Irrevocably,
 }
 
+/// What all nodes agree on, and a command may read or change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Metadata {
+    /// Settings and users.
+    Settings,
+    /// Libraries and the functions of items.
+    Functions,
+}
+
+/// Where a command is served although most are refused.
+#[derive(Clone, Copy, Debug)]
+pub struct Allowed {
+    /// On a node whose users may have been deleted. Such a command returns no data and no code. It connects, finds the other
+    /// nodes, diagnoses or repairs, or its refusal would give the rest of a pipeline another meaning.
+    pub with_stale_users: bool,
+    /// At the `sentinel-port`. Who means a sentinel must not stop a node or change its users, so `SHUTDOWN` and `ACL` are not.
+    pub at_sentinel_port: bool,
+    /// For the console of another node. Any thread runs it then, so it must lock no partition.
+    pub from_other_consoles: bool,
+}
+
 bitflags! {
     /// Flags of a command, as `COMMAND INFO` names them. Those from `INTERNAL` on are not shown to clients.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -283,6 +304,14 @@ pub struct CommandSpec {
     pub databases: Databases,
     /// Whether it returns the values of all databases, as for a backup or a replica.
     pub returns_all_values: bool,
+    /// Whether it only describes the server, so that a read-only console runs it.
+    pub describes_server: bool,
+    /// Whether it counts as a read, but changes what other clients see or runs a user's code.
+    pub has_side_effects: bool,
+    /// The metadata that it reads or changes.
+    pub metadata: Option<Metadata>,
+    /// Where it is served although most commands are refused.
+    pub allowed: Allowed,
     /// Category of its event in the audit log, if it has one.
     pub audit: Option<Audit>,
     /// Whether it has to precede the later commands with keys of its transaction.
@@ -349,6 +378,14 @@ impl CommandSpec {
         key_specs: &[],
         databases: Databases::Unsaid,
         returns_all_values: false,
+        describes_server: false,
+        has_side_effects: false,
+        metadata: None,
+        allowed: Allowed {
+            with_stale_users: false,
+            at_sentinel_port: false,
+            from_other_consoles: false,
+        },
         audit: None,
         precedes: Precedes::Unsaid,
         channels: Channels::Unsaid,
