@@ -20,7 +20,7 @@ use coterie_executor::node::cluster_view::made_up::{self, MadeUp};
 use coterie_feeds::{changes, regions};
 use coterie_protocol::NodeId;
 use coterie_replication::replication::ordered::wire::LEASE;
-use coterie_replication::replication::{Replication, ordered, used_keys, watch_silence};
+use coterie_replication::replication::{Replication, Task};
 use coterie_server::server::forwarded::Executors;
 use tokio::runtime::{Builder, Runtime};
 
@@ -82,16 +82,19 @@ impl Process {
         node.enter_cluster(Arc::new(cluster), Some(replication.clone()));
         replication.set_topology(topology);
         tokio::spawn(follow_log(replication.clone()));
-        tokio::spawn(watch_silence(replication.clone()));
-        tokio::spawn(ordered::run_elections(replication.clone()));
-        tokio::spawn(ordered::renew_leases(replication.clone()));
-        tokio::spawn(ordered::store_lease_limit(replication.clone()));
-        tokio::spawn(ordered::index_log(replication.clone()));
-        tokio::spawn(used_keys::run(replication.clone()));
-        if config.disk_tier {
-            tokio::spawn(coterie_replication::replication::repair::run(
-                replication.clone(),
-            ));
+        let tasks = [
+            Task::Silence,
+            Task::Elections,
+            Task::Leases,
+            Task::LeaseLimit,
+            Task::LogIndex,
+            Task::UsedKeys,
+        ];
+        for task in tasks
+            .into_iter()
+            .chain(config.disk_tier.then_some(Task::Repair))
+        {
+            tokio::spawn(task.run(replication.clone()));
         }
         tokio::spawn(expire_keys(node.clone()));
         tokio::spawn(serve_always(node.clone()));

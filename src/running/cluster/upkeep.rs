@@ -9,7 +9,7 @@ use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 use coterie_executor::executor::distributed;
 use coterie_executor::node::messages;
-use coterie_replication::replication::{self, Replication, ordered};
+use coterie_replication::replication::{Replication, Task};
 
 use super::{
     ClusterNode, agreement, file_reports, filling, healing, introduction, layout, log_ends,
@@ -60,22 +60,10 @@ impl Upkeep {
         self.keep("log-consult", log_ends::consult);
         self.keep("log-report", log_ends::report);
         self.keep("log-ends", log_ends::store);
-        self.keep("silence", |it| replication::watch_silence(it.replication));
-        self.keep("elections", |it| ordered::run_elections(it.replication));
-        self.keep("leases", |it| ordered::renew_leases(it.replication));
-        self.keep("lease-limit", |it| {
-            ordered::store_lease_limit(it.replication)
-        });
-        self.keep("modes", |it| ordered::run_modes(it.replication));
-        self.keep("anti-entropy", |it| {
-            replication::sync_rounds(it.replication)
-        });
-        self.keep("repair", |it| replication::repair::run(it.replication));
-        self.keep("hot-keys", |it| replication::hot_keys::run(it.replication));
-        self.keep("used-keys", |it| {
-            replication::used_keys::run(it.replication)
-        });
-        self.keep("log-index", |it| ordered::index_log(it.replication));
+        for (task, name) in Task::ALL {
+            let replication = self.replication.clone();
+            tokio::spawn(lasting(name, move || task.run(replication.clone())));
+        }
         self.keep("log-retention", |it| {
             background::retain_log(it.cluster.node(), it.replication)
         });

@@ -12,6 +12,7 @@
 //! | `hearing`, `silence` | which peers are heard |
 //! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
+//! | `tasks` | what runs as long as the node |
 //! | `aside` | moves long work off the thread of the links |
 //! | `compression` | compresses copies of data |
 //! | `repair` | replaces damaged values with those of other replicas |
@@ -33,7 +34,7 @@ mod epochs;
 mod following;
 pub mod grace;
 mod hearing;
-pub mod hot_keys;
+mod hot_keys;
 mod intake;
 mod layout;
 mod merging;
@@ -43,12 +44,13 @@ pub mod ordered;
 mod outflow;
 mod peer;
 pub mod peers;
-pub mod repair;
+mod repair;
 pub mod routes;
 mod silence;
 mod staleness;
+mod tasks;
 mod thrift;
-pub mod used_keys;
+mod used_keys;
 mod vouch;
 mod waiters;
 pub mod wire;
@@ -66,7 +68,7 @@ use tokio::sync::Notify;
 
 pub use barrier::{Barrier, Condition, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
-pub use merging::{ReadKey, sync_rounds};
+pub use merging::ReadKey;
 pub use vouch::Vouched;
 // For the fuzz targets.
 pub use merging::{SyncAnswer, SyncRequest};
@@ -75,7 +77,7 @@ pub use operations::{Operation, Operations};
 use ordered::Ordered;
 pub use peers::{Peer, Peers};
 pub use routes::{Route, Routes};
-pub use silence::watch_silence;
+pub use tasks::Task;
 pub use waiters::{TimedOut, Waiters};
 
 use crate::clock::Clock;

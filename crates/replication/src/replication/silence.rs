@@ -73,7 +73,7 @@ pub async fn watch_silence(replication: Arc<Replication>) {
 }
 
 impl Replication {
-    /// Has waits for other nodes check their deadlines. [`watch_silence`] does so more often, but its thread may be stalled.
+    /// Has waits for other nodes check their deadlines. `watch_silence` does so more often, but its thread may be stalled.
     pub fn check_deadlines(&self) {
         if self.transport.activity().is_awake() {
             self.peers

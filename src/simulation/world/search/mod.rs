@@ -12,7 +12,7 @@ use coterie_executor::node::Node;
 use coterie_executor::node::distributed::Breakpoint;
 use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_indexes::indexes;
-use coterie_replication::replication::{ordered, sync_rounds};
+use coterie_replication::replication::Task;
 
 use super::layouts::Layouts;
 use super::workload::Workload;
@@ -94,8 +94,8 @@ impl World {
         let clients = self.create_index(Source::choose(), false);
         for machine in &mut self.machines {
             machine.on_start.push(Box::new(|process| {
-                tokio::spawn(ordered::run_modes(process.replication.clone()));
-                tokio::spawn(sync_rounds(process.replication.clone()));
+                tokio::spawn(Task::Modes.run(process.replication.clone()));
+                tokio::spawn(Task::AntiEntropy.run(process.replication.clone()));
             }));
         }
         self.heal()?;

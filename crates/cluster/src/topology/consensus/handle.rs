@@ -1,5 +1,6 @@
 //! Interface of the consensus on the topology to the rest of the node.
 
+use std::future::ready;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +31,7 @@ use crate::lasting::lasting;
 use crate::topology::join::Joined;
 use crate::topology::moves::mover::Mover;
 use crate::topology::moves::participant::Participant;
-use crate::topology::{Change, DataPlane, Description, Policy, Topology};
+use crate::topology::{BoxFuture, Change, DataPlane, Description, Policy, Topology};
 
 /// Number of log entries after which a snapshot is made.
 const SNAPSHOT_EVERY: u64 = 500;
@@ -235,60 +236,62 @@ impl TopologyHandle {
     }
 
     /// Opens the files and starts the consensus. Also returns whether the log was empty.
-    async fn open(
+    fn open(
         options: Options,
         transport: Arc<dyn RaftTransport>,
         known: Topology,
-    ) -> Result<(TopologyHandle, bool), StartError> {
-        let published = Arc::new(Published::new(known));
-        let directory = options.directory.clone();
-        let shared = Arc::clone(&published);
-        let patience = Arc::new(Patience::default());
-        let writers = Arc::clone(&patience);
-        let opened = blocking(move || {
-            std::fs::create_dir_all(&directory)?;
-            let snapshots = Snapshots::open(&directory, Arc::clone(&writers))?;
-            let (log, writer) = LogStore::open(&directory, writers)?;
-            Ok((log, writer, Machine::open(snapshots, shared)))
-        });
-        let (log, writer, machine) = opened.await?;
-        let empty = log.is_empty();
-        let network = Network {
-            transport: Arc::clone(&transport),
-        };
-        let config = Arc::new(config(options.timing)?);
-        let raft = Raft::new(options.node, config, network, log, machine).await;
-        let raft = raft.map_err(|error| StartError::Consensus(error.to_string()))?;
-        let (orders, receiver) = mpsc::channel(ORDERS);
-        let core = Arc::new(Core {
-            node: options.node,
-            raft,
-            published,
-            transport,
-            live: options.live,
-            mover: Mutex::new(Mover::new(options.moves_at_once)),
-            wake: Notify::new(),
-            orders,
-            patience,
-            propose_within: options.propose_within,
-            election_max: options.timing.election_max,
-        });
-        let mut tasks = JoinSet::new();
-        let (shared, tick) = (Arc::clone(&core), options.timing.heartbeat);
-        tasks.spawn(lasting("topology-steward", move || {
-            Steward::new(Arc::clone(&shared), tick).run()
-        }));
-        let running = Arc::new(Mutex::new(Running {
-            tasks,
-            orders: Some(receiver),
-            writer: Some(writer),
-        }));
-        let handle = TopologyHandle {
-            core,
-            directory: options.directory.into(),
-            running,
-        };
-        Ok((handle, empty))
+    ) -> BoxFuture<'static, Result<(TopologyHandle, bool), StartError>> {
+        Box::pin(async move {
+            let published = Arc::new(Published::new(known));
+            let directory = options.directory.clone();
+            let shared = Arc::clone(&published);
+            let patience = Arc::new(Patience::default());
+            let writers = Arc::clone(&patience);
+            let opened = blocking(move || {
+                std::fs::create_dir_all(&directory)?;
+                let snapshots = Snapshots::open(&directory, Arc::clone(&writers))?;
+                let (log, writer) = LogStore::open(&directory, writers)?;
+                Ok((log, writer, Machine::open(snapshots, shared)))
+            });
+            let (log, writer, machine) = opened.await?;
+            let empty = log.is_empty();
+            let network = Network {
+                transport: Arc::clone(&transport),
+            };
+            let config = Arc::new(config(options.timing)?);
+            let raft = Raft::new(options.node, config, network, log, machine).await;
+            let raft = raft.map_err(|error| StartError::Consensus(error.to_string()))?;
+            let (orders, receiver) = mpsc::channel(ORDERS);
+            let core = Arc::new(Core {
+                node: options.node,
+                raft,
+                published,
+                transport,
+                live: options.live,
+                mover: Mutex::new(Mover::new(options.moves_at_once)),
+                wake: Notify::new(),
+                orders,
+                patience,
+                propose_within: options.propose_within,
+                election_max: options.timing.election_max,
+            });
+            let mut tasks = JoinSet::new();
+            let (shared, tick) = (Arc::clone(&core), options.timing.heartbeat);
+            tasks.spawn(lasting("topology-steward", move || {
+                Steward::new(Arc::clone(&shared), tick).run()
+            }));
+            let running = Arc::new(Mutex::new(Running {
+                tasks,
+                orders: Some(receiver),
+                writer: Some(writer),
+            }));
+            let handle = TopologyHandle {
+                core,
+                directory: options.directory.into(),
+                running,
+            };
+            Ok((handle, empty))
+        })
     }
 
     /// Begins a new [`Life`] for this run of the node.
@@ -342,13 +345,13 @@ impl TopologyHandle {
 
     /// Proposes a change to the leader, and waits until this node knows of it. Returns the epoch that contains the
     /// change.
-    pub async fn propose(&self, change: Change) -> Result<Epoch, ProposeError> {
-        self.core.propose(change).await
+    pub fn propose(&self, change: Change) -> BoxFuture<'_, Result<Epoch, ProposeError>> {
+        Box::pin(self.core.propose(change))
     }
 
     /// Returns a topology with all changes that were agreed before the call; `None` if no majority confirms one in time.
-    pub async fn latest(&self) -> Option<Arc<Topology>> {
-        self.core.latest().await
+    pub fn latest(&self) -> BoxFuture<'_, Option<Arc<Topology>>> {
+        Box::pin(self.core.latest())
     }
 
     /// Starts this node's part in moves. May be called only once for a handle and its clones.
@@ -375,22 +378,26 @@ impl TopologyHandle {
     }
 
     /// Answers another node's `Channel::Raft` call.
-    pub async fn handle_raft(&self, _from: NodeId, request: &[u8]) -> Vec<u8> {
+    pub fn handle_raft<'a>(&'a self, _from: NodeId, request: &'a [u8]) -> BoxFuture<'a, Vec<u8>> {
         match self.write_failure() {
             // The library would queue each of the leader's attempts, with its entries, for as long as the disk is full.
-            Some(failure) => super::network::reply::<(), _>(Err(failure)),
-            None => super::network::answer(&self.core.raft, request).await,
+            Some(failure) => Box::pin(ready(super::network::reply::<(), _>(Err(failure)))),
+            None => Box::pin(super::network::answer(&self.core.raft, request)),
         }
     }
 
     /// Answers another node's `Channel::Topology` call.
-    pub async fn handle_topology(&self, from: NodeId, request: &[u8]) -> Vec<u8> {
-        inbound::answer(&self.core, from, request).await
+    pub fn handle_topology<'a>(
+        &'a self,
+        from: NodeId,
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Vec<u8>> {
+        Box::pin(inbound::answer(&self.core, from, request))
     }
 
     /// Answers a [`JoinRequest`](crate::topology::JoinRequest) of a node that is no member yet.
-    pub async fn handle_join(&self, request: &[u8]) -> Vec<u8> {
-        inbound::join(&self.core, request).await
+    pub fn handle_join<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Vec<u8>> {
+        Box::pin(inbound::join(&self.core, request))
     }
 
     /// Whether [`handle_join`](Self::handle_join) would propose to admit a node. Changes nothing.

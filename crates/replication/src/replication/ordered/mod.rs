@@ -71,15 +71,16 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId};
 use tokio::time::Instant;
 
 use elections::Elections;
-pub use elections::run as run_elections;
+pub(super) use elections::run as run_elections;
 pub use health::{Fitness, Health, ROOM_BYTES};
 pub use lacking::{Lacking, Partitions};
 pub use leaders::{Leader, Leaders};
-pub use lease_limit::run as store_lease_limit;
-pub use leases::{Lease, renew as renew_leases};
-pub use modes::run as run_modes;
+pub(super) use lease_limit::run as store_lease_limit;
+pub use leases::Lease;
+pub(super) use leases::renew as renew_leases;
+pub(super) use modes::run as run_modes;
 pub use read_index::{Asked, ReadIndex, ReadRequests, Ticket};
-pub use resync::index_log;
+pub(super) use resync::index_log;
 pub use send::run as send_log;
 
 use super::Replication;
