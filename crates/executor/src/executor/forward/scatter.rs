@@ -45,15 +45,17 @@ struct Retries {
 }
 
 impl Retries {
-    /// Waits for the next attempt; `false` if there is none. An election is outlasted, as by a command with keys.
-    async fn next(&mut self, node: &Node, partitions: &[PartitionId]) -> bool {
+    /// Waits for the next attempt; `false` if there is none. The client's own node outlasts an election, as for a command
+    /// with keys. A relay must not: its flush could take effect after the client was told that it may have failed.
+    async fn next(&mut self, node: &Node, origin: &Origin, partitions: &[PartitionId]) -> bool {
         self.failed += 1;
-        let waited = self
-            .first_failure
-            .get_or_insert_with(Instant::now)
-            .elapsed();
+        let since = *self.first_failure.get_or_insert_with(Instant::now);
+        let is_stalled = |id: &PartitionId| node.replication().is_some_and(|it| it.is_stalled(*id));
         let may_succeed = self.failed < TRIES
-            || waited < ELECTED_WITHIN + tolerance(node)
+            || !origin.forwarded
+                && origin.client.is_patient()
+                && since.elapsed() < ELECTED_WITHIN + tolerance(node)
+                && !partitions.iter().any(is_stalled)
                 && have_majorities(node, partitions.iter().copied());
         if may_succeed {
             tokio::time::sleep(RETRY_AFTER).await;
@@ -336,7 +338,7 @@ pub async fn gather(
             return replies;
         }
         left.sort_unstable();
-        if !retries.next(node, &left).await {
+        if !retries.next(node, origin, &left).await {
             replies.push((left, error(origin.resp, NOT_ANSWERED)));
             return replies;
         }
@@ -369,7 +371,7 @@ pub async fn where_it_is(
         {
             return reply.bytes;
         }
-        if !retries.next(&node, &[partition]).await {
+        if !retries.next(&node, &origin, &[partition]).await {
             return error(origin.resp, NOT_ANSWERED);
         }
     }
