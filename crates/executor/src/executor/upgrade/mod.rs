@@ -38,8 +38,8 @@ const STANDBY_WITHIN: Duration = Duration::from_secs(10);
 struct Sides {
     own: Mutex<Option<Progress>>,
     other: Mutex<Option<Progress>>,
-    /// The last answer of the linked cluster, which stays while that does not answer.
-    last_told: Mutex<Option<Progress>>,
+    /// The id of a link whose last answer came from an outdated cluster. It stays while that does not answer.
+    outdated_link: Mutex<Option<u64>>,
 }
 
 /// Returns what this cluster tells the linked one.
@@ -53,20 +53,13 @@ pub fn own_side(node: &Node) -> Progress {
         .unwrap_or(Progress::at(version))
 }
 
-/// Notes what the linked cluster has told; `None` if it has not answered.
-pub fn note_other_side(node: &Node, progress: Option<Progress>) {
+/// Notes what the cluster at the other end of a link has told; `None` if it has not answered.
+pub fn note_other_side(node: &Node, link: Option<u64>, progress: Option<Progress>) {
     let sides = node.extensions.get::<Sides>();
     *sides.other.lock() = progress;
-    if progress.is_some() {
-        *sides.last_told.lock() = progress;
+    if let Some(progress) = progress {
+        *sides.outdated_link.lock() = link.filter(|_| progress.prepared < OLDEST.format());
     }
-}
-
-/// Forgets the cluster that was linked.
-pub fn forget_other_side(node: &Node) {
-    let sides = node.extensions.get::<Sides>();
-    *sides.other.lock() = None;
-    *sides.last_told.lock() = None;
 }
 
 /// Checks that a cluster which has told this can be the standby of this one.
@@ -85,8 +78,13 @@ pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
 
 /// Returns whether the linked cluster is known to run a version that could not read what this build writes, or may go back to one.
 pub fn is_other_side_outdated(node: &Node) -> bool {
-    let other = *node.extensions.get::<Sides>().last_told.lock();
-    other.is_some_and(|it| it.prepared < OLDEST.format())
+    let outdated = *node.extensions.get::<Sides>().outdated_link.lock();
+    outdated.is_some()
+        && outdated
+            == node
+                .region
+                .state()
+                .and_then(|it| Some(it.link.as_ref()?.id))
 }
 
 fn linked(node: &Node) -> Linked {

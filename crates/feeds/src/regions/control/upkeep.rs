@@ -75,7 +75,7 @@ pub async fn poll(node: Arc<Node>) {
                 .update_contact(|it| it.error = error.unwrap_or_default());
             sleep(POLL_EVERY).await;
         }
-        upgrade::forget_other_side(&node);
+        upgrade::note_other_side(&node, None, None);
     }
 }
 
@@ -105,6 +105,7 @@ impl Poller {
         let told = answer.as_ref().ok().map(|it| it.sender.upgrade);
         upgrade::note_other_side(
             node,
+            region.link.as_ref().map(|it| it.id),
             told.map(|it| it.unwrap_or(upgrade::Progress::UNKNOWN)),
         );
         let answer = answer?;
