@@ -181,7 +181,6 @@ pub fn settings(node: &Node, index: &LiveIndex) -> Settings {
         dialect: config.search_default_dialect as u8,
         max_results: config.search_max_search_results as usize,
         min_prefix: config.search_min_prefix as usize,
-        ..Settings::default()
     }
 }
 
