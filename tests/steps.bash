@@ -1,6 +1,8 @@
 # Shared by tests/run, tests/soak and .ci/run: timed steps, and the installation of tools.
 
 times=()
+# The process groups of the functions that run meanwhile, by their names.
+declare -A background=()
 
 # step NAME COMMAND...: runs a command, and notes how long it has taken. All times are printed when the script ends.
 step() {
@@ -14,36 +16,38 @@ step() {
 }
 
 end_steps() {
-    if [[ -v idle_job ]]; then
-        kill -- "-$idle_job" 2>/dev/null || true
-        times+=("stopped  the steps in $idle_log")
-    fi
+    local name
+    for name in "${!background[@]}"; do
+        kill -- "-${background[$name]}" 2>/dev/null || true
+        times+=("stopped  the steps in $target/tmp/$name.log")
+    done
     printf '\n'
     printf '%s\n' "${times[@]}"
     printf '%5d s  in all\n' "$SECONDS"
 }
 
-at_lowest_priority() {
-    renice -n 19 -p $BASHPID >/dev/null
-    times=() SECONDS=0
-    "$1"
+with_niceness() {
+    renice -n "$1" -p $BASHPID >/dev/null
+    times=() background=() SECONDS=0
+    "$2"
 }
 
-# start_in_idle_time FUNCTION: runs its steps beside the following ones, at the lowest priority.
-start_in_idle_time() {
-    idle_log=$target/tmp/$1.log
-    printf '\n=== meanwhile: %s, with output in %s\n' "$1" "$idle_log"
+# meanwhile NICENESS FUNCTION: runs its steps beside the following ones.
+meanwhile() {
+    local log=$target/tmp/$2.log
+    printf '\n=== meanwhile: %s, with output in %s\n' "$2" "$log"
     # In a process group of its own, all of it can be ended when another step fails.
     set -m
-    at_lowest_priority "$1" </dev/null &>"$idle_log" &
-    idle_job=$!
+    with_niceness "$@" </dev/null &>"$log" &
+    background[$2]=$!
     set +m
 }
 
-finish_in_idle_time() {
-    tail --lines +1 --follow --pid "$idle_job" "$idle_log"
-    local job=$idle_job
-    unset idle_job
+# finish FUNCTION: waits for one that runs meanwhile, and shows its output.
+finish() {
+    local job=${background[$1]}
+    tail --lines +1 --follow --pid "$job" "$target/tmp/$1.log"
+    unset "background[$1]"
     wait "$job"
 }
 
