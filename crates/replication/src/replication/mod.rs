@@ -12,7 +12,7 @@
 //! | `hearing`, `silence` | which peers are heard |
 //! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
-//! | `tasks` | what runs as long as the node |
+//! | `tasks` | lists the long-lived tasks |
 //! | `aside` | moves long work off the thread of the links |
 //! | `compression` | compresses copies of data |
 //! | `repair` | replaces damaged values with those of other replicas |

@@ -101,7 +101,7 @@ pub enum Precedes {
     Irrevocably,
 }
 
-/// What all nodes agree on, and a command may read or change.
+/// The kind of cluster-wide metadata that a command reads or changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Metadata {
     /// Settings and users.
