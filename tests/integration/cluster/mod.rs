@@ -13,6 +13,7 @@ mod fields;
 mod followers;
 mod group;
 mod guarantees;
+mod handovers;
 mod healing;
 mod intersections;
 mod large_changes;

@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Frame, ReplyWriter, Request, RespVersion, frame};
 use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
@@ -23,6 +24,13 @@ pub const WRITE_UNKNOWN: &[u8] =
 pub const REPLY_LOST: &str = "NOQUORUM The node that executed the write has failed, and its reply is lost. The write may have taken effect.";
 /// Reply to a read that too few replicas have answered in time.
 pub(crate) const READ_FAILED: &[u8] = b"NOQUORUM Not enough replicas answered in time.";
+/// Begins the reply of a node that has cleared only the first partitions of its share of a flush. Their number follows.
+const CLEARED_ONLY: &[u8] = b"NOQUORUM Partitions that were cleared before a leader changed: ";
+
+/// Returns the error of a share of a flush whose first `count` partitions are cleared, and whose others are untouched.
+pub(crate) fn cleared_only(count: usize) -> Vec<u8> {
+    [CLEARED_ONLY, count.to_string().as_bytes()].concat()
+}
 
 /// Whether a request has taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,6 +123,12 @@ impl<B: AsRef<[u8]>> Reply<B> {
     /// Returns the code and the message of an error; `None` for any other reply.
     pub fn error(&self) -> Option<&[u8]> {
         error_line(self.bytes.as_ref())
+    }
+
+    /// Returns the count of a [`cleared_only`]; `None` for any other reply.
+    pub(crate) fn cleared_partitions(&self) -> Option<usize> {
+        let count = parse_u64(self.error()?.strip_prefix(CLEARED_ONLY)?)?;
+        usize::try_from(count).ok()
     }
 
     /// Returns whether no retry can give a better answer.

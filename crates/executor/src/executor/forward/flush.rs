@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Request};
 
 use super::scatter::{combine, doubt, everywhere, scanned};
 use crate::engine::Scope;
 use crate::executor::admission::seal::SEALED;
 use crate::executor::commit::conditions::await_commit;
-use crate::executor::reply::{Status, WRITE_UNKNOWN};
+use crate::executor::reply::{OK, Status, WRITE_UNKNOWN, cleared_only, error};
 use crate::executor::routing::router::{MOVING, Router, may_execute};
 use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, CommandResult, Deferred, commit};
@@ -101,40 +101,60 @@ fn check_flush(request: Request<'_>) -> CommandResult {
     }
 }
 
-/// Clears partitions that this node coordinates.
+/// Clears partitions in their order, up to the first that this node does not coordinate.
 async fn flush(
     node: &Arc<Node>,
     origin: &Origin,
     partitions: &[PartitionId],
     databases: &Databases,
 ) -> Vec<u8> {
-    let mut out = Vec::new();
     let mut outstanding = Outstanding::default();
-    for &partition in partitions {
-        for group in groups(node, partition, databases) {
-            let cleared = loop {
-                let cleared = clear(node, origin, partition, &group, &mut outstanding).await;
-                if let Err(CommandError::Blocked(wait)) = &cleared
-                    && let Some(end) = wait.lock.clone()
-                {
-                    end.reached().await;
-                } else {
-                    break cleared;
+    let mut cleared = 0;
+    'partitions: for &partition in partitions {
+        for (index, group) in groups(node, partition, databases).iter().enumerate() {
+            match clear_when_free(node, origin, partition, group, &mut outstanding).await {
+                Ok(()) => {}
+                Err(refusal) if index == 0 && is_for_another_node(&refusal) => break 'partitions,
+                Err(refusal) if outstanding.barrier.is_empty() => {
+                    return error(origin.resp, &refusal.to_line());
                 }
-            };
-            if let Err(error) = cleared {
-                let line = error.to_line();
-                let is_first = outstanding.barrier.is_empty();
-                let line = if is_first { &line } else { WRITE_UNKNOWN };
-                ReplyWriter::new(&mut out, origin.resp).error(line);
-                return out;
+                Err(_) => return error(origin.resp, WRITE_UNKNOWN),
             }
         }
+        cleared += 1;
     }
-    ReplyWriter::new(&mut out, origin.resp).ok();
+    let mut out = OK.to_vec();
     outstanding.hold_whole(&out);
     commit::wait(outstanding, node, origin, &mut out).await;
-    out
+    match cleared {
+        _ if out != OK || cleared == partitions.len() => out,
+        0 => error(origin.resp, &MOVING.to_line()),
+        _ => error(origin.resp, &cleared_only(cleared)),
+    }
+}
+
+fn is_for_another_node(refusal: &CommandError) -> bool {
+    matches!(refusal, CommandError::NotLed) || refusal.to_line() == MOVING.to_line()
+}
+
+/// The same as [`clear`], after the long commands that hold keys of the partition.
+async fn clear_when_free(
+    node: &Arc<Node>,
+    origin: &Origin,
+    partition: PartitionId,
+    databases: &Databases,
+    outstanding: &mut Outstanding,
+) -> CommandResult {
+    loop {
+        let cleared = clear(node, origin, partition, databases, outstanding).await;
+        if let Err(CommandError::Blocked(wait)) = &cleared
+            && let Some(end) = wait.lock.clone()
+        {
+            end.reached().await;
+        } else {
+            return cleared;
+        }
+    }
 }
 
 /// Returns the databases to clear in a partition, in groups that are kept in the same way.

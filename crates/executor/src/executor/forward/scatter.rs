@@ -17,7 +17,7 @@ use super::flush::{self, Pass};
 use super::linearizable::ELECTED_WITHIN;
 use super::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use super::whole_partitions::{WholePartitions, needs_leader};
-use crate::executor::reply::{Refusal, Reply, Status, WRITE_UNKNOWN, encoded, error};
+use crate::executor::reply::{OK, Refusal, Reply, Status, WRITE_UNKNOWN, encoded, error};
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::routing::leader::have_majorities;
 use crate::executor::session::{Origin, Session};
@@ -325,6 +325,13 @@ pub async fn gather(
         }
         for (partitions, reply) in tasks.join_all().await {
             match reply {
+                Some(reply)
+                    if let Some(count) = reply.cleared_partitions()
+                        && let Some((cleared, others)) = partitions.split_at_checked(count) =>
+                {
+                    replies.push((cleared.to_vec(), OK.to_vec()));
+                    left.extend(others);
+                }
                 Some(reply) if reply.status != Status::Refused(Refusal::WrongNode) => {
                     replies.push((partitions, reply.bytes))
                 }
