@@ -67,10 +67,23 @@ check_filters() {
     done
 }
 
+# with_panics_last COMMAND...: repeats the panics of tests at the end, since the logs of their servers would bury them.
+with_panics_last() {
+    local line previous='' panics=()
+    "$@" | {
+        while IFS= read -r line; do
+            printf '%s\n' "$line"
+            [[ $previous != "thread "*" panicked at "* ]] || panics+=("$previous" "$line")
+            [[ $line != "test result: FAILED"* ]] || printf '%s\n' "${panics[@]}"
+            previous=$line
+        done
+    }
+}
+
 # some_tests ARGUMENT...: runs `cargo test`, and fails if one of its filters selects nothing, as after a renaming.
 some_tests() {
     local line results=
-    cargo test --workspace "$@" | {
+    with_panics_last cargo test --workspace "$@" | {
         while IFS= read -r line; do
             printf '%s\n' "$line"
             [[ $line != *"test "*" ... "* || $line == *" ... ignored"* ]] || results+=$line
