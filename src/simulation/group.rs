@@ -2,9 +2,9 @@
 //! after several more faults.
 
 use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::PartitionId;
 use coterie_replication::replication::{Quorum, Replication};
-use coterie_store::order::{PartitionCopy, Position, State};
 
 #[derive(Clone, Copy, Default)]
 struct Replica {

@@ -30,8 +30,8 @@ use coterie_base::lock::Mutex;
 use coterie_base::seams::random_range;
 use coterie_config::config::{Config, Durability};
 use coterie_executor::node::cluster_view::made_up;
+use coterie_order::{PartitionCopy, Term};
 use coterie_protocol::{NodeId, PartitionId};
-use coterie_store::order::{PartitionCopy, Term};
 
 use super::clients::{CHANGED, History, KEYS, Visitor};
 use super::consensus::Consensus;

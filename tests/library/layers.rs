@@ -164,15 +164,23 @@ fn sources() -> Vec<PathBuf> {
     sources
 }
 
-/// Returns whether a crate has the server's layers and size limits. Data types and indexes know of neither.
+/// Returns whether a crate has the server's layers and size limits. Data types, indexes and the rules of replication know of neither.
 fn is_layered(source: &Path) -> bool {
     let manifest = fs::read_to_string(source.with_file_name("Cargo.toml")).expect("a manifest");
     let is_named = |name: &str| manifest.contains(&format!("name = \"coterie-{name}\""));
     // These take only such things as locks, working memory and number formats from the base.
-    let is_data_type = ["arrays", "json", "search", "series", "types", "vector-sets"]
-        .into_iter()
-        .any(is_named);
-    (manifest.contains("coterie-base.workspace") && !is_data_type) || is_named("base")
+    let is_plain = [
+        "arrays",
+        "json",
+        "order",
+        "search",
+        "series",
+        "types",
+        "vector-sets",
+    ]
+    .into_iter()
+    .any(is_named);
+    (manifest.contains("coterie-base.workspace") && !is_plain) || is_named("base")
 }
 
 /// Returns the path and text of each file below a directory.

@@ -11,6 +11,7 @@ pub mod audit;
 pub mod clock;
 pub mod cluster_version;
 pub mod compaction;
+pub mod databases;
 pub mod events;
 pub mod histogram;
 pub mod lasting;

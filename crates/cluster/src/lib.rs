@@ -13,7 +13,7 @@ pub mod transport;
 use coterie_base::{aside, clock, lasting, lock, seams, system, wakeups};
 use coterie_config::{config, tls};
 use coterie_disk::wal;
-use coterie_store::{order, store};
+use coterie_order as order;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -12,7 +12,8 @@ pub mod engine;
 use coterie_base::{allocator, clock, lasting, lock, seams, wakeups};
 use coterie_config::config;
 use coterie_disk::{tier, wal};
-use coterie_store::{order, rdb, store};
+use coterie_order as order;
+use coterie_store::{rdb, store};
 
 #[cfg(test)]
 coterie_base::unit_tests!();

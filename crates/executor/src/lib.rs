@@ -16,8 +16,9 @@ use coterie_config::{acl, config, tls};
 use coterie_disk::{tier, wal};
 use coterie_engine::engine;
 use coterie_lua::lua;
+use coterie_order as order;
 use coterie_replication::replication;
-use coterie_store::{order, rdb, store};
+use coterie_store::{rdb, store};
 
 #[cfg(test)]
 coterie_base::unit_tests!();

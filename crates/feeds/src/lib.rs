@@ -19,8 +19,9 @@ use coterie_disk::{tier, wal};
 use coterie_engine::engine;
 use coterie_executor::{executor, node};
 use coterie_lua::lua;
+use coterie_order as order;
 use coterie_replication::replication;
-use coterie_store::{order, rdb, store};
+use coterie_store::{rdb, store};
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -13,5 +13,6 @@ use coterie_base::{aside, lock, seams};
 use coterie_config::{acl, config};
 use coterie_disk::wal;
 use coterie_executor::{executor, node};
+use coterie_order as order;
 use coterie_replication::replication;
-use coterie_store::{order, store};
+use coterie_store::store;

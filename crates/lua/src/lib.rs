@@ -8,7 +8,6 @@ pub mod lua;
 
 use coterie_base::{lock, redis_version};
 use coterie_disk::wal;
-use coterie_store::rdb;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

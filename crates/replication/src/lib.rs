@@ -14,7 +14,8 @@ use coterie_cluster::{topology, transport};
 use coterie_config::config;
 use coterie_disk::{tier, wal};
 use coterie_engine::engine;
-use coterie_store::{order, store};
+use coterie_order as order;
+use coterie_store::store;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -16,8 +16,9 @@ use coterie_config::{acl, config, tls};
 use coterie_disk::tier;
 use coterie_executor::{executor, node};
 use coterie_feeds::changes;
+use coterie_order as order;
 use coterie_replication::replication;
-use coterie_store::{order, store};
+use coterie_store::store;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

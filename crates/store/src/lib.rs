@@ -1,4 +1,4 @@
-//! Keys and values in memory, the rules of leader election and replication, and Redis' formats for values.
+//! Keys and values in memory, and Redis' formats for values.
 //!
 //! It must not know of commands, settings or connections, and it opens no file or socket.
 //!
@@ -7,12 +7,12 @@
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-pub mod order;
 pub mod rdb;
 pub mod store;
 
 use coterie_base::{allocator, lock, seams};
 use coterie_disk::{tier, wal};
+use coterie_order as order;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -3,7 +3,7 @@
 use coterie_protocol::DatabaseId;
 
 use super::{Common, Entries, Topic};
-use crate::store::Databases;
+use coterie_base::databases::Databases;
 
 /// Name of the entry.
 pub const NAME: &[u8] = b"conflicts";

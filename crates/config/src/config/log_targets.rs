@@ -36,7 +36,7 @@ const EXTRACTED: [(&str, &str); 31] = [
     ("lasting", "coterie_base::lasting"),
     ("lua", "coterie_lua::lua"),
     ("node", "coterie_executor::node"),
-    ("order", "coterie_store::order"),
+    ("order", "coterie_order"),
     ("rdb", "coterie_store::rdb"),
     ("redis_replication", "coterie_feeds::redis_replication"),
     ("regions", "coterie_feeds::regions"),

@@ -1,4 +1,4 @@
-//! Changes the replicas of a group's partitions together. `order/group.rs` has the rules.
+//! Changes the replicas of a group's partitions together. `crates/order/src/group.rs` has the rules.
 
 use coterie_protocol::{Actor, PartitionId, Version};
 

@@ -1,4 +1,4 @@
-//! Ordered partitions in the log: terms, and what is known of copies. `order/` has the rules.
+//! Ordered partitions in the log: terms, and what is known of copies. `coterie-order` has the rules.
 //!
 //! The leader's changes are [`EFFECTS`] records, like those of a single node. The other records of an ordered partition
 //! (`records.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.

@@ -14,6 +14,7 @@ pub mod dump;
 pub mod exact;
 pub mod export;
 pub mod file;
+pub mod functions;
 mod large;
 mod listpack;
 mod long;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::databases::Databases;
+use super::Databases;
 use super::narrowing::Part;
 use super::partition::{Garbage, Partition};
 use crate::order::{PartitionCopy, Term};

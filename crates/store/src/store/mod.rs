@@ -10,7 +10,6 @@ mod collection;
 pub mod containers;
 #[cfg(feature = "testing")]
 pub mod contents;
-mod databases;
 mod deadlines;
 mod defragment;
 mod departed;
@@ -70,8 +69,8 @@ pub use collection::{
 };
 pub use collection::{Field, FieldRange, Weighed};
 pub use collection::{Part, Shelved};
+pub use coterie_base::databases::Databases;
 pub use coterie_base::events;
-pub use databases::Databases;
 pub use departed::{Departed, Departure};
 pub use departed::{Discards, Expiry, ExpiryDetail};
 pub use digest::BUCKETS;

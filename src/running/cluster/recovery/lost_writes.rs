@@ -7,8 +7,8 @@ use coterie_base::aside::aside;
 use coterie_cluster::topology::{RecoveryPlan, Topology};
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_engine::engine::Engine;
+use coterie_order::Position;
 use coterie_protocol::{ClusterId, NodeId};
-use coterie_store::order::Position;
 use serde::{Deserialize, Serialize};
 
 use super::inquiry;

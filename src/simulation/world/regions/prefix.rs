@@ -7,8 +7,8 @@ use std::time::Duration;
 use coterie_executor::node::Node;
 use coterie_feeds::changes::mirror::{Mirror, contents};
 use coterie_feeds::changes::{Batch, Cursor, Item, Progress, Scope, Start, Subscription};
+use coterie_order::Position;
 use coterie_protocol::PartitionId;
-use coterie_store::order::Position;
 use coterie_store::store::region::Access;
 
 /// The keys of a partition, with checksums.

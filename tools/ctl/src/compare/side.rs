@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use coterie_lua::lua::functions;
 use coterie_protocol::{Frame, Slot};
+use coterie_store::rdb::functions;
 
 use super::CompareError;
 use crate::backup::nodes::PAUSE;

@@ -8,9 +8,10 @@ use coterie_protocol::{Request, RespVersion};
 
 use crate::commands::scripts::{log, with_interpreter};
 use crate::executor::CommandError;
-use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library, decode};
+use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library};
 use crate::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
 use crate::node::Node;
+use crate::rdb::functions::decode;
 use crate::text::split_quoted;
 
 /// Time limit for loading a library.

@@ -69,7 +69,9 @@ fn show(reply: &mut ReplyWriter<'_>, function: &Function) {
 
 /// `FUNCTION DUMP`
 pub fn dump(call: &mut Control<'_, '_>) -> CommandResult {
-    call.reply.bulk(&call.node.functions.libraries().encode());
+    let libraries = call.node.functions.libraries();
+    call.reply
+        .bulk(&crate::rdb::functions::encode(libraries.codes()));
     Ok(())
 }
 

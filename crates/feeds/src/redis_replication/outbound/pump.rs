@@ -189,7 +189,7 @@ impl Pump {
         }
         let libraries = node.functions.libraries();
         if !Arc::ptr_eq(&libraries, &self.libraries) {
-            let payload = libraries.encode();
+            let payload = crate::rdb::functions::encode(libraries.codes());
             (self.writer).command(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
             self.libraries = libraries;
         }

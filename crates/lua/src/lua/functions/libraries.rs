@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::payload;
-
 bitflags::bitflags! {
     /// Flags with which a function is registered.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -143,8 +141,8 @@ impl Libraries {
         self.0.clear();
     }
 
-    /// Encodes all libraries in the format of `FUNCTION DUMP`.
-    pub fn encode(&self) -> Vec<u8> {
-        payload::encode(self.iter().map(|library| &library.code[..]))
+    /// Returns the source code of each library.
+    pub fn codes(&self) -> impl Iterator<Item = &[u8]> {
+        self.iter().map(|library| &library.code[..])
     }
 }

@@ -5,7 +5,6 @@
 
 mod catalogue;
 mod libraries;
-mod payload;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +21,6 @@ use catalogue::Catalogue;
 
 pub use catalogue::{Change, Changed};
 pub use libraries::{Conflict, FLAGS, Function, FunctionFlags, Libraries, Library};
-pub use payload::{Unreadable, decode};
 
 /// Name of the file in the data directory.
 const FILE: &str = "functions";

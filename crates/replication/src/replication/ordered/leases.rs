@@ -1,4 +1,4 @@
-//! Asks for leases, gives them, and counts them. `order/lease.rs` has their rules.
+//! Asks for leases, gives them, and counts them. `crates/order/src/lease.rs` has their rules.
 //!
 //! Only a busy node asks, and its requests keep the peers awake. Any other node lets its leases expire and sends
 //! heartbeats, so its next read waits for a new lease. Between distant nodes that would take long, so leaders stay busy.

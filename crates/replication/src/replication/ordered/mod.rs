@@ -1,6 +1,6 @@
 //! Ordered partitions on several nodes: who leads, how changes reach the other replicas, and when they are committed.
 //!
-//! `order/` has the rules. Here they meet logs, links and clocks:
+//! `coterie-order` has the rules. Here they meet logs, links and clocks:
 //!
 //! | module | its one job |
 //! | --- | --- |

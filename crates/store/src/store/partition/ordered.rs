@@ -1,4 +1,4 @@
-//! Partitions whose changes have one order: see `order/`. Their state is that of a single node, so each replica comes to
+//! Partitions whose changes have one order: see `coterie-order`. Their state is that of a single node, so each replica comes to
 //! the same one by applying the same changes.
 //!
 //! Expiry is not a change: the partition's time says which keys are gone (`time.rs`). Only the leader lets it pass.

@@ -14,8 +14,8 @@ mod queue;
 use bytes::Bytes;
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
 use coterie_protocol::PartitionId;
-use coterie_store::order::Term;
 use smallvec::SmallVec;
 
 use crate::replication::Barrier;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_base::seams::plant;
 use coterie_cluster::transport::{Inbound, Service};
+use coterie_order::{Committed, Permit, Term};
 use coterie_protocol::PartitionId;
-use coterie_store::order::{Committed, Permit, Term};
 
 use super::Follower;
 use crate::replication::ordered::early_replies::Received;

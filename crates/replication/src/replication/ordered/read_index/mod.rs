@@ -1,4 +1,4 @@
-//! Lets followers answer linearizable reads. `order/reads.rs` has the rules.
+//! Lets followers answer linearizable reads. `crates/order/src/reads.rs` has the rules.
 //!
 //! A follower sends a numbered request for all reads that have arrived. Its leader answers in its log stream, behind all that it
 //! has logged so far, so whoever has the answer has applied all that.

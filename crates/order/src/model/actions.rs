@@ -1,7 +1,7 @@
 //! The actions that are possible in a state of the model, and the states that they lead to.
 
 use super::{Action, Entry, Message, Partition, Record, World, actor, bit};
-use crate::order::Position;
+use crate::Position;
 
 impl Partition {
     /// Checks the preconditions that most actions fail, which saves a copy of the world.

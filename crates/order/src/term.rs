@@ -5,7 +5,7 @@ use std::fmt;
 use coterie_protocol::Actor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::wal::{ALIGNMENT, LogOffset};
+use coterie_disk::wal::{ALIGNMENT, LogOffset};
 
 /// Number of bits of the leader's actor.
 const ACTOR_BITS: u32 = 16;

@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::{Fault, Partition, World, bit};
-use crate::order::{Permit, commit_offset};
-use crate::wal::LogOffset;
+use crate::{Permit, commit_offset};
+use coterie_disk::wal::LogOffset;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Reads {

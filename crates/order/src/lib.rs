@@ -23,6 +23,8 @@
 //!
 //! `model` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
 //! goes wrong when one of them is broken.
+//!
+//! This crate is internal, and may change in any version.
 
 mod choice;
 mod copy;

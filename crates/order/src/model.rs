@@ -20,7 +20,7 @@ use super::{
     Choice, Joined, NodeSet, PartitionCopy, Position, RecentVotes, Sets, Standing, Start, State,
     Term, Vote, choose, vouch,
 };
-use crate::wal::LogOffset;
+use coterie_disk::wal::LogOffset;
 
 const NODES_MAX: usize = 5;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Fault, Partition, World};
-use crate::order::{Committed, Permit};
+use crate::{Committed, Permit};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct EarlyReplies {

@@ -34,7 +34,7 @@ pub fn standing(partitions: &[Standing]) -> Standing {
         filling: None,
         is_short: partitions.iter().any(|it| it.is_short),
     };
-    crate::seams::plant!(PartialReplicaLeads, return complete);
+    coterie_base::seams::plant!(PartialReplicaLeads, return complete);
     if filling.is_none() && !is_mixed {
         return complete;
     }
@@ -162,8 +162,8 @@ mod tests {
     use coterie_protocol::Actor;
 
     use super::*;
-    use crate::order::choose;
-    use crate::wal::LogOffset;
+    use crate::choose;
+    use coterie_disk::wal::LogOffset;
 
     const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
     const SECOND: Term = FIRST.next_grouped(Actor(2));

@@ -3,7 +3,7 @@
 use coterie_protocol::Actor;
 
 use super::{Position, Term};
-use crate::wal::LogOffset;
+use coterie_disk::wal::LogOffset;
 
 /// Whether a copy has everything up to its position, and goes on from there.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -173,7 +173,7 @@ impl PartitionCopy {
 
     /// Records a change of this replica itself, which ends there in its log (R1).
     pub fn wrote(&mut self, end: LogOffset) {
-        crate::seams::plant!(
+        coterie_base::seams::plant!(
             FollowerWrites,
             if !self.leads {
                 return;

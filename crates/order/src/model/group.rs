@@ -8,9 +8,9 @@ mod checks;
 use std::rc::Rc;
 
 use super::{actor, bit};
-use crate::order::group::{self, Ballot, PriorVotes};
-use crate::order::{Choice, Joined, PartitionCopy, Position, Sets, Standing, Start, Term, choose};
-use crate::wal::LogOffset;
+use crate::group::{self, Ballot, PriorVotes};
+use crate::{Choice, Joined, PartitionCopy, Position, Sets, Standing, Start, Term, choose};
+use coterie_disk::wal::LogOffset;
 
 const NODES: usize = 3;
 
