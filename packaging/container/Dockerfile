@@ -4,8 +4,7 @@ WORKDIR /source
 COPY . .
 # The context lacks .git. For --version to name the commit, add: --build-arg SOURCE_COMMIT=$(git rev-parse HEAD)
 ARG SOURCE_COMMIT
-RUN cargo build --release --locked --package coterie --package coterie-ctl \
-    && strip --strip-debug target/release/coterie target/release/coterie-ctl
+RUN cargo build --release --locked --package coterie --package coterie-ctl
 
 FROM debian:bookworm-slim
 # Backups verify a bucket's certificate. Health checks and the Helm chart's scripts use curl.
