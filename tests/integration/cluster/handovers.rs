@@ -2,21 +2,20 @@
 
 use std::thread;
 
-use coterie_harness::{Cluster, Connection, Link, Setup, wait_until};
+use coterie_harness::{Cluster, Connection, Link, Reply, Setup, wait_until};
 
 const ZONES: [&str; 3] = ["east", "west", "north"];
 const PARTITIONS: usize = 64;
-const KEYS: usize = 100;
+/// Enough for nearly every partition to have one.
+const KEYS: usize = 200;
 
-fn fill_and_flush(client: &mut Connection) {
-    let pairs = String::from_iter((0..KEYS).map(|it| format!(" key:{it} value")));
-    client.expect_ok(&format!("MSET{pairs}"));
+fn fill_and_flush(client: &mut Connection, flush: &str) {
+    let write = |it| vec!["SET".to_owned(), format!("key:{it}"), "value".to_owned()];
+    let replies = client.pipeline(&Vec::from_iter((0..KEYS).map(write)));
+    assert!(replies.iter().all(Reply::is_ok), "{replies:?}");
     assert_eq!(client.run("KEYS *").items().len(), KEYS);
-    // Most of the time goes to flushes, so that handovers meet them.
-    for _ in 0..10 {
-        client.expect_ok("FLUSHDB");
-        assert_eq!(client.run("DBSIZE").integer(), Some(0));
-    }
+    client.expect_ok(flush);
+    assert_eq!(client.run("DBSIZE").integer(), Some(0));
 }
 
 fn flushes_outlast_handovers(layout: &str) {
@@ -25,22 +24,22 @@ fn flushes_outlast_handovers(layout: &str) {
         .flag("layout", layout);
     let setup = (0..3).fold(setup, |it, node| it.node_flag(node, "zone", ZONES[node]));
     let cluster = &Cluster::start(setup);
-    thread::scope(|scope| {
-        let handovers = scope.spawn(|| {
-            for node in [1, 2, 0] {
-                let line = format!("CONFIG SET leader-zone {}", ZONES[node]);
-                cluster.client(0).expect_ok(&line);
-                wait_until("the zone leads", || {
-                    cluster.statistic(node, "led_partitions") == Some(PARTITIONS)
-                });
+    let hand_over_to = |node: usize| {
+        let line = format!("CONFIG SET leader-zone {}", ZONES[node]);
+        cluster.client(0).expect_ok(&line);
+        wait_until("the zone leads", || {
+            cluster.statistic(node, "led_partitions") == Some(PARTITIONS)
+        });
+    };
+    for (node, flush) in [(1, "FLUSHDB"), (2, "FLUSHALL"), (0, "FLUSHDB")] {
+        thread::scope(|scope| {
+            let handover = scope.spawn(|| hand_over_to(node));
+            let mut clients = [0, 1, 2].map(|it| cluster.client(it));
+            while !handover.is_finished() {
+                clients.iter_mut().for_each(|it| fill_and_flush(it, flush));
             }
         });
-        let mut clients =
-            Vec::from_iter(cluster.running().into_iter().map(|it| cluster.client(it)));
-        while !handovers.is_finished() {
-            clients.iter_mut().for_each(fill_and_flush);
-        }
-    });
+    }
 }
 
 #[test]

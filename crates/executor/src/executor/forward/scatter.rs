@@ -30,7 +30,7 @@ use crate::replication::{Operation, Peer, Replication};
 use crate::store::Databases;
 
 /// Number of attempts to execute a part whose node has failed, unless a majority is electing another leader.
-const TRIES: usize = 30;
+const TRIES: u32 = 30;
 /// Pause before such a part is tried on another node.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Reply to a part that no node has answered.
@@ -40,7 +40,7 @@ const NOT_ANSWERED: &[u8] =
 /// The attempts to find the nodes that answer for some partitions.
 #[derive(Default)]
 struct Retries {
-    failed: usize,
+    failed: u32,
     first_failure: Option<Instant>,
 }
 
@@ -309,6 +309,9 @@ pub async fn gather(
     let all = || node.engine.store().ids().collect();
     let mut left: Vec<PartitionId> = asked.map_or_else(all, |asked| asked.to_vec());
     let (mut replies, mut retries) = (Vec::new(), Retries::default());
+    // However few its attempts were, a relay must not go on with a flush for which the client may have an error by now.
+    let (is_relayed_flush, began) = (pass.is_some() && origin.forwarded, Instant::now());
+    let is_late = || is_relayed_flush && began.elapsed() > RETRY_AFTER * TRIES;
     loop {
         let shares = share_out(node, replication, origin, pass.clone(), &left);
         left.retain(|_| shares.is_none());
@@ -345,7 +348,7 @@ pub async fn gather(
             return replies;
         }
         left.sort_unstable();
-        if !retries.next(node, origin, &left).await {
+        if !retries.next(node, origin, &left).await || is_late() {
             replies.push((left, error(origin.resp, NOT_ANSWERED)));
             return replies;
         }
