@@ -69,13 +69,13 @@ check_filters() {
 
 # with_panics_last COMMAND...: repeats the panics of tests at the end, since the logs of their servers would bury them.
 with_panics_last() {
-    local line previous='' panics=()
+    local line left=0 panics=()
     "$@" | {
         while IFS= read -r line; do
             printf '%s\n' "$line"
-            [[ $previous != "thread "*" panicked at "* ]] || panics+=("$previous" "$line")
+            [[ $line != "thread "*" panicked at "* ]] || left=4
+            ((left-- <= 0)) || panics+=("$line")
             [[ $line != "test result: FAILED"* ]] || printf '%s\n' "${panics[@]}"
-            previous=$line
         done
     }
 }

@@ -47,6 +47,7 @@ const LAYERS: &[&str] = &[
     "audit",
     "compaction",
     "events",
+    "databases",
     "allocator",
     "aside",
     "lasting",
