@@ -60,6 +60,7 @@ mod tests {
 
     /// Lines that only other commands get, or that a script can get only from a command that it calls.
     const ELSEWHERE: &[&str] = &[
+        "NOQUORUM Partitions that were cleared",
         "NOQUORUM Some nodes may no longer",
         "NOQUORUM The keys were deleted",
         "TRYAGAIN Cluster-wide settings",
