@@ -61,7 +61,9 @@ fn stopped_nodes_start_with_all_their_data_and_can_go_back_to_the_last_release()
 
         load.pause();
         cluster.setup_mut().executable = Some(last_release());
-        // A new node is admitted only once the version is stored.
+        // Such a node is admitted only once the version is agreed, which each node sees to before it says this.
+        let held = "0.1.16 is not finalized: the upgrade is held";
+        (0..nodes).for_each(|node| cluster.wait_for_log(node, &[held]));
         let added = cluster.add();
         cluster.wait_until_formed();
         cluster.terminate(0);
