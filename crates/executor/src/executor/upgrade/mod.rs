@@ -79,12 +79,8 @@ pub fn check_standby(node: &Node, standby: Option<Progress>) -> CommandResult {
 /// Returns whether the linked cluster is known to run a version that could not read what this build writes, or may go back to one.
 pub fn is_other_side_outdated(node: &Node) -> bool {
     let outdated = *node.extensions.get::<Sides>().outdated_link.lock();
-    outdated.is_some()
-        && outdated
-            == node
-                .region
-                .state()
-                .and_then(|it| Some(it.link.as_ref()?.id))
+    let present = || Some(node.region.state()?.link.as_ref()?.id);
+    outdated.is_some() && outdated == present()
 }
 
 fn linked(node: &Node) -> Linked {
