@@ -105,6 +105,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     command("client|maint_notifications", -3, OWN)
         .handler(Handler::Control(super::maintenance::ask_for_notices))
         .summary("Chooses whether this connection is told to move before its node leaves.")
+        // Client libraries send it on each new connection. Redis lacks it, and so logs nothing.
+        .logging_denials_if(|config| config.maintenance_notice > 0)
         .since("8.2.0")
         .arguments(&[
             ON_OR_OFF,

@@ -74,10 +74,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::READONLY, Flags::BEFORE_WRITE]),
     command(message::LOG, -2, TWO_PHASE)
         .summary("Internal: a phase of two-phase commit.")
-        .flags(&[Flags::WRITE]),
+        .flags(&[Flags::WRITE])
+        .awaits(message::Awaited::by),
     command(message::GROW, -2, TWO_PHASE)
         .summary("Internal: a phase of two-phase commit that needs memory.")
-        .flags(&[Flags::GROWS]),
+        .flags(&[Flags::GROWS])
+        .awaits(message::Awaited::by),
     command(message::AWAIT, -3, TRANSACTION)
         .handler(Handler::Data(distributed::handle_await))
         .summary("Internal: waits until a key has data.")

@@ -7,13 +7,8 @@ use coterie_protocol::{DatabaseId, Request};
 use crate::acl::{Access, AccessRequest};
 use crate::executor::spec::key_access::accesses;
 use crate::executor::table::Command;
-use crate::executor::{CommandSpec, Flags, KeyFlags, Locks};
+use crate::executor::{Flags, KeyFlags, Locks};
 use crate::node::Node;
-
-/// Returns whether this is the request for maintenance notices, which client libraries send on each new connection.
-pub(crate) fn asks_for_notices(spec: &CommandSpec) -> bool {
-    spec.name == "client|maint_notifications"
-}
 
 /// A request and its command, for checking permissions.
 pub struct Checked<'r> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{DatabaseId, Request};
 
 use super::Source;
-use super::access::{Checked, asks_for_notices};
+use super::access::Checked;
 use super::denial::{Denial, dialect};
 use crate::acl::log::{Context, LogEntry, Reason};
 use crate::acl::{Account, Denied, Dialect, User};
@@ -115,10 +115,7 @@ pub(super) fn refuse(
         (Source::Script, true) => return CommandError::line(UNKNOWN_IN_SCRIPT),
         (Source::Script, false) => (Context::Lua, CommandError::Line(denial.in_script().into())),
         (_, true) => return table::unknown(request),
-        // Redis lacks this command and logs nothing. The permission is of no use until notices are on.
-        _ if asks_for_notices(command.spec) && node.config.load().maintenance_notice == 0 => {
-            return denial.error();
-        }
+        _ if !(command.spec.logs_denials)(&node.config.load()) => return denial.error(),
         _ => (context(session), denial.error()),
     };
     note(node, session, command, request, denied, context);

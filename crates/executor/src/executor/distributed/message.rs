@@ -90,7 +90,7 @@ pub(super) struct Unsent {
 
 /// What the reply to a message that logs waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Awaited {
+pub enum Awaited {
     /// A majority has synced its record (X10).
     Sync,
     /// What any write waits for.
@@ -241,13 +241,12 @@ impl Message {
 }
 
 impl Awaited {
-    /// Returns it for a request of a command that writes for two-phase commit.
-    pub fn by(command: &str, request: Request<'_>) -> Awaited {
+    /// Returns it for a request with a message of two-phase commit.
+    pub fn by(request: Request<'_>) -> Awaited {
         /// The messages that need no sync are shorter, and the others need not be decoded.
         const HEAD_BYTES: usize = 32;
         let message = request.arg(1);
         match postcard::from_bytes(&message[..message.len().min(HEAD_BYTES)]) {
-            _ if command != LOG && command != GROW => Awaited::Sync,
             Ok(Message::Apply(_)) => Awaited::Nothing,
             Ok(Message::Commit(_)) => Awaited::Commit,
             _ => Awaited::Sync,

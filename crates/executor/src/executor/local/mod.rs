@@ -418,5 +418,5 @@ fn digests(
 #[inline(always)]
 fn awaited_by_phase(data: &Data<'_>) -> Option<Awaited> {
     let is_phase = data.spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE);
-    is_phase.then(|| Awaited::by(data.spec.name, data.request))
+    is_phase.then(|| (data.spec.awaits)(data.request))
 }

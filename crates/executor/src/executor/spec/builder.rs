@@ -15,9 +15,12 @@
 //!
 //! Flags and categories are added to those of the base. Every other method replaces what the base says.
 
+use coterie_config::config::Config;
+use coterie_protocol::Request;
+
 use super::{
-    Argument, Audit, Categories, Channels, CommandSpec, Databases, Declares, Flags, Handler,
-    KeySpec, Keys, Locks, Metadata, Parts, Plain, Portable, Precedes, Secrets,
+    Argument, Audit, Awaited, Categories, Channels, CommandSpec, Databases, Declares, Flags,
+    Handler, KeySpec, Keys, Locks, Metadata, Parts, Plain, Portable, Precedes, Secrets,
 };
 
 /// Begins the description of a command, with the properties of `base`.
@@ -140,6 +143,18 @@ impl CommandSpec {
     /// Gives it an event in the audit log.
     pub const fn audited(mut self, category: Audit) -> Self {
         self.audit = Some(category);
+        self
+    }
+
+    /// Keeps its denials out of `ACL LOG`, unless the settings fulfil a condition.
+    pub const fn logging_denials_if(mut self, condition: fn(&Config) -> bool) -> Self {
+        self.logs_denials = condition;
+        self
+    }
+
+    /// Sets the function that returns what its reply waits for.
+    pub const fn awaits(mut self, awaits: fn(Request<'_>) -> Awaited) -> Self {
+        self.awaits = awaits;
         self
     }
 

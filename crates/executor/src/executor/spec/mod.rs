@@ -11,8 +11,10 @@ mod keys;
 mod spread;
 
 use bitflags::bitflags;
+use coterie_config::config::Config;
 use coterie_protocol::Request;
 
+use super::distributed::message::Awaited;
 use super::local::transaction::{Opening, Unit};
 use super::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::lua::functions::FunctionFlags;
@@ -314,6 +316,10 @@ pub struct CommandSpec {
     pub allowed: Allowed,
     /// Category of its event in the audit log, if it has one.
     pub audit: Option<Audit>,
+    /// Whether `ACL LOG` records that a user may not call it, with these settings.
+    pub logs_denials: fn(&Config) -> bool,
+    /// Function that returns what its reply waits for at any durability, if it writes and has [`Flags::TWO_PHASE`].
+    pub awaits: fn(Request<'_>) -> Awaited,
     /// Whether it has to precede the later commands with keys of its transaction.
     pub precedes: Precedes,
     /// Arguments that are channels, for the permissions of users.
@@ -387,6 +393,8 @@ impl CommandSpec {
             from_other_consoles: false,
         },
         audit: None,
+        logs_denials: |_| true,
+        awaits: |_| Awaited::Sync,
         precedes: Precedes::Unsaid,
         channels: Channels::Unsaid,
         secrets: Secrets::Unsaid,
