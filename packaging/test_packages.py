@@ -18,6 +18,14 @@ PATIENCE_SECONDS = 120
 
 Environment = dict[str, str]
 
+dist: Path
+
+
+def setUpModule() -> None:
+    global dist
+    dist = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
+    subprocess.run([HERE / "assemble", PROGRAMS, dist], check=True)
+
 
 def free_ports(count: int) -> list[str]:
     """Returns ports that are free, as are those for other nodes above them. Outgoing connections get higher ones."""
@@ -49,16 +57,15 @@ class Processes(unittest.TestCase):
         return process
 
 
-class Release(Processes):
+class Release(unittest.TestCase):
     def test_the_files_are_stripped_complete_and_in_the_checksums(self) -> None:
-        subprocess.run([HERE / "assemble", PROGRAMS, self.folder], check=True)
-        [archive], [package] = self.folder.glob("*.tar.gz"), self.folder.glob("*.deb")
-        checked = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=self.folder, capture_output=True, text=True, check=True)
+        [archive], [package] = dist.glob("*.tar.gz"), dist.glob("*.deb")
+        checked = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, capture_output=True, text=True, check=True)
         self.assertEqual(checked.stdout.splitlines(), [f"{archive.name}: OK", f"{package.name}: OK"])
         self.assertRegex(output("dpkg-deb", "--field", package, "Depends"), r"^libc6 \(>= 2\.\d+\)")
         subprocess.run([HERE / "smoke-test", archive], check=True)
 
-        image, architecture = self.folder / "image", output("dpkg", "--print-architecture")
+        image, architecture = dist / "image", output("dpkg", "--print-architecture")
         self.assertNotIn(".symtab", output("readelf", "--sections", image / architecture / "coterie"))
         licenses = (image / "THIRD-PARTY-LICENSES").read_text(errors="replace")
         for holder in ("Tokio Contributors", "Jason Evans", "Lua.org"):
@@ -72,10 +79,9 @@ class Release(Processes):
 
 class Debian(Processes):
     def test_the_service_of_the_package_starts_and_stops(self) -> None:
-        subprocess.run([HERE / "debian/build", PROGRAMS, self.folder], check=True)
-        root = self.folder / "root"
-        subprocess.run(["dpkg-deb", "--extract", *self.folder.glob("*.deb"), root], check=True)
-        version = output("dpkg-deb", "--field", *self.folder.glob("*.deb"), "Version").strip()
+        [package], root = dist.glob("*.deb"), self.folder / "root"
+        subprocess.run(["dpkg-deb", "--extract", package, root], check=True)
+        version = output("dpkg-deb", "--field", package, "Version").strip()
         self.assertRegex(version, r"^0\.1\.\d+$")
         for program in ("coterie", "coterie-ctl"):
             said = output(root / "usr/bin" / program, "--version")
