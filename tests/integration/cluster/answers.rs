@@ -228,6 +228,7 @@ fn a_script_that_starts_over_publishes_each_message_once() {
     const MESSAGES: usize = 200;
     let setup = Setup::new(2, Link::Loopback).flag("client-output-buffer-limit", "pubsub 0 0 0");
     let cluster = Cluster::start(setup.sharded());
+    let padding = " ".repeat(100_000);
     for (node, kind, undeclared) in [
         (0, "", "{a}b"),
         (1, "S", "{a}b"),
@@ -245,9 +246,11 @@ fn a_script_that_starts_over_publishes_each_message_once() {
         let reply = cluster.client(node).call(&["EVAL", &script, "1", "a"]);
         assert!(!reply.is_error(""), "{reply}");
         for listener in &mut listeners {
-            for number in (1..=MESSAGES).chain([0]) {
-                assert_eq!(listener.read().items()[2].text().trim(), number.to_string());
+            for number in 1..=MESSAGES {
+                let message = listener.read().items()[2].text();
+                assert_eq!(message.strip_suffix(&padding), Some(&*number.to_string()));
             }
+            assert_eq!(listener.read().items()[2].text(), "0");
         }
     }
 }
