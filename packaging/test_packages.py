@@ -30,7 +30,6 @@ def setUpModule() -> None:
 def free_ports(count: int) -> list[str]:
     """Returns ports that are free, as are those for other nodes above them. Outgoing connections get higher ones."""
     ports: list[str] = []
-    # The check of released data, which runs meanwhile, has fixed ports above these.
     for port in random.sample(range(12000, 17000), 1000):
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)), socket.create_server(("127.0.0.1", port + 10000)):
             ports.append(str(port))

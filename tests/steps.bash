@@ -18,7 +18,7 @@ step() {
 end_steps() {
     local name
     for name in "${!background[@]}"; do
-        kill -- "-${background[$name]}" 2>/dev/null || true
+        as_root kill -- "-${background[$name]}" 2>/dev/null || true
         times+=("stopped  the steps in $target/tmp/$name.log")
     done
     printf '\n'
@@ -36,6 +36,7 @@ with_niceness() {
 meanwhile() {
     local log=$target/tmp/$2.log
     printf '\n=== meanwhile: %s, with output in %s\n' "$2" "$log"
+    mkdir -p "$target/tmp"
     # In a process group of its own, all of it can be ended when another step fails.
     set -m
     with_niceness "$@" </dev/null &>"$log" &
