@@ -75,11 +75,11 @@ pub static COMMANDS: &[CommandSpec] = &[
     command(message::LOG, -2, TWO_PHASE)
         .summary("Internal: a phase of two-phase commit.")
         .flags(&[Flags::WRITE])
-        .awaits(message::Awaited::by),
+        .awaits(message::awaited_by),
     command(message::GROW, -2, TWO_PHASE)
         .summary("Internal: a phase of two-phase commit that needs memory.")
         .flags(&[Flags::GROWS])
-        .awaits(message::Awaited::by),
+        .awaits(message::awaited_by),
     command(message::AWAIT, -3, TRANSACTION)
         .handler(Handler::Data(distributed::handle_await))
         .summary("Internal: waits until a key has data.")

@@ -10,6 +10,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::links::Links;
+use crate::executor::spec::Awaited;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
 use crate::store::intents::{Changes, Event, Owner};
@@ -86,17 +87,6 @@ pub(super) struct Unsent {
     pub changes: Changes,
     #[serde(with = "staged_events")]
     pub events: Vec<Event>,
-}
-
-/// What the reply to a message that logs waits for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Awaited {
-    /// A majority has synced its record (X10).
-    Sync,
-    /// What any write waits for.
-    Commit,
-    /// Its changes are durable already, as prepares.
-    Nothing,
 }
 
 /// Locks keys, and works on them tentatively.
@@ -240,17 +230,15 @@ impl Message {
     }
 }
 
-impl Awaited {
-    /// Returns it for a request with a message of two-phase commit.
-    pub fn by(request: Request<'_>) -> Awaited {
-        /// The messages that need no sync are shorter, and the others need not be decoded.
-        const HEAD_BYTES: usize = 32;
-        let message = request.arg(1);
-        match postcard::from_bytes(&message[..message.len().min(HEAD_BYTES)]) {
-            Ok(Message::Apply(_)) => Awaited::Nothing,
-            Ok(Message::Commit(_)) => Awaited::Commit,
-            _ => Awaited::Sync,
-        }
+/// Returns what the reply to a request with a message of two-phase commit waits for.
+pub fn awaited_by(request: Request<'_>) -> Awaited {
+    /// The messages that need no sync are shorter, and the others need not be decoded.
+    const HEAD_BYTES: usize = 32;
+    let message = request.arg(1);
+    match postcard::from_bytes(&message[..message.len().min(HEAD_BYTES)]) {
+        Ok(Message::Apply(_)) => Awaited::Nothing,
+        Ok(Message::Commit(_)) => Awaited::Commit,
+        _ => Awaited::Sync,
     }
 }
 

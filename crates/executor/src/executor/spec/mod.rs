@@ -14,7 +14,6 @@ use bitflags::bitflags;
 use coterie_config::config::Config;
 use coterie_protocol::Request;
 
-use super::distributed::message::Awaited;
 use super::local::transaction::{Opening, Unit};
 use super::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::lua::functions::FunctionFlags;
@@ -30,6 +29,17 @@ pub use docs::{
 pub use guarded::{Channels, Secrets};
 pub use keys::{Begin, Find, KeyFlags, KeySpec, Keys, Positions};
 pub use spread::{Parts, Plain, Portable};
+
+/// What the reply to a message of two-phase commit that logs waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Awaited {
+    /// A majority has synced its record (X10).
+    Sync,
+    /// What any write waits for.
+    Commit,
+    /// Its changes are durable already, as prepares.
+    Nothing,
+}
 
 /// How a command is executed.
 #[derive(Clone, Copy)]
